@@ -205,7 +205,7 @@ paths:
           example: pay
         - name: sort
           in: query
-          description: "`age`: the oldest grant first. `queue`: the longest queue first. `end`: the lease that ends first, in one page without `next`"
+          description: "`age`: the oldest grant first. `queue`: the longest queue first. `end`: the lease that ends first"
           schema: { type: string, enum: [age, queue, end], default: age }
         - name: limit
           in: query
@@ -555,7 +555,7 @@ components:
     PagePosition:
       description: Where a page of locks ends. Its parts have no meaning for clients
       type: string
-      pattern: "^[0-9]{1,10}-[0-9]{1,20}$"
+      pattern: "^[0-9]{1,20}-[0-9]{1,20}$"
 
     ClientAddress:
       description: The address of a client. `null` if it is not known, as after a change of the leader

@@ -70,7 +70,7 @@ pub(crate) enum Sort {
     Age,
     /// Those for which most wait.
     Queue,
-    /// Those whose lease ends first; there is no --after.
+    /// Those whose lease ends first.
     End,
 }
 

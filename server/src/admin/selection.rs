@@ -1,7 +1,6 @@
 //! A page of locks: the first of an order, from a place on, of as many as there are. And how all of them
 //! are looked at without a delay for those who want one.
 
-use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
@@ -62,7 +61,7 @@ pub(crate) enum Sort {
     Age,
     /// The longest queue first.
     Queue,
-    /// The lease that ends first. There is one page: it is another order each second.
+    /// The lease that ends first.
     End,
 }
 
@@ -72,22 +71,23 @@ const fn hundred() -> usize {
 
 /// A place in that order: the least stands first. Tokens are as old as their grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank(Reverse<u32>, u64);
+pub(crate) struct Rank(u64, u64);
 
 impl Rank {
     pub(crate) const fn of_age(token: u64) -> Self {
-        Self(Reverse(0), token)
+        Self(0, token)
     }
 
-    /// As `next` names it.
+    /// As `next` names it. A number that is too great is beyond the end.
     fn parse(text: &str) -> Option<Self> {
-        let (waiters, token) = text.split_once('-')?;
-        Some(Self(Reverse(waiters.parse().ok()?), token.parse().ok()?))
+        let number = |digits: &str| Some(u64::try_from(digits.parse::<u128>().ok()?).unwrap_or(u64::MAX));
+        let (first, token) = text.split_once('-')?;
+        Some(Self(number(first)?, number(token)?))
     }
 
     fn text(self) -> String {
-        let Self(Reverse(waiters), token) = self;
-        format!("{waiters}-{token}")
+        let Self(first, token) = self;
+        format!("{first}-{token}")
     }
 }
 
@@ -161,11 +161,6 @@ impl Selection {
         if !(1..=LONGEST_PAGE).contains(&wanted.limit) {
             return Err(wrong(format!("limit is {}; it must be 1 to {LONGEST_PAGE}\n", wanted.limit)));
         }
-        if let (Sort::End, Some(_)) = (wanted.sort, &wanted.after) {
-            return Err(wrong(
-                "sort=end has one page, as its order changes each second: leave out after\n".into(),
-            ));
-        }
         let after = wanted.after.as_deref().map(|after| {
             let told = || wrong(format!("after is {after:?}; it must be what \"next\" of a page has\n"));
             Rank::parse(after).ok_or_else(told)
@@ -179,14 +174,14 @@ impl Selection {
         Self { after: None, wanted, first: BinaryHeap::new() }
     }
 
-    pub(crate) fn consider(&mut self, held: &HeldKey<'_>) {
+    pub(crate) fn consider(&mut self, now: Nanos, held: &HeldKey<'_>) {
         let first = match self.wanted.sort {
             Sort::Age => 0,
-            Sort::Queue => held.waiters,
-            // Of an hour less than of a minute.
-            Sort::End => held.left.map_or(0, |left| u32::MAX - millis(left)),
+            Sort::Queue => u64::from(u32::MAX - held.waiters),
+            // The end stays where it is between two looks; what is left of the lease does not.
+            Sort::End => held.left.map_or(Nanos::MAX, |left| now.saturating_add(left)),
         };
-        let rank = Rank(Reverse(first), held.token);
+        let rank = Rank(first, held.token);
         let is_full = self.first.len() > self.wanted.limit;
         if self.after.is_some_and(|after| rank <= after)
             || !held.key.starts_with(self.wanted.prefix.as_bytes())
@@ -208,7 +203,7 @@ impl Selection {
 
     pub(crate) fn page(self, admin: &Admin) -> Value {
         let mut locks = self.first.into_sorted_vec();
-        let has_more = locks.len() > self.wanted.limit && !matches!(self.wanted.sort, Sort::End);
+        let has_more = locks.len() > self.wanted.limit;
         locks.truncate(self.wanted.limit);
         let next = locks.last().filter(|_| has_more).map(|last| last.rank.text());
         let locks = locks.iter().map(|seen| seen.json(admin)).collect::<Vec<_>>();
@@ -240,7 +235,7 @@ pub(crate) async fn look<T: Send + 'static>(
 pub(crate) async fn survey<T: Send + 'static>(
     admin: &Admin,
     mut seen: T,
-    see: fn(&mut T, &HeldKey<'_>),
+    see: fn(&mut T, Nanos, &HeldKey<'_>),
 ) -> Result<T, Unseen> {
     // Whoever asks for many pages at once gets one after the other.
     let _turn = admin.surveys.acquire().await;
@@ -250,17 +245,12 @@ pub(crate) async fn survey<T: Send + 'static>(
             sleep(PAUSE).await;
         }
         (seen, next) = look(admin, move |now, engine| {
-            let next = engine.held_keys(now, from, STEP, |held| see(&mut seen, &held));
+            let next = engine.held_keys(now, from, STEP, |held| see(&mut seen, now, &held));
             (seen, next)
         })
         .await?;
     }
     Ok(seen)
-}
-
-/// At most seven weeks.
-fn millis(nanos: Nanos) -> u32 {
-    u32::try_from(nanos / 1_000_000).unwrap_or(u32::MAX)
 }
 
 pub(crate) fn seconds(nanos: Nanos) -> f64 {
@@ -269,6 +259,8 @@ pub(crate) fn seconds(nanos: Nanos) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Reverse;
+
     use super::*;
 
     fn select(sort: Sort, limit: usize, after: Option<String>) -> Selection {
@@ -280,21 +272,24 @@ mod tests {
         let name = |number: u64| format!("{}{number}", if number.is_multiple_of(2) { "a" } else { "b" });
         let keys = (0..100).map(|number| (name(number), number));
         let keys: Vec<_> = keys.collect();
-        for sort in [Sort::Age, Sort::Queue] {
+        for sort in [Sort::Age, Sort::Queue, Sort::End] {
             let (mut after, mut seen) = (None, Vec::new());
-            loop {
+            for now in (0..).step_by(10) {
                 let mut selection = select(sort, 7, after.take());
                 // In any order.
                 for (key, number) in keys.iter().rev() {
-                    selection.consider(&HeldKey {
-                        key: key.as_bytes(),
-                        owner: 0,
-                        token: 1 + number,
-                        connection: None,
-                        held_secs: 0,
-                        left: None,
-                        waiters: u32::try_from(number % 10).unwrap(),
-                    });
+                    selection.consider(
+                        now,
+                        &HeldKey {
+                            key: key.as_bytes(),
+                            owner: 0,
+                            token: 1 + number,
+                            connection: None,
+                            held_secs: 0,
+                            left: Some(1000 - number - now),
+                            waiters: u32::try_from(number % 10).unwrap(),
+                        },
+                    );
                 }
                 let mut page = selection.first.into_sorted_vec();
                 let has_more = page.len() > 7;
@@ -307,8 +302,10 @@ mod tests {
             }
             let mut expected: Vec<_> =
                 (0..100).step_by(2).map(|number| (u32::try_from(number % 10).unwrap(), 1 + number)).collect();
-            if let Sort::Queue = sort {
-                expected.sort_by_key(|&(waiters, token)| (Reverse(waiters), token));
+            match sort {
+                Sort::Age => {}
+                Sort::Queue => expected.sort_by_key(|&(waiters, token)| (Reverse(waiters), token)),
+                Sort::End => expected.reverse(),
             }
             assert_eq!(seen, expected);
         }
@@ -319,15 +316,18 @@ mod tests {
         let mut selection = Selection::first(Sort::End, 3);
         // That of a grant which has not committed has not begun.
         for (token, left) in [(1, None), (2, Some(250)), (3, Some(1)), (4, Some(60)), (5, Some(1))] {
-            selection.consider(&HeldKey {
-                key: b"k",
-                owner: 0,
-                token,
-                connection: None,
-                held_secs: 0,
-                left: left.map(|secs| secs * ticketing_engine::SECOND),
-                waiters: 9,
-            });
+            selection.consider(
+                0,
+                &HeldKey {
+                    key: b"k",
+                    owner: 0,
+                    token,
+                    connection: None,
+                    held_secs: 0,
+                    left: left.map(|secs| secs * ticketing_engine::SECOND),
+                    waiters: 9,
+                },
+            );
         }
         let tokens = selection.first.into_sorted_vec().into_iter().map(|seen| seen.token);
         // One more than were wanted tells that there are more.

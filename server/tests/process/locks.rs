@@ -102,10 +102,13 @@ fn pages_of_very_many_locks() {
     wait_for_queue(&mut waiter, &name(77), 1);
     let longest = get(&server, "/locks?sort=queue&limit=2");
     assert_eq!(texts(&longest["locks"], "key"), [name(77), name(0)]);
-    let first_to_end = get(&server, "/locks?sort=end&limit=2");
-    assert_eq!((first_to_end["locks"].as_array().unwrap().len(), &first_to_end["next"]), (2, &Value::Null));
-    let beyond = get(&server, &format!("/locks?after=0-{}", u64::MAX));
-    assert_eq!((beyond["locks"].as_array().unwrap().len(), &beyond["next"]), (0, &Value::Null));
+    for sort in ["age", "queue", "end"] {
+        let page = |rest: &str| get(&server, &format!("/locks?sort={sort}&{rest}"));
+        let second = page(&format!("limit=2&after={}", page("limit=2")["next"].as_str().unwrap()));
+        assert_eq!(texts(&second["locks"], "key"), texts(&page("limit=4")["locks"], "key")[2..], "{sort}");
+        let beyond = page(&format!("after={0}-{0}", "9".repeat(20)));
+        assert_eq!((beyond["locks"].as_array().unwrap().len(), &beyond["next"]), (0, &Value::Null), "{sort}");
+    }
 }
 
 #[test]
@@ -117,7 +120,6 @@ fn nonsense_is_told_as_such() {
         ("/locks?limit=many", "limit"),
         ("/locks?after=x", "after is"),
         ("/locks?sort=size", "age"),
-        ("/locks?sort=end&after=0-7", "one page"),
         ("/locks?key=a", "unknown field `key`"),
     ] {
         let (status, body) = server.admin_get(path);

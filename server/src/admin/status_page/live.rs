@@ -120,8 +120,8 @@ impl Live {
 
     async fn locks(&self) -> Locks {
         let orders = [Sort::Queue, Sort::Age, Sort::End].map(|sort| Selection::first(sort, LOCKS));
-        let seen = survey(&self.admin, orders, |orders, held| {
-            orders.iter_mut().for_each(|order| order.consider(held));
+        let seen = survey(&self.admin, orders, |orders, now, held| {
+            orders.iter_mut().for_each(|order| order.consider(now, held));
         });
         match seen.await {
             Ok(orders) => {
