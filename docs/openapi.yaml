@@ -558,7 +558,7 @@ components:
       pattern: "^[0-9]{1,20}-[0-9]{1,20}$"
 
     ClientAddress:
-      description: The address of a client. `null` if it is not known, as after a change of the leader
+      description: The address of a client. `null` if it is not known, as of a client that was connected to an earlier leader alone
       type: [string, "null"]
 
     ClientName:

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ticketing_protocol::handshake::{Greeting, encode_response_wanting};
+use ticketing_protocol::handshake::{Greeting, Introduction, encode_response_wanting};
 use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, ServerToClient};
 
 const READ_BYTES: usize = 64 * 1024;
@@ -43,7 +43,7 @@ impl Connection {
         let greeting = Greeting::parse(line).context("reading the greeting")?;
         ensure!(greeting.extension, "the server does not speak extension 1");
         let mut output = Vec::new();
-        encode_response_wanting(b"", greeting.nonce, extensions, "", &mut output);
+        encode_response_wanting(b"", greeting.nonce, extensions, Introduction::default(), &mut output);
         (&stream).write_all(&output)?;
         let mut leader = Vec::new();
         BufReader::new(&stream).read_until(b'\n', &mut leader)?;

@@ -110,7 +110,7 @@ pub(crate) struct Connection {
 
     /// What operators see beside the locks that this command holds [default: ticketing@HOST].
     ///
-    /// About 60 bytes count; with an empty one they see the address alone.
+    /// The first 48 bytes count; with an empty one they see the address alone.
     #[arg(long, value_name = "NAME", env = "TICKETING_CLIENT_NAME", global = true)]
     pub(crate) client_name: Option<String>,
 }

@@ -6,7 +6,7 @@ mod common;
 use std::time::Duration;
 
 use common::{Start as _, bare, ticketing};
-use ticketing_test_support::{Cluster, Raw, Server, Signal, wait_for_queue};
+use ticketing_test_support::{Cluster, PATIENCE, Raw, Server, Signal, wait_for_queue, wait_until};
 
 #[test]
 fn a_place_in_the_queue_survives_the_leader() {
@@ -29,6 +29,37 @@ fn a_place_in_the_queue_survives_the_leader() {
         let run = waiting.finish().expect(0);
         assert_eq!((&*run.stdout, &*run.stderr), ("my turn\n", ""), "{signal:?} {keys}");
         cluster.kill(leader);
+    }
+}
+
+/// Whoever blocks a lock is most likely one that says nothing any more.
+#[test]
+fn the_next_leader_knows_who_holds_a_lock() {
+    let mut cluster = Cluster::start(3, false);
+    let leader = cluster.leader();
+    let fates = [("lives", Signal::CONT), ("hangs", Signal::STOP), ("dies", Signal::KILL)];
+    let holders = fates.map(|(name, _)| {
+        let mut command = bare();
+        command.env("TICKETING_SERVERS", cluster.clients());
+        command.args(["lock", name, "--client-name", name, "--lease", "250", "--", "sleep", "200"]).start()
+    });
+    let show = |node: &Server, key: &str| {
+        bare().run_with(["show", key, "--json", "--admin", &node.admin_addr().to_string()])
+    };
+    for node in cluster.nodes.iter().flatten() {
+        wait_until("all clients", PATIENCE, || node.metric("ticketing_sessions_total") >= Some(3.0));
+    }
+    for (holder, (name, signal)) in holders.iter().zip(fates) {
+        let page = || cluster.node(leader).admin_get(&format!("/locks/{name}"));
+        wait_until("the lease", PATIENCE, || matches!(page(), (200, lock) if !lock.contains("null")));
+        holder.signal(signal);
+    }
+
+    cluster.kill(leader);
+    let next = cluster.node(cluster.leader());
+    for (name, _) in fates {
+        wait_until("the new leader", PATIENCE, || next.admin_get("/locks").0 == 200);
+        assert_eq!(show(next, name).expect(0).json()["client_name"], name);
     }
 }
 

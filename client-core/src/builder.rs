@@ -165,7 +165,7 @@ impl Builder {
     }
 
     /// How this client calls itself to the operators of the servers, who see it beside the locks that it
-    /// holds. About 60 bytes count. Default: program and host, such as `payroll.py@db3`; empty: no name.
+    /// holds. The first 48 bytes count. Default: program and host, such as `payroll.py@db3`; empty: no name.
     ///
     /// ```
     /// let builder = ticketing::TicketBroker::builder().address("locks.internal").client_name("payroll 2");
@@ -223,6 +223,7 @@ impl Builder {
             tls: tls.map_err(Cause::BadTls)?,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(|| client_name::of_this_process().to_owned()),
+            first_owner: (environment.random)(),
             environment,
         };
         let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;

@@ -1,8 +1,8 @@
 //! Greeting, challenge and response: once, after TCP and TLS, before any frame.
 //!
 //! ```text
-//! server  TICKETING/1;domain=<32 hex>;node=<decimal>;run=<8 hex>;ext=1;names=1;self=<host:port> <nonce> LF
-//! client  <43 characters>;ext=1;name=<text> LF
+//! server  TICKETING/1;domain=<32 hex>;node=<decimal>;run=<8 hex>;ext=1;names=1;own=1;self=<host:port> <nonce> LF
+//! client  <43 characters>;ext=1;own=<8 hex>;name=<text> LF
 //! server  its first frame, or after a pause an E frame
 //! ```
 //!
@@ -23,8 +23,8 @@ use crate::limits::{MAX_GREETING_BYTES, MAX_RESPONSE_BYTES};
 /// The greeting word of this version.
 const WORD: &str = "TICKETING/1";
 
-/// The field of a server that shows operators the names of its clients.
-const WANTS_NAMES: &str = ";names=1";
+/// The fields of a server that shows operators who its clients are.
+const WANTS_INTRODUCTIONS: &str = ";names=1;own=1";
 
 /// Length of the base64url text of a SHA-256 digest.
 const DIGEST_CHARS: usize = 43;
@@ -113,12 +113,12 @@ impl<'a> Greeting<'a> {
     }
 
     /// The same, of a server that speaks these extensions, whatever [`extension`](Self::extension)
-    /// says, that names its [run](run()) if it serves alone, and that [wants names](wants_names) or not.
+    /// says, that names its [run](run()) if it serves alone, and that wants an [`Introduction`] or not.
     pub fn encode_offering(
         &self,
         extensions: Extensions,
         run: Option<u32>,
-        wants_names: bool,
+        wants_introductions: bool,
         out: &mut Vec<u8>,
     ) {
         let mut line = String::from(WORD);
@@ -132,8 +132,8 @@ impl<'a> Greeting<'a> {
             line += &format!(";run={run:08x}");
         }
         line += extensions.fields();
-        if wants_names {
-            line += WANTS_NAMES;
+        if wants_introductions {
+            line += WANTS_INTRODUCTIONS;
         }
         if let Some(address) = self.own_address {
             let room = MAX_GREETING_BYTES.saturating_sub(line.len() + ";self=".len() + 1 + self.nonce.len());
@@ -213,22 +213,51 @@ pub fn offered(greeting: &[u8]) -> Extensions {
 /// ```
 #[must_use]
 pub fn run(greeting: &[u8]) -> Option<u32> {
-    let value = fields(greeting).find_map(|field| field.strip_prefix(b"run="))?;
+    fields(greeting).find_map(|field| field.strip_prefix(b"run=")).and_then(hexadecimal)
+}
+
+fn hexadecimal(value: &[u8]) -> Option<u32> {
     // `from_str_radix` would take a sign.
     let digits = std::str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_hexdigit))?;
     u32::from_str_radix(digits, 16).ok()
 }
 
-/// Whether the server shows operators the names of its clients, by a greeting without its LF. Others hear none.
+/// What a client says of itself, for operators. Nothing is decided by it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Introduction<'a> {
+    /// How it calls itself.
+    pub name: Option<&'a str>,
+    /// The [`owner_prefix`] of its first acquire, from whose owner it counts up.
+    pub owner_prefix: Option<u32>,
+}
+
+impl Introduction<'_> {
+    /// What of it a server asks for, by its greeting without the LF.
+    ///
+    /// ```
+    /// use ticketing_protocol::handshake::Introduction;
+    /// let all = Introduction { name: Some("payroll.py@db3"), owner_prefix: Some(42) };
+    /// assert_eq!(all.wanted_by(b"TICKETING/1;ext=1;names=1;own=1 aB3dEf_g"), all);
+    /// assert_eq!(all.wanted_by(b"TICKETING/1;ext=1 aB3dEf_g"), Introduction::default());
+    /// ```
+    #[must_use]
+    pub fn wanted_by(self, greeting: &[u8]) -> Self {
+        let has = |wanted: &[u8]| fields(greeting).any(|field| field == wanted);
+        Self {
+            name: self.name.filter(|_| has(b"names=1")),
+            owner_prefix: self.owner_prefix.filter(|_| has(b"own=1")),
+        }
+    }
+}
+
+/// The upper 32 bits of an owner, which tell its client.
 ///
 /// ```
-/// use ticketing_protocol::handshake::wants_names;
-/// assert!(wants_names(b"TICKETING/1;ext=1;names=1 aB3dEf_g"));
-/// assert!(!wants_names(b"TICKETING/1;ext=1 aB3dEf_g"));
+/// assert_eq!(ticketing_protocol::handshake::owner_prefix(0x2a_0000_0007), 0x2a);
 /// ```
 #[must_use]
-pub fn wants_names(greeting: &[u8]) -> bool {
-    fields(greeting).any(|field| field == b"names=1")
+pub const fn owner_prefix(owner: u64) -> u32 {
+    (owner >> 32) as u32
 }
 
 /// The fields of a greeting behind our own word.
@@ -273,8 +302,8 @@ pub struct Response<'a> {
     pub extension: bool,
     /// All extensions that the client wants.
     pub extensions: Extensions,
-    /// How the client calls itself, for operators: never empty, and without control characters.
-    pub name: Option<&'a str>,
+    /// Who it says it is. A name is never empty, and has no control characters.
+    pub introduction: Introduction<'a>,
 }
 
 impl<'a> Response<'a> {
@@ -296,8 +325,9 @@ impl<'a> Response<'a> {
         let name = fields.clone().find_map(|field| field.strip_prefix(b"name="));
         let name = name.and_then(|name| std::str::from_utf8(name).ok());
         let name = name.filter(|name| !name.is_empty() && !name.chars().any(char::is_control));
-        let extensions = announced(fields);
-        Ok(Self { digest, extension: extensions.has(Extensions::FIRST), extensions, name })
+        let owner_prefix = fields.clone().find_map(|field| field.strip_prefix(b"own=")).and_then(hexadecimal);
+        let (extensions, introduction) = (announced(fields), Introduction { name, owner_prefix });
+        Ok(Self { digest, extension: extensions.has(Extensions::FIRST), extensions, introduction })
     }
 
     /// Whether the response proves the knowledge of `secret`, in a time that
@@ -334,22 +364,25 @@ pub fn digest(secret: &[u8], nonce: &str) -> String {
 /// Appends the client's answer to `out`, LF included.
 pub fn encode_response(secret: &[u8], nonce: &str, extension: bool, out: &mut Vec<u8>) {
     let extensions = if extension { Extensions::FIRST } else { Extensions::NONE };
-    encode_response_wanting(secret, nonce, extensions, "", out);
+    encode_response_wanting(secret, nonce, extensions, Introduction::default(), out);
 }
 
-/// The same, of a client that wants these extensions and calls itself so, if it says a name: only where the server
-/// [wants names](wants_names).
+/// The same, of a client that wants these extensions and introduces itself so.
 ///
 /// Of the name goes what fits; characters that the line cannot have are left out.
 pub fn encode_response_wanting(
     secret: &[u8],
     nonce: &str,
     extensions: Extensions,
-    name: &str,
+    introduction: Introduction<'_>,
     out: &mut Vec<u8>,
 ) {
     const FIELD: &str = ";name=";
     let mut line = digest(secret, nonce) + extensions.fields();
+    if let Some(prefix) = introduction.owner_prefix {
+        line += &format!(";own={prefix:08x}");
+    }
+    let name = introduction.name.unwrap_or_default();
     let room = MAX_RESPONSE_BYTES.saturating_sub(line.len() + FIELD.len());
     let mut said = String::new();
     for character in name.chars().filter(|&character| !character.is_control() && character != ';') {
@@ -451,16 +484,18 @@ mod tests {
     fn a_name_is_said_as_far_as_it_fits() {
         let said = |name: &str| {
             let mut line = Vec::new();
-            encode_response_wanting(b"", "n", Extensions::ALL, name, &mut line);
+            let introduction = Introduction { name: Some(name), owner_prefix: Some(42) };
+            encode_response_wanting(b"", "n", Extensions::ALL, introduction, &mut line);
             let line = line.strip_suffix(b"\n").unwrap();
             let response = Response::parse(line).unwrap();
             assert!(response.proves(b"", "n") && response.extensions == Extensions::ALL);
-            response.name.map(str::to_owned)
+            assert_eq!(response.introduction.owner_prefix, Some(42));
+            response.introduction.name.map(str::to_owned)
         };
         assert_eq!(said("").as_deref(), None);
         assert_eq!(said("\n;\u{1b}").as_deref(), None);
         assert_eq!(said("a;b\nc d@\u{fc}").as_deref(), Some("abc d@\u{fc}"));
-        assert_eq!(said(&"\u{fc}".repeat(100)), Some("\u{fc}".repeat(30)));
+        assert_eq!(said(&"\u{fc}".repeat(100)), Some("\u{fc}".repeat(24)));
     }
 
     #[test]
@@ -473,10 +508,13 @@ mod tests {
         for bad in [text("x"), text("=;ext=1"), good.as_bytes()[..42].to_vec(), Vec::new()] {
             assert_eq!(Response::parse(&bad), Err(BadHandshake::BadResponse));
         }
-        let name = |tail: &str| Response::parse(&text(tail)).unwrap().name.map(str::to_owned);
+        let name = |tail: &str| Response::parse(&text(tail)).unwrap().introduction.name.map(str::to_owned);
         assert_eq!(name(";ext=1;name=payroll.py@db3").as_deref(), Some("payroll.py@db3"));
         for none in ["", ";name=", ";name=a\u{1b}[31m", ";names=x"] {
             assert_eq!(name(none), None, "{none:?}");
+        }
+        for none in ["", ";own=", ";own=+2a", ";own=x", ";own=100000000"] {
+            assert_eq!(Response::parse(&text(none)).unwrap().introduction.owner_prefix, None, "{none:?}");
         }
         let long = text(&format!(";{}", "x".repeat(85)));
         assert_eq!(Response::parse(&long), Err(BadHandshake::TooLong { max: 128 }));

@@ -20,8 +20,8 @@ pub(crate) fn channel() -> (mpsc::Sender<ExpiredLease>, mpsc::Receiver<ExpiredLe
 
 /// Until the driver has ended.
 pub(crate) async fn tell(mut leases: mpsc::Receiver<ExpiredLease>, shared: Arc<Shared>) {
-    while let Some(ExpiredLease { key, token, connection, held_secs }) = leases.recv().await {
-        let client = connection.and_then(|connection| shared.addresses.of(connection));
+    while let Some(ExpiredLease { key, owner, token, connection, held_secs }) = leases.recv().await {
+        let client = shared.addresses.of(connection, owner);
         let address =
             client.as_ref().map_or_else(|| "unknown".to_owned(), |client| client.address.to_string());
         let name = client.and_then(|client| client.name).unwrap_or_default();

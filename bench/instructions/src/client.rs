@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use ticketing_protocol::handshake::{Greeting, encode_response_wanting};
+use ticketing_protocol::handshake::{Greeting, Introduction, encode_response_wanting};
 use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, ServerToClient};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -25,7 +25,13 @@ impl Client {
         stream.read_until(b'\n', &mut line).await?;
         let greeting = Greeting::parse(line.strip_suffix(b"\n").context("no greeting came")?)?;
         let mut response = Vec::new();
-        encode_response_wanting(b"", greeting.nonce, Extensions::PLACES, "", &mut response);
+        encode_response_wanting(
+            b"",
+            greeting.nonce,
+            Extensions::PLACES,
+            Introduction::default(),
+            &mut response,
+        );
         stream.get_mut().write_all(&response).await?;
         line.clear();
         stream.read_until(b'\n', &mut line).await?;

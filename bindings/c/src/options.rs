@@ -55,7 +55,7 @@ pub struct BrokerOptions {
     pub max_pending: usize,
     /// Whether to dial these addresses alone. 0: a leader that a server names is dialled too.
     pub only_configured: c_int,
-    /// What operators see beside the locks that this broker holds; about 60 bytes count. NULL:
+    /// What operators see beside the locks that this broker holds; the first 48 bytes count. NULL:
     /// program and host, such as "payroll@db3". Empty: no name.
     pub client_name: *const c_char,
     /// The secret shared with the servers. NULL: none.

@@ -30,7 +30,7 @@
  *   refused. Default: 16,384.
  * @property {boolean | undefined} [onlyConfigured] Dial only the addresses in `addrs`. By default a server may name
  *   another one as the leader, which is dialled too.
- * @property {string | undefined} [clientName] What operators see beside the locks that this broker holds; about 60 bytes
+ * @property {string | undefined} [clientName] What operators see beside the locks that this broker holds; the first 48 bytes
  *   count. Default: program and host, such as `payroll.js@db3`; empty: no name.
  * @property {string | Uint8Array | undefined} [token] The older name of `secret`. Give one of the two.
  */

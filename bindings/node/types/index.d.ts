@@ -162,7 +162,7 @@ export type BrokerOptions = {
      */
     onlyConfigured?: boolean | undefined;
     /**
-     * What operators see beside the locks that this broker holds; about 60 bytes
+     * What operators see beside the locks that this broker holds; the first 48 bytes
      * count. Default: program and host, such as `payroll.js@db3`; empty: no name.
      */
     clientName?: string | undefined;

@@ -26,7 +26,7 @@ pub struct BrokerSettings {
     /// Dials these addresses alone. By default a leader that a server names is dialled too.
     #[uniffi(default = false)]
     pub only_configured: bool,
-    /// What operators see beside the locks that this broker holds; about 60 bytes count. Default:
+    /// What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
     /// program and host, such as `payroll.rb@db3`; empty: no name.
     #[uniffi(default = None)]
     pub client_name: Option<String>,

@@ -41,9 +41,7 @@ pub(crate) enum NoSession {
 impl Shared {
     pub(crate) fn new(runtime: Handle, config: Config, directory: Directory, quotas: Quotas) -> Self {
         Self {
-            // A random start and then one after the other: unique here for
-            // ever, and among all clients as far as 64 bits go.
-            next_owner: AtomicU64::new((config.environment.random)()),
+            next_owner: AtomicU64::new(config.first_owner),
             directory,
             config,
             held: Held::default(),

@@ -77,6 +77,7 @@ fn shared_with(addresses: &[&str]) -> Arc<Shared> {
         tls: None,
         expected_domain: None,
         client_name: String::new(),
+        first_owner: 0,
         environment,
     };
     let directory = Directory::new(addresses.iter().map(|&address| address.into()), false);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use ticketing_protocol::handshake::Domain;
+use ticketing_protocol::handshake::{Domain, Introduction, owner_prefix};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -37,6 +37,9 @@ pub(crate) struct Config {
     pub(crate) expected_domain: Option<Domain>,
     /// How this client calls itself; empty: not at all.
     pub(crate) client_name: String,
+    /// Of its first acquire. A random start and then one after the other: unique here for ever, and
+    /// among all clients as far as 64 bits go.
+    pub(crate) first_owner: u64,
     pub(crate) environment: Environment,
 }
 
@@ -59,24 +62,28 @@ pub(crate) async fn connect(
     stage: &watch::Sender<Stage>,
 ) -> Result<(Stream, Greeted, Vec<u8>), ConnectionError> {
     let deadline = Instant::now() + CONNECT_TIMEOUT;
+    let introduction = Introduction {
+        name: Some(&config.client_name),
+        owner_prefix: Some(owner_prefix(config.first_owner)),
+    };
     let opening = async {
         if let Some(connect) = config.environment.connect {
             let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
             let (greeted, rest) =
-                handshake(&mut stream, (&config.secret, &config.client_name), expected, stage).await?;
+                handshake(&mut stream, (&config.secret, introduction), expected, stage).await?;
             return Ok((Stream::Simulated(stream), greeted, rest));
         }
         let tcp = dial(address, deadline).await?;
         let Some(tls) = &config.tls else {
             let mut tcp = tcp;
             let (greeted, rest) =
-                handshake(&mut tcp, (&config.secret, &config.client_name), expected, stage).await?;
+                handshake(&mut tcp, (&config.secret, introduction), expected, stage).await?;
             return Ok((Stream::Plain(tcp), greeted, rest));
         };
         stage.send_replace(Stage::Tls);
         let mut stream = Box::new(tls.connect(&address.host, Unvectored(tcp)).await.map_err(tls_error)?);
         let (greeted, rest) =
-            handshake(&mut *stream, (&config.secret, &config.client_name), expected, stage).await?;
+            handshake(&mut *stream, (&config.secret, introduction), expected, stage).await?;
         Ok((Stream::Tls(stream), greeted, rest))
     };
     match timeout_at(deadline, opening).await {

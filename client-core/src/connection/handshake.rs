@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ticketing_inputs::invisible;
 use ticketing_protocol::Extensions;
-use ticketing_protocol::handshake::{Domain, Greeting, encode_response_wanting, offered, run, wants_names};
+use ticketing_protocol::handshake::{Domain, Greeting, Introduction, encode_response_wanting, offered, run};
 use ticketing_protocol::limits::{FIRST_FRAME_PATIENCE, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ pub(crate) struct Greeted {
 /// with a server that sends no first frame.
 pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
-    (secret, name): (&Secret, &str),
+    (secret, introduction): (&Secret, Introduction<'_>),
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
 ) -> Result<(Greeted, Vec<u8>), ConnectionError> {
@@ -60,8 +60,14 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         return Err(ConnectionError::WrongDomain { expected, found: greeted.domain.into() });
     }
     let mut response = Vec::new();
-    let name = if wants_names(line) { name } else { "" };
-    encode_response_wanting(secret.as_bytes(), greeting.nonce, greeted.extensions, name, &mut response);
+    let introduction = introduction.wanted_by(line);
+    encode_response_wanting(
+        secret.as_bytes(),
+        greeting.nonce,
+        greeted.extensions,
+        introduction,
+        &mut response,
+    );
     socket.write_all(&response).await.map_err(ConnectionError::Io)?;
     socket.flush().await.map_err(ConnectionError::Io)?;
     bytes.drain(..=end);

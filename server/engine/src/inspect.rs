@@ -52,6 +52,7 @@ impl Engine {
         {
             self.expired.push(ExpiredLease {
                 key: (&*lock.key).into(),
+                owner: lock.owner,
                 token: lock.token,
                 connection: known(lock.connection),
                 held_secs: seconds(now).saturating_sub(lock.held_since),

@@ -376,6 +376,8 @@ pub enum Effect<'a> {
 pub struct ExpiredLease {
     /// The lock's name.
     pub key: Box<[u8]>,
+    /// Owner of the acquire.
+    pub owner: u64,
     /// The fencing token under which it was held.
     pub token: u64,
     /// The connection that it was granted to, if that was here.

@@ -74,10 +74,11 @@ async fn show(
         (StatusCode::NOT_FOUND, told)
     })?;
     let waiting = |Waiting { owner, connection, left }: &Waiting| {
+        let (client, client_name) = admin.client(*connection, *owner);
         json!({
             "owner": owner.to_string(),
-            "client": admin.client(*connection),
-            "client_name": admin.client_name(*connection),
+            "client": client,
+            "client_name": client_name,
             "wait_left_seconds": seconds(*left),
         })
     };
@@ -112,11 +113,14 @@ async fn release(
     }
     let legal = Key::new(&key).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
     let wanted = key.clone();
-    let holder = look(&admin, move |now, engine| engine.held_key(now, wanted.as_bytes())?.connection);
+    let holder = look(&admin, move |now, engine| {
+        engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
+    });
     let holder = holder.await.ok().flatten();
     match ask_to_release(&admin, legal, token).await {
         Some(b'R') => {
-            let (client, client_name) = (admin.client(holder), admin.client_name(holder));
+            let (client, client_name) =
+                holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
             let (holder, name) = (client.as_deref(), client_name.as_deref());
             warn!(key, token, holder, name, reason, by = %caller.from, "an operator has released a lock");
             let (at_ms, token, reason) =

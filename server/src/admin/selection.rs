@@ -111,13 +111,14 @@ impl Seen {
     }
 
     pub(crate) fn json(&self, admin: &Admin) -> Value {
+        let (client, client_name) = admin.client(self.connection, self.owner);
         json!({
             "key": String::from_utf8_lossy(&self.key),
             // As text: JSON readers lose digits of such numbers.
             "token": self.token.to_string(),
             "owner": self.owner.to_string(),
-            "client": admin.client(self.connection),
-            "client_name": admin.client_name(self.connection),
+            "client": client,
+            "client_name": client_name,
             "held_seconds": self.held_secs,
             "lease_left_seconds": self.left.map(seconds),
             "waiters": self.waiters,

@@ -59,14 +59,14 @@ impl Admin {
         status.filter(|_| self.has_peers).map(|status| Members::of(status, &self.lateness))
     }
 
-    /// Where the client of a connection is, or was.
-    pub(crate) fn client(&self, connection: Option<ConnId>) -> Option<String> {
-        Some(self.shared.addresses.of(connection?)?.address.to_string())
-    }
-
-    /// How the client of a connection calls itself, if it does.
-    pub(crate) fn client_name(&self, connection: Option<ConnId>) -> Option<Box<str>> {
-        self.shared.addresses.of(connection?)?.name
+    /// Address and name of the client of an acquire, as far as they are known.
+    pub(crate) fn client(
+        &self,
+        connection: Option<ConnId>,
+        owner: u64,
+    ) -> (Option<String>, Option<Box<str>>) {
+        let client = self.shared.addresses.of(connection, owner);
+        client.map_or((None, None), |client| (Some(client.address.to_string()), client.name))
     }
 
     /// What the driver last said; of the locks, what is in this node's own table while it

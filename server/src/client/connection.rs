@@ -113,7 +113,8 @@ pub(crate) async fn serve_stream<S: Transport>(
             shared.counters.authenticated.add(1);
             let mailbox = Arc::new(Mailbox::new(shared.next_conn(), authenticated.extensions));
             debug!(%peer, conn = mailbox.id.0, extensions = ?authenticated.extensions, "a session begins");
-            let client = Client { address: peer, name: authenticated.name };
+            let client =
+                Client { address: peer, name: authenticated.name, owner_prefix: authenticated.owner_prefix };
             // In a box, as nobody needs them before the end.
             let guards = Box::new((shared.addresses.opened(mailbox.id, client), counted));
             let stopping = reached(&shared.phase, Phase::Ending);

@@ -2,7 +2,7 @@
 
 use ticketing_cluster::NodeId;
 use ticketing_protocol::Extensions;
-use ticketing_protocol::handshake::{Domain, Greeting, Response, nonce};
+use ticketing_protocol::handshake::{Domain, Greeting, Introduction, Response, nonce};
 use ticketing_protocol::limits::MAX_RESPONSE_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
@@ -16,6 +16,8 @@ pub(crate) struct Authenticated {
     pub(crate) extensions: Extensions,
     /// How it calls itself.
     pub(crate) name: Option<Box<str>>,
+    /// With what the owners of its acquires begin.
+    pub(crate) owner_prefix: Option<u32>,
     /// What came behind its answer.
     pub(crate) pipelined: Vec<u8>,
 }
@@ -69,8 +71,9 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
         return Err(HandshakeError::Wrong);
     }
     let extensions = response.extensions.common(offered);
-    let (name, pipelined) = (response.name.map(Into::into), pipelined.to_vec());
-    Ok(Box::new(Authenticated { extensions, name, pipelined }))
+    let Introduction { name, owner_prefix } = response.introduction;
+    let (name, pipelined) = (name.map(Into::into), pipelined.to_vec());
+    Ok(Box::new(Authenticated { extensions, name, owner_prefix, pipelined }))
 }
 
 /// A line that is being read, and perhaps something behind it.

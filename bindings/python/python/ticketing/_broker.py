@@ -37,7 +37,7 @@ class TicketBroker:
     `max_pending` acquires, and as many releases, are refused. A leader that a server names is dialled too, unless
     `only_configured` is set.
 
-    `client_name` is what operators see beside the locks that this broker holds; about 60 bytes count. By default it is
+    `client_name` is what operators see beside the locks that this broker holds; the first 48 bytes count. By default it is
     program and host, such as `payroll.py@db3`; an empty one says nothing.
 
     Raises `TicketInvalidInput` for settings that make no sense, and

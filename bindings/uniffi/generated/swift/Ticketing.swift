@@ -2322,7 +2322,7 @@ public struct BrokerSettings: Equatable, Hashable {
      */
     public var onlyConfigured: Bool
     /**
-     * What operators see beside the locks that this broker holds; about 60 bytes count. Default:
+     * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
      * program and host, such as `payroll.rb@db3`; empty: no name.
      */
     public var clientName: String?
@@ -2354,7 +2354,7 @@ public struct BrokerSettings: Equatable, Hashable {
          * Dials these addresses alone. By default a leader that a server names is dialled too.
          */onlyConfigured: Bool = false, 
         /**
-         * What operators see beside the locks that this broker holds; about 60 bytes count. Default:
+         * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
          * program and host, such as `payroll.rb@db3`; empty: no name.
          */clientName: String? = nil, 
         /**

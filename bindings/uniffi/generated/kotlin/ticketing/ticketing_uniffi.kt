@@ -4226,7 +4226,7 @@ data class BrokerSettings (
     var `onlyConfigured`: kotlin.Boolean = false 
     , 
     /**
-     * What operators see beside the locks that this broker holds; about 60 bytes count. Default:
+     * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
      * program and host, such as `payroll.rb@db3`; empty: no name.
      */
     var `clientName`: kotlin.String? = null 

@@ -29,7 +29,7 @@ module Ticketing
     # +expect_domain+:: the one fencing domain to talk to: 32 hexadecimal digits.
     # +max_pending+:: how many acquires, and how many releases, may be pending: 16,384.
     # +only_configured+:: dial these addresses alone; by default a leader that a server names is dialled too.
-    # +client_name+:: what operators see beside the locks that this broker holds; about 60 bytes count. By default
+    # +client_name+:: what operators see beside the locks that this broker holds; the first 48 bytes count. By default
     #                 program and host, such as +payroll.rb@db3+; an empty one says nothing.
     # +token+:: the older name of +secret+; give one of the two.
     def initialize(*addresses, secret: nil, tls: nil, expect_domain: nil, max_pending: nil, only_configured: false,
