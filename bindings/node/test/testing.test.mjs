@@ -18,6 +18,8 @@ async function serves(address) {
     await once(socket, 'connect');
     return true;
   } catch (error) {
+    // It still listened when it was asked, and closed before it took the connection.
+    if (error.code === 'ECONNRESET') return true;
     assert.equal(error.code, 'ECONNREFUSED');
     return false;
   } finally {

@@ -25,9 +25,13 @@ def program(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def serves(address: str) -> bool:
     host, _, port = address.rpartition(":")
-    with suppress(ConnectionRefusedError), socket.create_connection((host, int(port)), PATIENCE):
-        return True
-    return False
+    try:
+        # A reset: it still listened when it was asked, and closed before it took the connection.
+        with suppress(ConnectionResetError):
+            socket.create_connection((host, int(port)), PATIENCE).close()
+    except ConnectionRefusedError:
+        return False
+    return True
 
 
 def run_pytest(project: Path, *options: str, **files: str) -> subprocess.CompletedProcess[str]:
