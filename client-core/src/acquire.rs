@@ -175,13 +175,12 @@ impl Acquire {
             return Ok(());
         }
         let shared = &self.lifeline.0;
-        let turn = shared.next_turn();
         let handle = {
             let route = shared.directory.route();
             if route.phase > Phase::Open {
                 return Err(Cause::Closed);
             }
-            route.pick(turn).cloned()
+            route.pick(shared.next_turn(&route)).cloned()
         };
         match handle {
             Some(handle) => self.submit(handle),
@@ -226,7 +225,7 @@ impl Acquire {
             shared.pause(pause).await;
             let turns = Arc::clone(&shared);
             let choose = move |route: &Route| {
-                let handle = route.pick(turns.next_turn());
+                let handle = route.pick(turns.next_turn(route));
                 handle.filter(|_| any || route.leads).cloned()
             };
             shared.session(until, Phase::Open, choose).await

@@ -137,7 +137,7 @@ impl Tries {
         self.step = Step::Wait(Box::pin(async move {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
-            shared.session(until, last_phase, |route| route.pick(chooser.next_turn()).cloned()).await
+            shared.session(until, last_phase, |route| route.pick(chooser.next_turn(route)).cloned()).await
         }));
     }
 

@@ -66,7 +66,7 @@ impl Uncertain {
         let until = shared.now().saturating_add(nanos(timeout));
         while shared.now() < until {
             let choose = |route: &Route| {
-                let handle = route.pick_but(shared.next_turn(), self.asked.as_ref());
+                let handle = route.pick_but(shared.next_turn(route), self.asked.as_ref());
                 handle.filter(|_| route.leads).cloned()
             };
             let handle = match Arc::clone(shared).session(until, Phase::Open, choose).await {

@@ -51,7 +51,7 @@ pub(crate) async fn run(address: SocketAddr, tasks: u64, cycles: u64) -> Result<
 
 async fn repeat(connections: Vec<Connection>, task: usize, cycles: u64) -> Result<Latencies> {
     let mut latencies = Latencies::new()?;
-    // Round-robin, as the product spreads its acquires; a release goes where its acquire went.
+    // Half of the tasks share each write, as the product's do; a release goes where its acquire went.
     for connection in connections.iter().cycle().skip(task % CONNECTIONS).take(usize::try_from(cycles)?) {
         let started = Instant::now();
         round_trip(connection, ACQUIRE).await?;

@@ -176,6 +176,7 @@ impl<S: Socket> Driver<S> {
         if self.queue.poll_recv_many(cx, &mut self.batch, BATCH).is_pending() {
             return Ok(false);
         }
+        self.shared.rotation.end_turn();
         let mut stop = false;
         for command in self.batch.drain(..) {
             match command {

@@ -30,6 +30,7 @@ mod hints;
 mod home;
 mod keeper;
 mod leader;
+mod rotation;
 mod shared;
 mod supervise;
 #[cfg(test)]

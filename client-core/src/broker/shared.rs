@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -10,6 +10,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, Sleep};
 
 use super::directory::{Directory, Phase, Route};
+use super::rotation::Rotation;
 use crate::connection::{Config, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::held::Held;
@@ -24,7 +25,7 @@ pub(crate) struct Shared {
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
     next_owner: AtomicU64,
-    turn: AtomicUsize,
+    pub(super) rotation: Rotation,
 }
 
 /// Why there is no session to ask.
@@ -47,7 +48,7 @@ impl Shared {
             held: Held::default(),
             runtime,
             quotas: Arc::new(quotas),
-            turn: AtomicUsize::new(0),
+            rotation: Rotation::default(),
         }
     }
 
@@ -65,13 +66,14 @@ impl Shared {
         self.next_owner.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn next_turn(&self) -> usize {
-        self.turn.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn next_turn(&self, route: &Route) -> usize {
+        self.rotation.next(route.leads)
     }
 
     /// A session to ask, by turns.
     pub(crate) fn pick(&self) -> Option<Arc<SessionHandle>> {
-        self.directory.route().pick(self.next_turn()).cloned()
+        let route = self.directory.route();
+        route.pick(self.next_turn(&route)).cloned()
     }
 
     /// Waits until `choose` finds a session, up to `until`. Once the broker is

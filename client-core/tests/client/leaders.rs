@@ -16,17 +16,27 @@ fn is_open(broker: &TicketBroker, connection: usize) -> bool {
 async fn requests_take_turns_over_sessions_that_lead() {
     let server = Scripted::bind().await;
     let broker = TicketBroker::connect([&server.address]).unwrap();
-    let mut peers = [server.accept_leading().await, server.accept_leading().await];
+    let first = server.accept_leading().await;
+    wait_until("one is open", || is_open(&broker, 0) || is_open(&broker, 1)).await;
+    let is_second = is_open(&broker, 1);
+    let mut peers = [first, server.accept_leading().await];
+    peers.rotate_left(is_second.into());
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    let acquires = (0..6).map(|_| tokio::spawn(broker.acquire("k", secs(5), secs(5)))).collect::<Vec<_>>();
-    for peer in &mut peers {
-        for _ in 0..3 {
-            let owner = peer.next_acquire().await;
-            peer.busy(owner, "k").await;
+    // What is asked for together leaves together, and in its order; a crowd is spread over both.
+    for shares in [[1, 0], [0, 1], [6, 0], [0, 6], [32, 32]] {
+        let acquires =
+            (0..shares.iter().sum()).map(|_| broker.acquire("k", secs(5), secs(5))).collect::<Vec<_>>();
+        let mut owners = acquires.iter().map(ticketing::Acquire::owner).collect::<Vec<_>>().into_iter();
+        let acquires = acquires.into_iter().map(tokio::spawn).collect::<Vec<_>>();
+        for (peer, share) in peers.iter_mut().zip(shares) {
+            for owner in owners.by_ref().take(share) {
+                assert_eq!(peer.next_acquire().await, owner, "{shares:?}");
+                peer.busy(owner, "k").await;
+            }
         }
-    }
-    for acquire in acquires {
-        assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
+        for acquire in acquires {
+            assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
+        }
     }
 }
 
