@@ -24,6 +24,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod batch;
 mod intake;
 mod locks;
 
@@ -34,8 +35,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::thread::{self, JoinHandle, ThreadId};
 
+use futures_util::FutureExt as _;
 use tokio::task::AbortHandle;
 
+pub use self::batch::after_batch;
 use self::intake::{Intake, Ring};
 pub use self::locks::Locks;
 use crate::broker::{Phase, Shared};
@@ -277,11 +280,8 @@ where
     F: Future<Output: Send> + Send + 'static,
     D: FnOnce(Option<F::Output>) + Send + 'static,
 {
-    let task = tokio::spawn(async move {
-        let outcome = future.await;
-        told.tell(Some(outcome));
-    });
-    task.abort_handle()
+    // An async block would have room for the future twice, and all of it is copied several times.
+    tokio::spawn(future.map(move |outcome| told.tell(Some(outcome)))).abort_handle()
 }
 
 impl Submission {

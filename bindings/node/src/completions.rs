@@ -5,12 +5,13 @@
 //! waits for the other.
 
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use napi::bindgen_prelude::{Array, BigUint64ArraySlice, Env, Function};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Status, check_status, sys};
 use ticketing::Domain;
+use ticketing::embed::after_batch;
 
 use crate::outcome::{Facts, Outcome};
 
@@ -22,7 +23,7 @@ type Bell = ThreadsafeFunction<(), (), (), Status, false, true, 1>;
 pub(crate) struct Completions {
     queue: Mutex<Queue>,
     /// Until nobody is to be told anything any more: it is a handle that Node counts as open.
-    bell: Mutex<Option<Bell>>,
+    bell: Arc<Mutex<Option<Bell>>>,
 }
 
 /// Outcomes as JavaScript reads them, without a call for each: a record of numbers, and for the
@@ -62,7 +63,7 @@ impl Completions {
     pub(crate) fn new(deliver: &Function<'_, (), ()>) -> napi::Result<Self> {
         let bell = deliver.build_threadsafe_function::<()>();
         let bell = bell.callee_handled::<false>().weak::<true>().max_queue_size::<1>().build()?;
-        Ok(Self { queue: Mutex::default(), bell: Mutex::new(Some(bell)) })
+        Ok(Self { queue: Mutex::default(), bell: Arc::new(Mutex::new(Some(bell))) })
     }
 
     /// Brings what a call came to.
@@ -76,9 +77,14 @@ impl Completions {
             }
             was_empty
         };
-        if was_empty && let Some(bell) = &*lock(&self.bell) {
-            // It fails if it has been rung already, or if nobody is there any more.
-            bell.call((), ThreadsafeFunctionCallMode::NonBlocking);
+        if was_empty {
+            let bell = Arc::clone(&self.bell);
+            after_batch(move || {
+                if let Some(bell) = &*lock(&bell) {
+                    // It fails if it has been rung already, or if nobody is there any more.
+                    bell.call((), ThreadsafeFunctionCallMode::NonBlocking);
+                }
+            });
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ticketing::embed::Locks;
+use ticketing::embed::{Locks, after_batch};
 use ticketing::{Place, Ticket, TicketError, Tickets, Verdict};
 
 use crate::process::{Own, SharedBroker};
@@ -204,7 +204,7 @@ impl Queue {
     }
 
     /// Brings a call that has ended. Gives it back if nobody will look.
-    fn push(&self, number: u64, slot: Arc<Slot>) -> Result<(), Arc<Slot>> {
+    fn push(self: &Arc<Self>, number: u64, slot: Arc<Slot>) -> Result<(), Arc<Slot>> {
         let was_empty = match &mut *self.ended() {
             None => return Err(slot),
             Some(ended) => {
@@ -213,8 +213,9 @@ impl Queue {
             }
         };
         if was_empty {
+            let queue = Arc::clone(self);
             // The one way to fail is a pipe that is full, and then it has rung.
-            let _ = (&self.bell).write(&[1]);
+            after_batch(move || drop((&queue.bell).write(&[1])));
         }
         Ok(())
     }

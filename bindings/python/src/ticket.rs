@@ -29,8 +29,7 @@ pub(crate) struct Held {
     /// Name and fencing token of each, where there are several.
     #[pyo3(get)]
     tokens: Vec<(String, u64)>,
-    #[pyo3(get)]
-    domain: Option<String>,
+    domain: Option<Domain>,
     locks: Own<Mutex<Option<Locks>>>,
     broker: SharedBroker,
 }
@@ -48,15 +47,15 @@ pub(crate) enum Kept {
 impl Held {
     pub(crate) fn new(broker: SharedBroker, locks: Locks) -> Self {
         let tokens = locks.tickets().iter().map(|ticket| (ticket.key().to_owned(), ticket.token()));
-        let tokens: Vec<_> = tokens.collect();
-        let (key, token) = tokens.first().cloned().unwrap_or_default();
-        let (owner, tokens) = locks.one().map_or((0, tokens), |ticket| (ticket.owner(), Vec::new()));
+        let (key, token) = tokens.clone().next().unwrap_or_default();
+        let (owner, tokens) =
+            locks.one().map_or_else(|| (0, tokens.collect()), |ticket| (ticket.owner(), Vec::new()));
         Self {
             key,
             token,
             owner,
             tokens,
-            domain: locks.domain().map(|domain| domain.to_string()),
+            domain: locks.domain(),
             locks: Own::new(Mutex::new(Some(locks))),
             broker,
         }
@@ -82,6 +81,11 @@ impl Held {
 
 #[pymethods]
 impl Held {
+    #[getter]
+    fn domain(&self) -> Option<String> {
+        self.domain.map(|domain| domain.to_string())
+    }
+
     /// Whether it is still to be released, here.
     fn is_here(&self) -> bool {
         self.locks().is_some_and(|locks| locks.is_some())

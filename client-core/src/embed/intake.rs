@@ -11,7 +11,7 @@ use tokio::time::timeout;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// So many jobs are worth a system call.
-const MANY: usize = 16;
+const MANY: usize = 32;
 
 /// When the thread hears of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -111,10 +111,11 @@ impl Locks {
     ///
     /// # Errors
     /// As there.
-    pub async fn release(self) -> Result<(), TicketError> {
+    pub fn release(self) -> impl Future<Output = Result<(), TicketError>> + Send {
         match self.0 {
-            Held::One(ticket) => ticket.release().await,
-            Held::All(tickets) => tickets.release().await,
+            Held::One(ticket) => Either::Left(ticket.release()),
+            // In a box, or the release of one lock would be as large.
+            Held::All(tickets) => Either::Right(Box::pin(tickets.release())),
         }
     }
 

@@ -1,0 +1,60 @@
+//! Wakes an event loop once for all that one read has answered.
+
+use tokio::runtime::Handle;
+
+/// Calls `wake` when the submissions that can end now have ended; at once, unless this is a broker's
+/// thread. It is called exactly once, also if that thread ends.
+///
+/// An event loop that is woken for the first outcome takes that one alone, and must be woken again.
+///
+/// ```
+/// let (ring, rung) = std::sync::mpsc::channel();
+/// ticketing::embed::after_batch(move || _ = ring.send(()));
+/// assert!(rung.try_recv().is_ok());
+/// ```
+pub fn after_batch(wake: impl FnOnce() + Send + 'static) {
+    let wake = OnDrop(Some(wake));
+    if let Ok(runtime) = Handle::try_current() {
+        // Behind all tasks that are ready.
+        runtime.spawn(async move { drop(wake) });
+    }
+}
+
+struct OnDrop<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        if let Some(call) = self.0.take() {
+            call();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    #[test]
+    fn it_wakes_behind_what_is_ready_and_when_the_thread_ends() {
+        let (tell, told) = mpsc::channel();
+        let say = |what: &'static str| {
+            let tell = tell.clone();
+            move || tell.send(what).unwrap()
+        };
+        let runtime = Builder::new_current_thread().build().unwrap();
+        runtime.block_on(async {
+            let ready = say("ready");
+            tokio::spawn(async move { ready() });
+            after_batch(say("woken"));
+            tokio::spawn(async {}).await.unwrap();
+            after_batch(say("at the end"));
+        });
+        assert_eq!(told.try_iter().collect::<Vec<_>>(), ["ready", "woken"]);
+        drop(runtime);
+        assert_eq!(told.try_iter().collect::<Vec<_>>(), ["at the end"]);
+    }
+}
