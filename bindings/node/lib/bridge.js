@@ -15,6 +15,7 @@
  */
 
 const { TicketClosed, errorOf, fail } = require('./errors.js');
+const { Forgotten } = require('./forgotten.js');
 const { Kept } = require('./kept.js');
 const { nameOf } = require('./names.js');
 const native = require('./native.js');
@@ -25,15 +26,11 @@ const { warn } = require('./warnings.js');
 // outcomes refer to it.
 const busy = new Set();
 
-// One for all brokers: one of a broker that is collected together with its tickets would never say so.
-/** @type {FinalizationRegistry<{ bridge: Bridge, keys: string | readonly string[], held: Held }>} */
-const forgotten = new FinalizationRegistry(({ bridge, keys, held }) => bridge.lose(keys, held));
-
 // Not queueMicrotask, which tests with fake timers replace.
 const endOfTurn = Promise.resolve();
 
 // So many begin at once, though the turn goes on: broker and server work on them meanwhile.
-const BURST = 16;
+const BURST = 32;
 
 // src/submissions.rs says what these are.
 const SUBMISSION = 6;
@@ -44,6 +41,7 @@ const OVER = 'its lease is over, or about to end, and is not renewed any more';
 
 class Bridge {
   #core;
+  #forgotten = new Forgotten(this);
   /** @type {any[]} */
   #calls = [];
   #numbers = 0;
@@ -146,7 +144,7 @@ class Bridge {
    * @type {(ticket: Holding, keys: string | readonly string[], held: Held) => void}
    */
   watch(ticket, keys, held) {
-    forgotten.register(ticket, { bridge: this, keys, held }, ticket);
+    this.#forgotten.watch(ticket, keys, held);
   }
 
   /**
@@ -245,7 +243,7 @@ class Bridge {
   // Its holder gives the ticket back, or hands its lock on.
   /** @type {(ticket: Holding, held: Held) => void} */
   #letGo(ticket, held) {
-    forgotten.unregister(ticket);
+    this.#forgotten.unwatch(ticket, held);
     if (this.#kept.size === 0) return;
     const kept = this.#unkeep(held.token);
     // This thread may have been too busy to hear of it.

@@ -19,30 +19,32 @@ const [HELD, HELD_IN_A_DOMAIN, MORE, LOST] = [1, 2, 3, 4];
  * @property {bigint} [lost] The token of that lock.
  */
 
-/** @type {(batch: [BigUint64Array, ...any[]]) => Generator<Outcome, void>} */
-function* read(batch) {
+/** @type {(batch: [BigUint64Array, ...any[]]) => Outcome[]} */
+function read(batch) {
   const records = batch[0];
   const numbers = new Float64Array(records.buffer);
+  const outcomes = [];
   let next = 1;
   for (let at = 0; at < numbers.length; at += RECORD) {
-    /** @type {any} */
-    const number = numbers[at];
+    // As an integer it is a quicker index.
+    const number = /** @type {number} */ (numbers[at]) >>> 0;
     switch (numbers[at + 1]) {
       case HELD:
       case HELD_IN_A_DOMAIN:
-        yield { number, value: new Held(number, records, at) };
+        outcomes.push({ number, value: new Held(number, records, at) });
         break;
       case MORE:
-        yield { number, failure: batch[next], value: batch[next + 1] };
+        outcomes.push({ number, failure: batch[next], value: batch[next + 1] });
         next += 2;
         break;
       case LOST:
-        yield { number, lost: /** @type {bigint} */ (records[at + 2]) };
+        outcomes.push({ number, lost: /** @type {bigint} */ (records[at + 2]) });
         break;
       default:
-        yield { number };
+        outcomes.push({ number });
     }
   }
+  return outcomes;
 }
 
 /** A ticket that the addon keeps under a number, and what it says of itself, also when it is over. */

@@ -173,6 +173,23 @@ test('it can be loaded again and again', async (t) => {
   }
 });
 
+test('of a crowd of tickets only those are given back that were forgotten', async (t) => {
+  const { ended } = await program(t, `
+    const keys = (name) => Array.from({ length: 5000 }, (_, key) => name + key);
+    const take = (name) => Promise.all(keys(name).map((key) => broker.acquire(key, 50, 250)));
+    const release = (tickets) => Promise.all(tickets.map((ticket) => ticket.release()));
+    // Those that are kept get the numbers of these, of which some were watched already and some not.
+    await take('released').then(release);
+    const kept = await take('kept');
+    await take('forgotten').then(() => {});
+    const collector = setInterval(gc, 100);
+    await take('forgotten').then(release);
+    clearInterval(collector);
+    await release(kept);
+  `, { args: ['--expose-gc', '--no-warnings'] });
+  assert.deepEqual(await ended, { code: 0, signal: null, text: '' });
+});
+
 test('a ticket that is collected is given back, and so is a broker that was forgotten', async (t) => {
   const { ended } = await program(t, `
     import { createRequire } from 'node:module';
