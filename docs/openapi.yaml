@@ -263,7 +263,9 @@ paths:
       operationId: getLock
       tags: [locks]
       summary: One lock, and who waits for it
-      description: Only the leader of a cluster knows.
+      description: |
+        Only the leader of a cluster knows. Spaces behind the name are dropped: ask for `..%20` where
+        your HTTP client takes `..` for a folder.
       responses:
         "200":
           description: The lock with its queue.
@@ -558,7 +560,7 @@ components:
       pattern: "^[0-9]{1,20}-[0-9]{1,20}$"
 
     ClientAddress:
-      description: The address of a client. `null` if it is not known, as of a client that was connected to an earlier leader alone
+      description: The address of a client. `null` if this server has not seen it since its start
       type: [string, "null"]
 
     ClientName:

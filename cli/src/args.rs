@@ -287,7 +287,7 @@ Examples:
 With --force the holder is not asked, and works on without the lock until it
 notices: at its next renewal, or at its release. Only the fencing token keeps it
 from doing harm. The server writes it to its log, with the holder, the reason and
-who asked: to its standard error, which systemd keeps (journalctl -u ticketing).
+who asked: to its standard error, which systemd keeps (journalctl -u 'ticketing*').
 `ticketing forced-releases` lists the last ones.
 
 Give the token, too, which `ticketing show` tells: then it frees that holder, and

@@ -60,7 +60,7 @@ pub(crate) fn list(args: &Ls, format: Format) -> Result<u8, Failure> {
     }
     let page: Page = read(&answer)?;
     if page.locks.is_empty() {
-        output::note("no such lock is held");
+        output::note(if args.after.is_some() { "there are no more" } else { "no such lock is held" });
         return Ok(0);
     }
     print_result(&table(&page.locks).to_string())?;
@@ -147,7 +147,7 @@ pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
     });
     output::note(&format!(
         "it is written down in the log of the server at {server}, with the reason: its standard error, \
-         under systemd `journalctl -u ticketing`"
+         under systemd `journalctl -u 'ticketing*'`"
     ));
     Ok(0)
 }
@@ -177,7 +177,7 @@ pub(crate) fn client(address: Option<&str>, name: Option<&str>) -> String {
     match (address, name) {
         (Some(address), Some(name)) => format!("{} at {address}", shown(name)),
         (Some(address), None) => address.to_owned(),
-        (None, _) => "a client of an earlier leader".to_owned(),
+        (None, _) => "a client that this server has not seen".to_owned(),
     }
 }
 

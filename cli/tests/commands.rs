@@ -83,7 +83,7 @@ fn an_operator_finds_out_who_blocks_a_lock_and_frees_it() {
         "next": { "token": next.to_string(), "client": heir, "client_name": null },
     });
     assert_eq!(freed.json(), told);
-    assert!(freed.stderr.contains("journalctl -u ticketing"), "{freed:?}");
+    assert!(freed.stderr.contains("journalctl -u 'ticketing*'"), "{freed:?}");
     server.wait_log("host db3 is gone");
     let late = ["release", "payroll", "--force", "--reason", "again", "--token", &token.to_string()];
     operator(&late).expect(108);

@@ -116,6 +116,57 @@ fn an_operator_frees_a_lock_as_the_manual_says() {
     workplace.run(&server, "ticketing acquire payroll --wait 0");
 }
 
+#[test]
+fn every_command_of_the_runbook_runs() {
+    let server = Server::builder().admin().start();
+    let admin = server.admin_addr().to_string();
+    let workplace = Workplace::new(&["journalctl", "ss"]);
+    workplace.run(&server, "ticketing acquire payroll --lease 250");
+    for block in blocks("docs/alerts.md", "sh") {
+        let mut operator = workplace.shell(&block.replace("127.0.0.1:9225", &admin));
+        operator.env("TICKETING_ADMIN", &admin).run().expect(0);
+    }
+    // The unit of the manual and those of the Debian package have different names.
+    let ran = workplace.ran();
+    assert_eq!(ran.matches("journalctl -u ticketing* ").count(), ran.matches("journalctl").count(), "{ran}");
+}
+
+/// Also those that no test can run: they install into the system, or need containers.
+#[test]
+fn every_command_of_every_page_names_flags_and_files_that_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let workplace = Workplace::new(&[]);
+    let mut flags = 0;
+    for page in fs::read_dir(root.join("docs")).unwrap() {
+        let page = format!("docs/{}", page.unwrap().file_name().display());
+        if !page.ends_with(".md") {
+            continue;
+        }
+        for line in blocks(&page, "sh").join("\n").replace("\\\n", " ").lines() {
+            let words = line.split_whitespace().take_while(|&word| word != "#").collect::<Vec<_>>();
+            for file in words.iter().filter(|word| word.starts_with("deploy/")) {
+                assert!(root.join(file).exists(), "{page}: {file}");
+            }
+            for command in words.split(|word| ["--", "|", "||", "&&"].contains(word)) {
+                let [program @ ("ticketing" | "ticketing-server"), arguments @ ..] = command else {
+                    continue;
+                };
+                let help =
+                    |of: &str| workplace.shell(&format!("{program} {of} --help")).run().expect(0).stdout;
+                let general = help("");
+                let is_listed =
+                    |word: &&&str| !word.starts_with('-') && general.contains(&format!("\n  {word} "));
+                let help = help(arguments.iter().find(is_listed).unwrap_or(&""));
+                for flag in arguments.iter().filter(|word| word.starts_with("--")) {
+                    assert!(help.split_whitespace().any(|word| word == *flag), "{page}: {flag} in {line}");
+                    flags += 1;
+                }
+            }
+        }
+    }
+    assert!(flags > 40, "only {flags} were found");
+}
+
 /// The names in a JSON value, and in all that it holds.
 fn names(json: &Value) -> BTreeSet<&str> {
     match json {
@@ -238,5 +289,12 @@ fn begin_cluster(as_services: bool) {
     wait_until("a node that is ready", PATIENCE, || {
         workplace.shell(&status).run().stdout.starts_with("ready      yes")
     });
+    for operation in ["finish-upgrade", "transfer", "replace b"] {
+        let block = block(PAGE, &format!("ticketing-server {operation}"));
+        let command = block.lines().find(|line| line.contains(operation)).unwrap();
+        // At first the nodes may not know enough of each other.
+        let is_done = || workplace.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
+        wait_until(operation, PATIENCE, is_done);
+    }
     drop(nodes);
 }

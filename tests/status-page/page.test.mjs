@@ -131,6 +131,15 @@ test('the status page', { skip }, async (t) => {
     await page.click('#close');
   });
 
+  await t.test('shows locks whose names mean something in an address', async () => {
+    for (const key of ['.', '..', 'a/../b', '?#%']) {
+      const { stdout } = await promisify(execFile)(path.join(built, 'ticketing'), ['--server', cluster.clients, 'acquire', key, '--token-only']);
+      await page.fill('#find', key);
+      await page.locator('#token', { hasText: stdout.trim() }).waitFor();
+    }
+    await page.click('#close');
+  });
+
   await t.test('can be used without a mouse, and by everybody', async () => {
     await page.reload();
     await page.keyboard.press('Tab');

@@ -62,7 +62,11 @@ async fn show(
     Path(key): Path<String>,
 ) -> Result<Json<Value>, Refusal> {
     caller.check(&headers)?;
-    let wanted = key.clone();
+    // No key has a space. With one behind them, a browser leaves the keys `.` and `..` in a path alone.
+    let key = key.trim_end_matches(' ');
+    Key::new(key)
+        .map_err(|error| (StatusCode::NOT_FOUND, format!("no lock can have this name: {error}\n")))?;
+    let wanted = key.to_owned();
     let seen = look(&admin, move |now, engine| {
         let held = engine.held_key(now, wanted.as_bytes())?;
         let queue = engine.queue_of(now, wanted.as_bytes()).take(LONGEST_QUEUE).collect::<Vec<_>>();

@@ -125,6 +125,10 @@ fn nonsense_is_told_as_such() {
         let (status, body) = server.admin_get(path);
         assert!(status == 400 && body.contains(said), "{path}: {status} {body}");
     }
+    for name in ["two%20words", "%20", "a%0Ab", &"k".repeat(129)] {
+        let (status, body) = server.admin_get(&format!("/locks/{name}"));
+        assert!(status == 404 && body.contains("no lock can have this name"), "{name}: {status} {body}");
+    }
 }
 
 /// A page of another site, also one whose name leads here all of a sudden, learns nothing and does nothing.

@@ -6,7 +6,7 @@ const TYPING = 250;
 
 /** Who holds a lock, or waits for it. */
 function who({ client, client_name }) {
-  if (client === null) return 'a client of an earlier leader';
+  if (client === null) return 'a client that this server has not seen';
   return client_name === null ? client : `${visible(client_name)} at ${client}`;
 }
 
@@ -101,7 +101,8 @@ function showLock(key) {
 /** Asks for the lock that is shown, which may have another holder by now. */
 async function refreshLock() {
   const key = shown;
-  const answer = key && isHeld && (await ask('lock', `/locks/${encodeURIComponent(key)}`));
+  // The server drops the space, without which a browser takes `.` and `..` for folders.
+  const answer = key && isHeld && (await ask('lock', `/locks/${encodeURIComponent(key)}%20`));
   if (!answer || key !== shown) return;
   const lock = answer.found;
   isHeld = answer.status !== 404;
