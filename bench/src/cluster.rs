@@ -23,6 +23,12 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
         Finding::new("three nodes, contended", run.cycles_per_sec, "/s", Target::None),
         Finding::new("the same, as a share of a server alone", share, "%", Target::AtLeast(40.0)),
         Finding::new("the same, p99 of a cycle", run.p99_us / 1000.0, "ms", Target::AtMost(10.0)),
+        Finding::new(
+            "three nodes, one task",
+            one_task_us(stage, &nodes)? / 1000.0,
+            "ms",
+            Target::AtMost(0.4),
+        ),
     ];
     if keep_awake {
         let _spinners = stage.keep_awake()?;
@@ -33,6 +39,12 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
         ]);
     }
     Ok(findings)
+}
+
+/// What a cycle takes where nothing overlaps.
+fn one_task_us(stage: &Stage, nodes: &str) -> Result<f64> {
+    let turn = |_| Ok(stage.bench(nodes, &["sequential"], stage.plan.durable_cycles)?.p50_us);
+    Ok(median((0..stage.plan.rounds).map(turn).collect::<Result<_>>()?))
 }
 
 /// The share in percent, and the median of what three nodes did.
