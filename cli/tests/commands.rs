@@ -68,7 +68,11 @@ fn an_operator_finds_out_who_blocks_a_lock_and_frees_it() {
     assert!(shown.contains(" UTC, for "), "{shown}");
     assert_eq!(operator(&["show", "payroll"]).expect(0).json()["queue"][0]["owner"], "2");
     let listed = operator(&["ls", "--prefix", "pay", "--sort", "queue", "--limit", "1", "--human"]).expect(0);
-    assert!(listed.stdout.contains("payroll") && listed.stderr.contains("--after 1-"), "{listed:?}");
+    assert!(listed.stdout.contains("payroll"), "{listed:?}");
+    let (_, after) = listed.stderr.trim().split_once("--after ").unwrap();
+    let rest = operator(&["ls", "--prefix", "pay", "--sort", "queue", "--after", after]).expect(0).json();
+    assert_eq!(rest["locks"].as_array().unwrap().len(), 1, "{rest}");
+    assert_eq!(rest["locks"][0]["key"], "pay:roll/7");
 
     operator(&["release", "payroll", "--force"]).expect(64);
     let undecided = operator(&["release", "payroll"]).expect(64).stderr;
