@@ -35,7 +35,7 @@ struct Report {
     errors: u64,
     /// The first failure.
     error: Option<String>,
-    /// Additions that were lost because two tasks were inside one lock: must be 0.
+    /// How often two tasks were seen inside one lock: must be 0.
     violations: u64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn run(args: &Bench, connection: &Connection, format: Format) -> Resu
         Format::Json => print_result(&serde_json::json!(report).to_string()),
     }?;
     if report.violations > 0 {
-        output::note(&format!("{} additions were lost: two tasks were inside one lock", report.violations));
+        output::note(&format!("two tasks were inside one lock (violations: {})", report.violations));
         return Ok(Exit::Violation.code());
     }
     let Some(failure) = failure else { return Ok(0) };

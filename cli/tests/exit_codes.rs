@@ -307,9 +307,12 @@ fn unavailable() {
 #[test]
 fn violation() {
     let addr = misbehaving(Misdeed::GrantToAll);
-    let run = at(addr).run_with(["bench", "contended", "--cycles", "2000"]).expect(80);
-    assert!(run.json()["violations"].as_u64().unwrap() > 0, "{run:?}");
-    assert!(run.stderr.contains("two tasks were inside one lock"), "{run:?}");
+    // Also where no two tasks ever meet.
+    for workload in ["contended", "own-key", "sequential"] {
+        let run = at(addr).run_with(["bench", workload, "--cycles", "2000"]).expect(80);
+        assert!(run.json()["violations"].as_u64().unwrap() > 0, "{run:?}");
+        assert!(run.stderr.contains("two tasks were inside one lock"), "{run:?}");
+    }
 }
 
 /// Code and name of each row, out of lines that begin with a number.

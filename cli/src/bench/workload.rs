@@ -53,8 +53,7 @@ struct Course {
 struct Counter(AtomicU64);
 
 /// In one of so many visits of a key, others get to run between reading and
-/// writing. A lock that does not exclude shows all the same, within moments, and
-/// what is measured are locks rather than the pauses inside them.
+/// writing. What is measured are locks rather than the pauses inside them.
 const VISITS_A_PAUSE: u64 = 16;
 
 impl Counter {
@@ -98,7 +97,13 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan) -> Result<Outcome, Cr
     let times_ns = course.times_ns().clone();
     let counted: u64 = course.counters.iter().map(|counter| counter.0.load(Ordering::Relaxed)).sum();
     // A cycle that failed at its release has added too.
-    let violations = times_ns.len().saturating_sub(counted);
+    let mut violations = times_ns.len().saturating_sub(counted);
+    if errors == 0 {
+        match course.is_granted_twice().await {
+            Ok(twice) => violations += u64::from(twice),
+            Err(error) => (errors, first_error) = (1, Some(error)),
+        }
+    }
     Ok(Outcome { elapsed, times_ns, errors, first_error, violations })
 }
 
@@ -125,6 +130,17 @@ impl Course {
         let ticket = self.broker.acquire(&self.names[key], WAIT, LEASE).await?;
         self.counters[key].add_one((number / keys).is_multiple_of(VISITS_A_PAUSE)).await;
         ticket.release().await
+    }
+
+    /// Asks for a lock while it holds it. The counters show only grants that arrive together, and whether
+    /// those of one key ever do is up to the network.
+    async fn is_granted_twice(&self) -> Result<bool, TicketError> {
+        let Some(key) = self.names.first() else { return Ok(false) };
+        let held = self.broker.acquire(key, WAIT, LEASE).await?;
+        if self.broker.try_acquire(key, LEASE).await.is_ok() {
+            return Ok(true);
+        }
+        held.release().await.map(|()| false)
     }
 
     fn times_ns(&self) -> MutexGuard<'_, Histogram<u64>> {
