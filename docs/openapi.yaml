@@ -141,6 +141,7 @@ paths:
                   - slot: a
                     node: 1
                     client: 10.0.0.1:5225
+                    admin: 127.0.0.1:9225
                     votes: true
                     health: leads
                     heard_ms_ago: null
@@ -150,6 +151,7 @@ paths:
                   - slot: b
                     node: 2
                     client: 10.0.0.2:5225
+                    admin: 127.0.0.1:9225
                     votes: true
                     health: well
                     heard_ms_ago: 57
@@ -159,6 +161,7 @@ paths:
                   - slot: c
                     node: 3
                     client: 10.0.0.3:5225
+                    admin: 127.0.0.1:9225
                     votes: true
                     health: well
                     heard_ms_ago: 61
@@ -533,7 +536,7 @@ components:
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
-          example: "this node does not lead: ask the admin address of node a, which clients reach at 10.0.0.1:5225\n"
+          example: "this node does not lead: ask the admin address of node a, which clients reach at 10.0.0.1:5225 (on its machine: --admin 127.0.0.1:9225)\n"
     Overdue:
       description: The server did not answer within 5 seconds, or it is ending.
       content:
@@ -758,7 +761,7 @@ components:
     MemberHealth:
       description: How a member of the cluster does, as the leader sees it
       type: object
-      required: [slot, node, client, votes, health, heard_ms_ago, behind, worst, release]
+      required: [slot, node, client, admin, votes, health, heard_ms_ago, behind, worst, release]
       properties:
         slot: { type: string, description: Its name in `--cluster` }
         node: { type: integer, minimum: 0, description: Its id }
@@ -783,6 +786,9 @@ components:
             silence_ms: { type: integer, minimum: 0, description: The longest time without an answer }
             behind: { type: integer, minimum: 0, description: The most entries of the log that it lacked }
         release: { type: [string, "null"], description: The release that it runs }
+        admin:
+          description: Its admin address, as seen on its own machine. `null` if it has none, or has not told
+          type: [string, "null"]
 
     Warnings:
       description: What may soon keep locks from being granted, for people. The most urgent first

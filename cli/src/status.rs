@@ -128,7 +128,9 @@ fn for_people(answers: &[Answer<Value>]) -> String {
         };
         match server {
             Err(problem) => {
-                servers.add_row([address.to_string(), problem]);
+                // Why is too long for a column.
+                warnings.push(format!("{address}: {}", problem.trim_start_matches(&format!("{address}: "))));
+                servers.add_row([address.to_string(), "unknown".to_owned()]);
             }
             Ok(server) => {
                 let role = server.cluster.as_ref().map_or("alone", |cluster| &cluster.role);

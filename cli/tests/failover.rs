@@ -64,6 +64,17 @@ fn the_next_leader_knows_who_holds_a_lock() {
 }
 
 #[test]
+fn a_follower_tells_an_operator_where_to_ask() {
+    let cluster = Cluster::start(3, false);
+    wait_until("the way to the leader", PATIENCE, || {
+        let leader = cluster.leader();
+        let way = format!("--admin {})", cluster.node(leader).admin_addr());
+        let follower = cluster.node((leader + 1) % 3).admin_addr().to_string();
+        bare().run_with(["ls", "--admin", &follower]).stderr.contains(&way)
+    });
+}
+
+#[test]
 fn a_wait_that_begins_while_the_leader_changes_goes_on() {
     let mut cluster = Cluster::start(3, false);
     let leader = cluster.leader();

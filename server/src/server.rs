@@ -1,6 +1,6 @@
 //! A server as a whole: what there is, and how it starts and stops.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,6 +106,9 @@ impl Server {
         let (expired, to_tell) = expired_leases::channel();
         tell_start(&config, mode.status.domain);
         let cluster = mode.cluster();
+        if let Some((cluster, address)) = cluster.as_ref().zip(admin_addr) {
+            cluster.announce_admin(dialable(address));
+        }
         let has_peers = config.cluster.is_some();
         let driver = Driver {
             decider: mode.decider,
@@ -347,6 +350,15 @@ async fn end_grace(shared: Arc<Shared>, grace: Duration) {
     });
     if ended {
         info!("old leases have run out: serving");
+    }
+}
+
+/// Where a program on this machine reaches what listens at this address.
+fn dialable(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
     }
 }
 

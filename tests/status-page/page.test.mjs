@@ -100,7 +100,7 @@ test('the status page', { skip }, async (t) => {
     // Of what ends soon elsewhere it does not know.
     await page.locator('#others', { hasText: 'ticketing status --admin' }).waitFor();
     await elsewhere.page.locator('#headline', { hasText: `does not lead: ${leader.slot} does` }).waitFor();
-    assert.match(await elsewhere.page.locator('#advice').textContent(), new RegExp(`Node ${leader.slot}, .*${leader.client}.*runs on this machine, too`));
+    await elsewhere.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot}, .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
     assert.ok(await elsewhere.page.locator('#locks').isHidden());
   });
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -51,6 +52,8 @@ pub(crate) struct Inner {
     pub(crate) formations: mpsc::Sender<Formation>,
     /// How many epochs this process has tried to begin.
     pub(crate) runs: AtomicU64,
+    /// Where operators reach this process, if they do.
+    pub(crate) admin: OnceLock<SocketAddr>,
 }
 
 /// A node that takes part, or is about to.

@@ -11,7 +11,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use ticketing_cluster::Cluster;
+use ticketing_cluster::MemberStatus;
 use ticketing_engine::Waiting;
 use ticketing_protocol::{ClientFrame, Extensions, Key};
 use tokio::time::timeout;
@@ -188,12 +188,19 @@ fn overdue() -> Refusal {
 
 /// Only the node that leads knows who waits.
 fn not_leading(admin: &Admin) -> Refusal {
-    let leader = admin.cluster.as_ref().map(Cluster::status).and_then(|status| status.leader);
+    let leader = admin.cluster.as_ref().and_then(|cluster| {
+        let leader = cluster.status().leader?;
+        Some((cluster.admin_of(leader.node), leader))
+    });
     let told = match leader {
-        Some(leader) => format!(
-            "this node does not lead: ask the admin address of node {}, which clients reach at {}\n",
-            leader.slot, leader.client
-        ),
+        Some((address, MemberStatus { slot, client, .. })) => {
+            let way =
+                address.map(|address| format!(" (on its machine: --admin {address})")).unwrap_or_default();
+            format!(
+                "this node does not lead: ask the admin address of node {slot}, which clients reach at \
+                 {client}{way}\n"
+            )
+        }
         None => "this server grants nothing at the moment, and knows of no leader\n".to_owned(),
     };
     (StatusCode::MISDIRECTED_REQUEST, told)

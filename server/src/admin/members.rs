@@ -1,5 +1,7 @@
 //! The members of the cluster, and how each one does.
 
+use std::net::SocketAddr;
+
 use serde::Serialize;
 use ticketing_cluster::{MemberStatus, NodeId, Status};
 
@@ -24,6 +26,8 @@ pub(crate) struct Member {
     node: NodeId,
     /// Where clients reach it.
     client: String,
+    /// Where operators reach it on its own machine, if it has told.
+    admin: Option<SocketAddr>,
     votes: bool,
     pub(crate) health: Health,
     /// Since it last acknowledged something; only the leader knows.
@@ -50,7 +54,11 @@ pub(crate) enum Health {
 }
 
 impl Members {
-    pub(crate) fn of(status: Status, lateness: &Lateness) -> Self {
+    pub(crate) fn of(
+        status: Status,
+        lateness: &Lateness,
+        admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
+    ) -> Self {
         let Status { applied, leader, serving, .. } = status;
         let leading = leader.as_ref().map(|leader| leader.node);
         let member = |votes: bool| {
@@ -75,7 +83,8 @@ impl Members {
                     _ if lately.is_behind => Health::Behind,
                     (Some(_), _) => Health::Well,
                 };
-                Member { slot, node, client, votes, health, heard_ms_ago, behind, worst, release }
+                let admin = admin_of(node);
+                Member { slot, node, client, admin, votes, health, heard_ms_ago, behind, worst, release }
             }
         };
         let voters = status.voters.into_iter().map(member(true));
@@ -128,7 +137,7 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let members = Members::of(status, &Lateness::default());
+        let members = Members::of(status, &Lateness::default(), &|_| None);
         assert_eq!(
             health(&members),
             [Health::Well, Health::Leads, Health::Slow, Health::Behind, Health::Silent]
@@ -152,7 +161,7 @@ mod tests {
             ..Status::default()
         };
         assert_eq!(
-            health(&Members::of(status, &Lateness::default())),
+            health(&Members::of(status, &Lateness::default(), &|_| None)),
             [Health::Unknown, Health::Leads, Health::Unknown]
         );
     }

@@ -56,7 +56,8 @@ impl Admin {
 
     /// The cluster, of which this is the status; `None`: this server is alone.
     pub(crate) fn members(&self, status: Option<Status>) -> Option<Members> {
-        status.filter(|_| self.has_peers).map(|status| Members::of(status, &self.lateness))
+        let admin_of = |node| self.cluster.as_ref()?.admin_of(node);
+        status.filter(|_| self.has_peers).map(|status| Members::of(status, &self.lateness, &admin_of))
     }
 
     /// Address and name of the client of an acquire, as far as they are known.

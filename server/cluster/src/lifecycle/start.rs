@@ -1,7 +1,7 @@
 //! How a process starts.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ticketing_peer::Party;
 use tokio::net::TcpListener;
@@ -81,6 +81,7 @@ impl Cluster {
             running: Mutex::new(None),
             formations,
             runs: AtomicU64::new(0),
+            admin: OnceLock::new(),
             config,
         });
         let lifecycle = live(Arc::clone(&inner), asked, opened);

@@ -90,6 +90,9 @@ impl Handler for Conversation {
             kind::RELEASE => {
                 call.reply.send(encode(&RELEASE));
             }
+            kind::ADMIN => {
+                call.reply.send(encode(&self.inner.admin.get()));
+            }
             kind::ROUND_TRIP => {
                 call.reply.send(encode(&self.inner.config.timing.round_trip_millis()));
             }

@@ -2,12 +2,14 @@
 //! nodes of two releases are one cluster, and no operator wants to go back to the release before.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
+use serde::de::DeserializeOwned;
 use ticketing_peer::{CallError, Peer};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -30,7 +32,8 @@ const QUIET_INTERVAL: Duration = Duration::from_secs(10);
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Keeps what all nodes can read, and what may be written, in the cluster state, until it is dropped.
+/// Keeps what all nodes can read, and what may be written, in the cluster state, until it is dropped. On
+/// the way it learns the release and the admin address of each.
 ///
 /// One that does not answer is taken at its last word. Should it come back with an earlier release, it
 /// stops at the first record that it cannot read, and says so.
@@ -38,19 +41,28 @@ pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
     let mut readers = Readers::default();
     readers.heard(running.node, Readers::ALL);
     let mut releases = BTreeMap::from([(running.node, RELEASE.to_owned())]);
+    let mut admins = BTreeMap::new();
     let mut is_told = false;
     loop {
         let members = members(&running);
         let asked = members.iter().filter(|(node, _)| *node != running.node).map(|(node, member)| {
             let peer = inner.anonymous_peers.anybody_at(&member.peer);
             let running = &running;
-            async move { Some((*node, ask(running, &peer).await?, release(&peer).await)) }
+            async move {
+                let records = ask(running, &peer).await?;
+                let admin = detail::<Option<SocketAddr>>(&peer, kind::ADMIN).await.flatten();
+                Some((*node, records, detail(&peer, kind::RELEASE).await, admin))
+            }
         });
-        for (node, (records, is_upgraded), release) in join_all(asked).await.into_iter().flatten() {
+        for (node, (records, is_upgraded), release, admin) in join_all(asked).await.into_iter().flatten() {
             readers.heard(node, records);
             match release {
                 Some(release) => releases.insert(node, release),
                 None => releases.remove(&node),
+            };
+            match admin {
+                Some(admin) => admins.insert(node, admin),
+                None => admins.remove(&node),
             };
             if is_upgraded {
                 running.upgraded().await;
@@ -61,10 +73,13 @@ pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
         let all = members.iter().map(|(node, _)| *node);
         let readable = if is_alone { Readers::ALL } else { readers.readable(all) };
         let records = Readers::writable(readable, is_alone || running.is_upgraded());
-        releases.retain(|node, _| *node == running.node || members.iter().any(|(member, _)| member == node));
+        let is_member = |node: &NodeId| members.iter().any(|(member, _)| member == node);
+        releases.retain(|node, _| *node == running.node || is_member(node));
+        admins.retain(|node, _| is_member(node));
         inner.update_state(|state| {
             (state.readable, state.records) = (readable, records);
             state.releases.clone_from(&releases);
+            state.admins.clone_from(&admins);
         });
         if readable == Readers::ALL && records < Readers::ALL && !std::mem::replace(&mut is_told, true) {
             info!(
@@ -150,7 +165,7 @@ async fn ask(running: &Running, peer: &Peer) -> Option<(u8, bool)> {
     }
 }
 
-/// Which release it is. `None`: it does not answer, or does not know the question.
-async fn release(peer: &Peer) -> Option<String> {
-    decode(&peer.call(kind::RELEASE, Vec::new(), Instant::now() + PATIENCE).await.ok()?).ok()
+/// Something that it tells of itself. `None`: it does not answer, or does not know the question.
+async fn detail<T: DeserializeOwned>(peer: &Peer, question: u8) -> Option<T> {
+    decode(&peer.call(question, Vec::new(), Instant::now() + PATIENCE).await.ok()?).ok()
 }

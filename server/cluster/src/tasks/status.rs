@@ -1,5 +1,6 @@
 //! What a process says about its cluster, for people and their tools.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use openraft::Instant as _;
@@ -104,6 +105,19 @@ pub struct AppliedLocks {
 }
 
 impl Cluster {
+    /// Lets the other nodes know where operators reach this one. The first address counts.
+    pub fn announce_admin(&self, address: SocketAddr) {
+        self.0.admin.get_or_init(|| address);
+    }
+
+    /// Where a node listens for operators, on its own machine; `None`: it does not, or has not told yet,
+    /// which may take ten seconds.
+    #[must_use]
+    pub fn admin_of(&self, node: NodeId) -> Option<SocketAddr> {
+        let state = self.0.state.borrow();
+        if state.node == Some(node) { self.0.admin.get() } else { state.admins.get(&node) }.copied()
+    }
+
     /// What this node has applied so far; `None`: it is in no cluster.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedLocks> {

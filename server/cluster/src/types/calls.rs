@@ -28,6 +28,8 @@ pub(crate) mod kind {
     pub(crate) const HAND_OVER: u8 = 9;
     /// Which release are you? To anybody.
     pub(crate) const RELEASE: u8 = 10;
+    /// Where do operators reach you? An address, or nothing. To anybody.
+    pub(crate) const ADMIN: u8 = 11;
     /// Entries of the log.
     pub(crate) const APPEND: u8 = 16;
     /// Will you vote for me?

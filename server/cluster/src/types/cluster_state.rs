@@ -1,6 +1,7 @@
 //! Where this process stands in its cluster, as the rest of the server sees it.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use ticketing_engine::Epoch;
 use ticketing_peer::ClusterId;
@@ -67,6 +68,8 @@ pub struct ClusterState {
     pub gives_way: bool,
     /// The release of each node that has told it.
     pub releases: BTreeMap<NodeId, String>,
+    /// The admin address of each other node that has told it.
+    pub admins: BTreeMap<NodeId, SocketAddr>,
 }
 
 impl ClusterState {

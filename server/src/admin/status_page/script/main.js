@@ -44,7 +44,7 @@ function hear() {
 
 function draw(server) {
   document.body.classList.remove('gone');
-  setText(byId('moment'), `as of ${clock(server.at_ms)}`);
+  setText(byId('moment'), `as of ${clock(server.at_ms, { timeZoneName: 'short' })}`);
   const { unseen } = server.locks;
   byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
   if (!unseen) drawTops(server.locks);
@@ -67,15 +67,19 @@ function verdict(server) {
   return [busy || warnings.length ? 'care' : 'well', grants, busy, warnings];
 }
 
-/** How to get to the page of another node: nobody but itself knows its admin address. */
-function whereabouts({ slot, client }) {
+/** How to get to the page of another node. */
+function wayTo({ slot, client, admin }) {
+  const node = `Node ${slot}, which clients reach at ${client},`;
+  if (!admin) return `${node} has its page at its own --admin address, if it has one.`;
   const host = client.replace(/:\d+$/, '');
-  const isHere = /^(localhost$|127\.|\[::1\])/.test(host);
-  const way = isHere
-    ? `It runs on this machine, too. Its status page is at the --admin address in its own settings, which its log tells in the line “listening”.`
-    : `Its status page is at its --admin address on ${host}, which is 127.0.0.1:9225 as a rule. Make a tunnel there, ssh -L 9225:127.0.0.1:9225 ${host}, and open http://127.0.0.1:9225/.`;
-  return `Node ${slot}, which clients reach at ${client}, knows who holds what. ${way}`;
+  if (/^(localhost$|127\.|\[::1\])/.test(host)) return `${node} has its page at http://${admin}/ on the same machine.`;
+  // Another port than this page has, which may have come through a tunnel, too.
+  const port = location.port === '9226' ? 9225 : 9226;
+  const tunnel = `ssh -L ${shellWord(`${port}:${admin}`)} ${shellWord(host.replace(/^\[|\]$/g, ''))}`;
+  return `${node} has its page at http://127.0.0.1:${port}/ once you have made a tunnel: ${tunnel}`;
 }
+
+const whereabouts = (leader) => `The leader knows who holds what. ${wayTo(leader)}`;
 
 function say(state, headline, advice, warnings = []) {
   byId('notice').dataset.state = state;
@@ -91,9 +95,8 @@ function say(state, headline, advice, warnings = []) {
 function retry() {
   document.body.classList.add('gone');
   const others = last?.cluster?.members.filter(({ slot }) => slot !== last.cluster.own) ?? [];
-  const places = others.map(({ slot, client }) => `${slot} (clients reach it at ${client})`).join(' and ');
   const since = last ? ` since ${clock(last.at_ms)}` : '';
-  const advice = `One of the others may lead now: ${places}. Each has a status page at its own --admin address.`;
+  const advice = ['One of the others may lead now.', ...others.map(wayTo)].join('\n');
   say('bad', `The server has not answered${since}. This page goes on trying.`, others.length ? advice : '');
   follow();
 }

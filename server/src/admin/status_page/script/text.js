@@ -22,10 +22,10 @@ function duration(seconds) {
 }
 
 /** The time of day, with the date unless that is today. */
-function clock(millis) {
+function clock(millis, options = {}) {
   const time = new Date(millis);
   const isToday = time.toDateString() === new Date().toDateString();
-  return isToday ? time.toLocaleTimeString() : time.toLocaleString();
+  return isToday ? time.toLocaleTimeString([], options) : time.toLocaleString([], options);
 }
 
 /** Small ones with decimals. */
