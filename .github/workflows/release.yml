@@ -54,6 +54,11 @@ jobs:
           fi
       - run: deploy/release/build.sh "$TARGET"
       - run: deploy/release/try.sh "target/$TARGET/release"
+      - name: Install as the manual says
+        if: endsWith(matrix.target, '-linux-gnu')
+        run: |
+          sudo apt-get install --yes --no-install-recommends debian-archive-keyring mmdebstrap systemd-container
+          sudo deploy/debian/test.sh dist
       - run: deploy/release/packages.sh "$TARGET"
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
@@ -61,8 +66,23 @@ jobs:
           path: dist/*
           if-no-files-found: error
 
+  manual:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - name: Tools
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          rustup default 1.95
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends ruby-ffi
+      - run: tests/manual/from-source.sh
+
   draft:
-    needs: build
+    needs: [build, manual]
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -131,7 +131,7 @@ fn every_command_of_the_runbook_runs() {
     assert_eq!(ran.matches("journalctl -u ticketing* ").count(), ran.matches("journalctl").count(), "{ran}");
 }
 
-/// Also those that no test can run: they install into the system, or need containers.
+/// Also those that no test can run, for want of Docker or Kubernetes.
 #[test]
 fn every_command_of_every_page_names_flags_and_files_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -254,7 +254,7 @@ fn begin_cluster(as_services: bool) {
     let (list, by_hand) = by_hand.split_once('\n').unwrap();
     let settings = local(&blocks(PAGE, "toml")[0]).replace("/etc/ticketing", &folder);
     let admins = ["a", "b", "c"].map(|slot| (slot, free_addr().to_string()));
-    let nodes = admins.each_ref().map(|(slot, admin)| {
+    let start = |(slot, admin): &(&str, String)| {
         let start = if as_services {
             let settings = settings.replace("slot = \"a\"", &format!("slot = \"{slot}\""));
             let settings = settings.replace("/var/lib/ticketing", &format!("{folder}/state-{slot}"));
@@ -271,10 +271,15 @@ fn begin_cluster(as_services: bool) {
         workplace
             .shell(&format!("{list}\n{}", start.replace("ticketing-server", "exec ticketing-server")))
             .start()
-    });
-    for (_, address) in &here {
-        wait_until("a node that listens", PATIENCE, || TcpStream::connect(address).is_ok());
-    }
+    };
+    let start_all = || {
+        let nodes = admins.each_ref().map(start);
+        for (_, address) in &here {
+            wait_until("a node that listens", PATIENCE, || TcpStream::connect(address).is_ok());
+        }
+        nodes
+    };
+    let mut nodes = start_all();
 
     let init = block(PAGE, if as_services { "--peer-tls-ca peer-ca.pem" } else { "init --cluster" });
     workplace.shell(&format!("{list}\n{init}")).run().expect(0);
@@ -296,5 +301,21 @@ fn begin_cluster(as_services: bool) {
         let is_done = || workplace.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
         wait_until(operation, PATIENCE, is_done);
     }
+    if !as_services {
+        // The peer address and the client address of b.
+        let moved = |list: String, (_, old): &(String, String)| list.replace(old, &free_addr().to_string());
+        let list = here[2..4].iter().fold(list.replace("NODES", "NODES_WITH_NEW_B"), moved);
+        let block = block(PAGE, "NODES_WITH_NEW_B");
+        let command = &block[block.find("ticketing-server --cluster").unwrap()..];
+        let _new = workplace.shell(&format!("{list}\nexec {command}")).start();
+        wait_until("the end of the old b", PATIENCE, || !nodes[1].is_running());
+    }
+
+    // A power cut.
     drop(nodes);
+    workplace.shell("rm -rf state-?").run().expect(0);
+    let _nodes = start_all();
+    let init = block(PAGE, if as_services { "init --config" } else { "--new-identity" });
+    let init = init.replace("/etc/ticketing/server.toml", "a.toml");
+    workplace.shell(&format!("{list}\n{init}")).run().expect(0);
 }

@@ -2,23 +2,16 @@
 # The steps of test.sh, in its container: a Debian that runs nothing else.
 set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive
+pages=/test
+cd "$pages"
+# shellcheck source=tests/manual/blocks.sh
+. ./blocks.sh
 
-step() { echo "== $*"; }
+trap '[ $? = 0 ] || journalctl --no-pager --lines 60 --unit "ticketing*"' EXIT
 
 fail() {
     echo "FAILED: $*"
-    systemctl status --no-pager 'ticketing-server*' || true
-    journalctl --no-pager --lines 60 --unit 'ticketing-server*' || true
     exit 1
-}
-
-# Runs a command until it succeeds.
-await() {
-    local end=$((SECONDS + 60))
-    until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $end ] || fail "for a minute, without success: $*"
-        sleep 0.2
-    done
 }
 
 serves() { ticketing-server status --json --admin "$1" | grep -q '"ready": *true'; }
@@ -26,7 +19,7 @@ serves() { ticketing-server status --json --admin "$1" | grep -q '"ready": *true
 main_pid() { systemctl show --property MainPID --value "$1"; }
 
 step "install: it runs at once, for this machine alone"
-dpkg --install /test/first.deb
+follow docs/install.md "apt install ./dist" "1,/build.sh/d; s/amd64/$(dpkg --print-architecture)/"
 await serves 127.0.0.1:9225
 [ "$(ps -o user= -p "$(main_pid ticketing-server)")" = ticketing ] || fail "it does not run as its user"
 
@@ -36,12 +29,10 @@ systemd-analyze security --no-pager --threshold=20 ticketing-server.service | ta
 systemd-analyze security --no-pager --threshold=20 ticketing-server@a.service | tail -n 1
 
 step "secret: made by root as the settings say, and read by the server alone"
-head -c 32 /dev/urandom | base64 >/etc/ticketing/client-secret
+follow docs/install.md "sudo editor" "s/editor/sed -i 's|^#client-secret-file|client-secret-file|'/"
 if setpriv --reuid=nobody --clear-groups cat /etc/ticketing/client-secret 2>/dev/null; then
     fail "everybody can read the secret"
 fi
-sed -i 's|^#client-secret-file|client-secret-file|' /etc/ticketing/server.toml
-systemctl restart ticketing-server
 await serves 127.0.0.1:9225
 export TICKETING_CLIENT_SECRET_FILE=/etc/ticketing/client-secret
 token=$(ticketing acquire upgrade --lease 250 --token-only)
@@ -49,7 +40,7 @@ token=$(ticketing acquire upgrade --lease 250 --token-only)
 step "reload: another secret, the same process"
 before=$(main_pid ticketing-server)
 cp /etc/ticketing/client-secret /tmp/first-secret
-head -c 32 /dev/urandom | base64 >/etc/ticketing/client-secret
+openssl rand -hex 32 >/etc/ticketing/client-secret
 systemctl reload ticketing-server
 await ticketing ping
 if TICKETING_CLIENT_SECRET_FILE=/tmp/first-secret ticketing ping >/dev/null 2>&1; then
@@ -65,27 +56,28 @@ grep -q '^client-secret-file' /etc/ticketing/server.toml || fail "the settings a
 ticketing release upgrade --token "$token"
 
 step "cluster: three nodes, here on one machine"
-systemctl disable --now ticketing-server
-head -c 32 /dev/urandom | base64 >/etc/ticketing/peer-secret
-nodes=1=127.0.0.1:5301@127.0.0.1:5201,2=127.0.0.1:5302@127.0.0.1:5202,3=127.0.0.1:5303@127.0.0.1:5203
+openssl rand -hex 32 >/etc/ticketing/peer-secret
+for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
 # What nodes on machines of their own need not change.
-mkdir /etc/systemd/system/ticketing-server@.service.d
-cat >/etc/systemd/system/ticketing-server@.service.d/one-machine.conf <<EOF
+for node in a:9225 b:9226 c:9227; do
+    mkdir "/etc/systemd/system/ticketing-server@${node%:*}.service.d"
+    cat >"/etc/systemd/system/ticketing-server@${node%:*}.service.d/one-machine.conf" <<EOF
 [Service]
 StateDirectory=ticketing/cluster/%i
-Environment=TICKETING_CLUSTER=$nodes TICKETING_ADMIN=127.0.0.1:930%i
-Environment=TICKETING_DATA_DIR=/var/lib/ticketing/cluster/%i
+Environment=TICKETING_ADMIN=127.0.0.1:${node#*:} TICKETING_DATA_DIR=/var/lib/ticketing/cluster/%i
 EOF
+done
 systemctl daemon-reload
-systemctl enable --now ticketing-server@{1,2,3}
-ticketing-server init --cluster "$nodes" --peer-secret-file /etc/ticketing/peer-secret --restart-grace 0
-export TICKETING_SERVERS=127.0.0.1:5201,127.0.0.1:5202,127.0.0.1:5203
+for node in a b c; do follow docs/install.md "enable --now" "s/@a/@$node/"; done
+for port in 9225 9226 9227; do await bash -c ": </dev/tcp/127.0.0.1/$port"; done
+follow docs/install.md "init --config"
+export TICKETING_SERVERS=10.0.0.1:5225,10.0.0.2:5225,10.0.0.3:5225
 ticketing lock cluster -- echo "locked by a cluster"
 
 step "upgrade of a node: restarted too"
-before=$(main_pid ticketing-server@1)
+before=$(main_pid ticketing-server@a)
 dpkg --install /test/next.deb
-[ "$(main_pid ticketing-server@1)" != "$before" ] || fail "the node was not restarted"
+[ "$(main_pid ticketing-server@a)" != "$before" ] || fail "the node was not restarted"
 await ticketing lock cluster --wait 5 -- true
 
 step "remove: nothing runs, data and settings stay"
@@ -99,5 +91,35 @@ dpkg --purge ticketing
 [ ! -e /var/lib/ticketing ] || fail "the data is still there"
 [ "$(ls -x /etc/ticketing)" = "client-secret  peer-secret" ] || fail "in /etc/ticketing: $(ls /etc/ticketing)"
 [ -z "$(find /etc/systemd/system -name 'ticketing*.service')" ] || fail "a service is still enabled"
+
+rm -r /etc/ticketing
+userdel ticketing
+unset TICKETING_SERVERS TICKETING_CLIENT_SECRET_FILE
+hash -r
+
+step "archive: a server, and a cluster to try"
+serve docs/install.md "sudo tar" "1,/build.sh/d; s/x86_64-unknown-linux-musl/$(uname -m)-unknown-linux-gnu/"
+ticketing lock archive -- true
+stop
+serve docs/cluster.md "ticketing-server dev" "s/ dev / dev >said /"
+await grep "Take a lock" said
+sed -n 's/^Take a lock: //p' said | sh | grep mine
+stop
+
+step "by hand: a user, a secret and TLS"
+follow docs/operations.md "CN=Ticketing CA"
+follow docs/operations.md "CN=locks.example.com"
+echo 10.0.0.1 locks.example.com >>/etc/hosts
+client=(ticketing --server locks.example.com:5225 --tls-ca ca.pem --secret-file /etc/ticketing/client-secret)
+serve docs/operations.md useradd "/^cargo install/d"
+token=$("${client[@]}" acquire by-hand --lease 250 --token-only)
+stop
+
+step "the unit of the manual: the same server, with the lock that is held"
+block docs/operations.md toml listen >/etc/ticketing/server.toml
+block docs/operations.md ini ExecStart >/etc/systemd/system/ticketing.service
+follow docs/operations.md "enable --now"
+await serves 127.0.0.1:9225
+"${client[@]}" release by-hand --token "$token"
 
 step "all is well"

@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
-# Installs, uses, upgrades, removes and purges the Debian package on a Debian of its own, with its
-# systemd, in a container without a network:
+# Installs, uses, upgrades, removes and purges the Debian package, and sets a server up from the archive, by
+# the commands of the manual. All that on a Debian of its own, with its systemd, in a container without a
+# network:
 #
-#   deploy/debian/test.sh dist/ticketing_VERSION_ARCH.deb [ROOT.tar]
+#   deploy/debian/test.sh FOLDER_OF_PACKAGES [ROOT.tar]
 #
 # Needs root, mmdebstrap and systemd-container. ROOT.tar is kept between runs: it is made if it is
-# missing, which takes minutes. The steps themselves are in test-inside.sh.
+# missing. The steps themselves are in test-inside.sh.
 set -euo pipefail
-package=$(realpath "$1")
+dist=$(realpath "$1")
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 tar=$(realpath -m "${2:-$work/root.tar}")
 here=$(dirname "$(realpath "$0")")
 
 if [ ! -e "$tar" ]; then
-    mmdebstrap --quiet --variant=minbase --include=systemd-sysv,procps bookworm "$tar"
+    mmdebstrap --quiet --variant=apt --include=systemd-sysv,procps,sudo,openssl,iproute2 bookworm "$work/new.tar"
+    mv "$work/new.tar" "$tar"
 fi
 root=$work/root
 mkdir "$root"
@@ -22,10 +24,14 @@ tar -C "$root" --exclude='./dev/*' -xf "$tar"
 # Services shall start here.
 rm -f "$root/usr/sbin/policy-rc.d"
 
+mkdir -p "$root/test/dist"
+cp "$dist"/*.deb "$dist"/*-linux-gnu.tar.gz "$root/test/dist"
+cp -r "$here/../../docs" "$here/../../tests/manual/blocks.sh" "$root/test"
+echo localhost >"$root/etc/hostname"
+echo 127.0.0.1 localhost >"$root/etc/hosts"
+
 # The same package as a later version.
-mkdir "$root/test"
-cp "$package" "$root/test/first.deb"
-dpkg-deb --raw-extract "$package" "$work/next"
+dpkg-deb --raw-extract "$dist"/*.deb "$work/next"
 sed -i 's/^Version: .*/&.1/' "$work/next/DEBIAN/control"
 dpkg-deb --root-owner-group -Znone --build "$work/next" "$root/test/next.deb" >/dev/null
 
@@ -42,7 +48,7 @@ Type=oneshot
 ExecStart=/test/steps
 StandardOutput=append:/test/log
 StandardError=append:/test/log
-TimeoutStartSec=300
+TimeoutStartSec=600
 EOF
 mkdir -p "$root/etc/systemd/system/graphical.target.wants"
 ln -s ../test.service "$root/etc/systemd/system/graphical.target.wants/test.service"

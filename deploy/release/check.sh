@@ -16,7 +16,7 @@ cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 
-shellcheck deploy/*/*.sh deploy/debian/{postinst,prerm,postrm}
+shellcheck tests/manual/*.sh deploy/*/*.sh deploy/debian/{postinst,prerm,postrm}
 if command -v actionlint >/dev/null; then actionlint; fi
 if command -v docker-compose >/dev/null; then
     docker-compose --file deploy/docker/compose.yaml --profile init config --quiet
