@@ -64,7 +64,7 @@ impl Engine {
         let Some(token) = has_room.then(|| self.take_token()).flatten() else {
             return self.busy(connection, owner, key);
         };
-        let lock = self.locks.insert(key, Holder { connection, owner, token }, seconds(now));
+        let lock = self.locks.insert(key, Holder { connection, owner, token }, seconds(now), lease_secs);
         self.connections.entry(connection).in_flight += 1;
         self.stats.granted += 1;
         self.turns.stage(Effect::Grant { key, owner, token, lease_secs });
@@ -179,7 +179,14 @@ impl Engine {
             };
             self.stats.given_back += 1;
             self.stats.released += 1;
+            // This attach may have been on its way for long, and its client may be at work by now, with a
+            // grant from another connection. Nobody else gets in before the end that it was told.
+            let promised_secs = self.promised_secs(now, lock);
+            let lease_secs = lease_secs.max(promised_secs.unwrap_or(0));
             self.hand_off(now, lock, false, (Holder { connection, owner, token }, lease_secs));
+            if let Some(lock) = self.locks.get_mut(lock) {
+                lock.verified = promised_secs.is_some();
+            }
             let connections = self.connections.entry(connection);
             connections.in_flight += 1;
             connections.has_attached = true;
@@ -210,6 +217,17 @@ impl Engine {
             }
         }
         self.waiters.move_to(id, comer, &mut self.connections);
+    }
+
+    /// For how long a client may still count on a lock, rounded up; `None`: nobody has heard of it.
+    fn promised_secs(&self, now: Nanos, id: u32) -> Option<u8> {
+        let lock = self.locks.get(id).filter(|lock| lock.verified || !lock.is_unclaimed)?;
+        let Some((deadline, _)) = lock.lease.and_then(|timer| self.leases.get(timer)) else {
+            // It has not committed, and all of its lease is still to come.
+            return Some(lock.lease_secs);
+        };
+        let left = deadline.saturating_sub(now).div_ceil(SECOND);
+        Some(u8::try_from(left).unwrap_or(u8::MAX))
     }
 
     /// Takes every waiter of an owner, on one connection or on all, out of a queue.

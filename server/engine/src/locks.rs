@@ -23,9 +23,13 @@ pub(crate) struct Lock {
     pub(crate) connection: ConnId,
     /// Since when it is held under this token, in seconds of the engine's clock.
     pub(crate) held_since: u32,
-    /// A verify has told somebody of this grant. It is then not given back when its
-    /// own connection turns out to be gone: whoever verified it counts on it.
+    /// Somebody may count on this grant who did not hear of it on its own connection: by a verify, or
+    /// under the token that it had before an attach. It is then not given back when that connection is gone.
     pub(crate) verified: bool,
+    /// Its answer has never left, and it waits for its owner.
+    pub(crate) is_unclaimed: bool,
+    /// With which it was granted.
+    pub(crate) lease_secs: u8,
     /// Set when the grant has committed: a lease counts from there.
     pub(crate) lease: Option<TimerId>,
     /// Most keys have nobody waiting, so they carry a pointer only.
@@ -101,11 +105,22 @@ impl Locks {
     }
 
     /// Adds a key that is not there.
-    pub(crate) fn insert(&mut self, key: &[u8], holder: Holder, held_since: u32) -> u32 {
+    pub(crate) fn insert(&mut self, key: &[u8], holder: Holder, held_since: u32, lease_secs: u8) -> u32 {
         debug_assert!(self.find(key).is_none(), "a held key is granted");
         let Holder { connection, owner, token } = holder;
-        let (key, verified, lease, queue) = (key.into(), false, None, None);
-        let lock = Lock { key, owner, token, connection, held_since, verified, lease, queue };
+        let (key, verified, is_unclaimed, lease, queue) = (key.into(), false, false, None, None);
+        let lock = Lock {
+            key,
+            owner,
+            token,
+            connection,
+            held_since,
+            verified,
+            is_unclaimed,
+            lease_secs,
+            lease,
+            queue,
+        };
         let seed = self.seed;
         self.store.insert(lock, |lock| seed.of_key(&lock.key))
     }
@@ -143,7 +158,7 @@ mod tests {
     #[test]
     fn what_is_fetched_stays_as_it_is() {
         let mut locks = Locks::new(Seed([1, 2]));
-        let id = locks.insert(b"held", Holder { connection: ConnId(1), owner: 3, token: 4 }, 0);
+        let id = locks.insert(b"held", Holder { connection: ConnId(1), owner: 3, token: 4 }, 0, 10);
         locks.fetch([b"held".as_slice(), b"free", b"held"].into_iter());
         assert_eq!((locks.len(), locks.find(b"held"), locks.find(b"free")), (1, Some(id), None));
         assert!(locks.hashes.is_empty() && locks.found.is_empty());

@@ -70,7 +70,7 @@ impl Engine {
         let ended = std::mem::replace(&mut lock.token, token);
         debug_assert!(ended < token, "a token is no greater than the one before");
         (lock.connection, lock.owner, lock.held_since) = (connection, owner, seconds(now));
-        lock.verified = false;
+        (lock.verified, lock.is_unclaimed, lock.lease_secs) = (false, false, lease_secs);
         if let Some(timer) = lock.lease.take()
             && !fault!(KeepsTheOldLease)
         {
@@ -184,10 +184,11 @@ impl Engine {
         if unclaimed.insert(token, id).is_some() {
             return true;
         }
+        let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token) else { return true };
+        lock.is_unclaimed = true;
         // A short lease must not run out before its owner can be back.
         let grace = u64::from(self.place_grace_secs) * SECOND;
-        if let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token)
-            && let Some(timer) = lock.lease
+        if let Some(timer) = lock.lease
             && self.leases.get(timer).is_some_and(|(deadline, _)| deadline < now + grace)
         {
             self.leases.cancel(timer);

@@ -60,6 +60,24 @@ fn a_grant_that_nobody_heard_of_is_held_anew() {
     });
 }
 
+/// An attach that the network has held back arrives when its client has the lock from another connection.
+#[test]
+fn a_late_attach_lets_nobody_in() {
+    in_every_mode(|server| {
+        let mut holder = Raw::open_keeping_places(server.addr());
+        let mut given_up = Raw::open_keeping_places(server.addr());
+        let mut next = Raw::open_extended(server.addr());
+        let (_, took) = timed(|| {
+            take(&mut holder, "k", 5);
+            next.acquire("k", 2, 60, 20);
+            given_up.send(wire::attach("k", 9, 1));
+            given_up.reset();
+            next.expect_granted_until("k", 2)
+        });
+        assert!(took >= Duration::from_secs(5), "{took:?}");
+    });
+}
+
 #[test]
 fn who_stays_away_costs_the_key_one_grace() {
     in_every_mode(|server| {

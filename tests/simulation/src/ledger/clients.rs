@@ -196,7 +196,7 @@ impl Ledger {
     pub(crate) fn undelivered(&mut self, token: u64, epoch: Option<Epoch>) {
         let Some(grant) = self.grants.get_mut(&token) else { return };
         let verified = self.asks.get(&grant.owner).is_some_and(|ask| ask.verified);
-        if grant.run_out.is_none() && !verified {
+        if grant.run_out.is_none() && !verified && !grant.is_claim {
             grant.undelivered = epoch;
         }
     }
@@ -213,7 +213,7 @@ impl Ledger {
             let Some(grant) = self.grants.get_mut(&token) else { continue };
             let verified = self.asks.get(&grant.owner).is_some_and(|ask| ask.verified);
             // What an earlier epoch has granted, another leader may have told anybody of.
-            if grant.run_out.is_none() && !verified && grant.epoch == epoch {
+            if grant.run_out.is_none() && !verified && !grant.is_claim && grant.epoch == epoch {
                 grant.kept = Some((now + PLACE_GRACE, epoch));
             }
         }

@@ -166,6 +166,7 @@ impl Ledger {
             kept: None,
             heard: false,
             given_back: false,
+            is_claim: instead_of.is_some(),
             holder: None,
         };
         self.grants.insert(token, grant);
@@ -242,7 +243,7 @@ impl Ledger {
     /// until then. False: a client knows of it.
     pub(crate) fn keeps(&mut self, now: Time, token: u64, until: Time, ready: Time) -> bool {
         let Some(grant) = self.grants.get(&token) else { return true };
-        if grant.heard || grant.given_back || self.is_verified(grant.owner) {
+        if grant.heard || grant.given_back || grant.is_claim || self.is_verified(grant.owner) {
             return false;
         }
         // It begins to wait no sooner than it has committed.

@@ -129,6 +129,9 @@ struct Grant {
     heard: bool,
     /// Its client has sent a release.
     given_back: bool,
+    /// It took the place of one of the same owner, which may be at work with that: so it may last for its
+    /// whole lease though its answer never left.
+    is_claim: bool,
     /// Who may act on it, and up to when.
     holder: Option<((u8, u32), Time)>,
 }

@@ -83,14 +83,19 @@ impl Ledger {
             Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                 let is_own = self.grants.get(&ended).is_some_and(|grant| grant.owner == owner);
                 let was_released = expired || self.asked_back.contains(&(ended, key));
+                let mut grant = Grant::new(key, owner, lease_secs, turn, true);
                 if is_own && !was_released && self.attached.contains_key(&(owner, key)) {
                     // Its owner came for it.
-                    self.grants.get_mut(&ended).unwrap().ended = Some(End::Claimed);
+                    let before = self.grants.get_mut(&ended).unwrap();
+                    before.ended = Some(End::Claimed);
+                    // The attach may be a late one, whose client works with what it was told.
+                    let was_heard = before.told && !self.undelivered.contains(&(ended, key));
+                    grant.verified = before.verified || was_heard;
                     self.attached.insert((owner, key), ended);
                 } else {
                     self.ended(ended, key, expired);
                 }
-                self.given(token, Grant::new(key, owner, lease_secs, turn, true));
+                self.given(token, grant);
             }
             Effect::Release { key, token } => self.ended(token, key, false),
             Effect::Expire { key, token } => self.ended(token, key, true),
@@ -148,7 +153,7 @@ impl Ledger {
                 format!("LOST: {} {token} ended without a reason", name(key))
             });
             demand(&mut self.objections, !grant.verified, || {
-                format!("LOST: {} {token} was taken back after a verify was told of it", name(key))
+                format!("LOST: {} {token} was taken back while somebody counted on it", name(key))
             });
         }
     }

@@ -43,6 +43,9 @@ impl Model {
         if !self.unclaimed.insert((conn, token, key)) {
             return;
         }
+        if let Some(lock) = self.locks.get_mut(key).filter(|lock| lock.token == token) {
+            lock.told_secs = None;
+        }
         let grace = u64::from(self.grace_secs) * SECOND;
         let is_short =
             |lock: &Lock| lock.token == token && lock.lease.is_some_and(|lease| lease.due < now + grace);

@@ -55,6 +55,8 @@ struct Lock {
     /// A verify was told this token: somebody may rely on it, whatever became of
     /// the connection that asked for the lock.
     verified: bool,
+    /// The lease that its client is told; `None`: it never will be.
+    told_secs: Option<u8>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -243,7 +245,8 @@ impl Model {
         (owner, key, token): (u64, Key, u64),
         (received, lease_secs): (Nanos, u8),
     ) {
-        self.locks.insert(key, Lock { owner, token, lease: None, held_since: now / SECOND, verified: false });
+        let (held_since, told_secs) = (now / SECOND, Some(lease_secs));
+        self.locks.insert(key, Lock { owner, token, lease: None, held_since, verified: false, told_secs });
         let ends_ms = ends_ms(now, received, lease_secs);
         self.say_once_committed(conn, key, Answer::Granted { token, owner, ends_ms, key });
     }

@@ -42,10 +42,15 @@ impl Model {
         }
         if let Some(lock) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
             let ended = lock.token;
+            // What a client may have been told stays true for everybody else.
+            let verified = lock.verified || lock.told_secs.is_some();
+            let left = lock.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
+            let left = left.map(|secs| u8::try_from(secs).unwrap()).or(lock.told_secs);
+            let lease_secs = if verified { lease_secs.max(left.unwrap()) } else { lease_secs };
+            let (held_since, told_secs) = (now / SECOND, Some(lease_secs));
             let token = self.take_token();
             self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs });
-            self.locks
-                .insert(key, Lock { owner, token, lease: None, held_since: now / SECOND, verified: false });
+            self.locks.insert(key, Lock { owner, token, lease: None, held_since, verified, told_secs });
             let ends_ms = ends_ms(now, received, lease_secs);
             return self.say_once_committed(conn, key, Answer::Claimed { token, owner, ends_ms, key });
         }

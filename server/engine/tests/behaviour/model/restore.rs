@@ -21,7 +21,8 @@ impl Model {
             let (owner, token) = (lock.owner, lock.token);
             // Whoever decided it may have told anybody.
             let held_since = (lock.since / SECOND).saturating_sub(lock.held_secs.into());
-            model.locks.insert(key, Lock { owner, token, lease, held_since, verified: true });
+            let told_secs = Some(lock.lease_secs);
+            model.locks.insert(key, Lock { owner, token, lease, held_since, verified: true, told_secs });
         }
 
         let mut tombstones = plain.tombstones.iter().collect::<Vec<_>>();

@@ -13,6 +13,8 @@ stories![
     a_short_lease_lasts_as_long_as_the_grace,
     an_answer_that_never_left_waits_for_its_owner,
     a_claim_that_the_log_refuses_says_nothing_about_the_place,
+    a_late_attach_lets_nobody_in_before_the_end_that_was_told,
+    a_late_attach_keeps_a_renewal,
 ];
 
 fn part<M: StateMachine>(scene: &mut Scene<M>, conn: u64) {
@@ -111,4 +113,47 @@ fn a_claim_that_the_log_refuses_says_nothing_about_the_place<M: StateMachine>() 
     assert!(said.contains("c2: busy k for 2"), "{said}");
     attach(&mut scene, 9, 2);
     assert_eq!(scene.said(), "c9: elsewhere k for 2");
+}
+
+/// Nothing happens for so long; then the next one gets the key.
+fn is_held_for<M: StateMachine>(scene: &mut Scene<M>, secs: u64) {
+    scene.pass(secs * SECOND - 1);
+    scene.tick();
+    assert_eq!(scene.seal(), NOTHING);
+    scene.pass(1);
+    scene.tick();
+    assert!(scene.settle().contains("granted k to 2"));
+}
+
+/// The client has given connection 8 up, and has its lock from connection 9.
+fn a_late_attach_lets_nobody_in_before_the_end_that_was_told<M: StateMachine>() {
+    let (connection, token) = (ConnId(8), 3);
+    let unsent = [Input::Unclaimed { connection, token, key: K }, Input::Undelivered { token, key: K }];
+    for end in [Input::Parted(connection), Input::Closed(connection)] {
+        for unsent in unsent.map(Some).into_iter().chain([None]) {
+            let mut scene = one_holds_and_three_wait::<M>();
+            attach(&mut scene, 9, 1);
+            assert_eq!(scene.settle(), "c9: claimed k for 1 under 2 for 20000 ms");
+            attach(&mut scene, 8, 1);
+            if let Some(unsent) = unsent {
+                scene.settle();
+                scene.handle(unsent);
+            }
+            scene.handle(end);
+            assert_eq!(scene.settle(), NOTHING);
+            is_held_for(&mut scene, 20);
+        }
+    }
+}
+
+fn a_late_attach_keeps_a_renewal<M: StateMachine>() {
+    let mut scene = one_holds_and_three_wait::<M>();
+    let received = scene.now;
+    scene.ask(1, Request::Renew { lease_secs: 25, token: 1, key: K, received });
+    scene.settle();
+    // The second one finds a grant that has no end yet.
+    attach(&mut scene, 8, 1);
+    attach(&mut scene, 9, 1);
+    scene.settle();
+    is_held_for(&mut scene, 25);
 }
