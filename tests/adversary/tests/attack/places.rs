@@ -22,7 +22,10 @@ fn queue(server: &Server) -> (Raw, u64, Raw) {
     let mut second = Raw::open_extended(server.addr());
     second.acquire("k", 2, 60, 20);
     wait_for_queue(&mut holder, "k", 2);
+    let before = server.usage().descriptors;
     first.reset();
+    // A process that another test is just starting has a copy of the socket, and keeps it open a moment longer.
+    wait_until("the end of the connection", PATIENCE, || server.usage().descriptors < before);
     (holder, token, second)
 }
 
