@@ -37,6 +37,12 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
     if args.keep.is_some_and(|keep| keep <= args.request.lease) {
         return Err(Failure::new(Exit::Usage, "--keep is for longer than the --lease, which ends anyway"));
     }
+    // A renewal is asked for when two thirds of the lease are left, and needs some time.
+    if args.keep.is_some() && args.grace.is_some_and(|grace| grace > args.request.lease / 2) {
+        let told = "with --keep, --grace may be half of the --lease at most: a longer one ends the command \
+                    before the lease is renewed";
+        return Err(Failure::new(Exit::Usage, told));
+    }
     // A typing error should show before the wait and not after it.
     let mut command = exec::find(&args.command)?;
 

@@ -81,3 +81,13 @@ fn a_time_that_says_nothing_is_refused() {
         assert!(run.stdout.is_empty() && run.stderr.contains(told), "{run:?}");
     }
 }
+
+#[test]
+fn a_grace_that_begins_before_the_renewal_is_refused() {
+    let server = Server::start(&[]);
+    for (grace, code) in [("15", 0), ("16", 64), ("29", 64)] {
+        let lock = ["lock", "k", "--lease", "30", "--keep", "1h", "--grace", grace, "--", "true"];
+        let run = ticketing(&server).run_with(lock).expect(code);
+        assert_eq!(run.stderr.contains("--grace"), code == 64, "{run:?}");
+    }
+}
