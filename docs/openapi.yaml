@@ -358,7 +358,7 @@ paths:
                     client: 10.0.0.7:60490
                     client_name: cron@db3
                     reason: host db3 is gone
-                    by: 127.0.0.1:51112
+                    by: alice@127.0.0.1:51112
         "403": { $ref: "#/components/responses/Forbidden" }
 
   /replace/{slot}:
@@ -500,9 +500,9 @@ components:
       name: ticketing-operator
       in: header
       required: true
-      description: Any value. It shows that no page of another site sent the request
+      description: Your name for the log. Any value shows that no page of another site sent the request
       schema: { type: string }
-      example: "1"
+      example: alice
 
   responses:
     BadRequest:
@@ -933,7 +933,7 @@ components:
           client: { $ref: "#/components/schemas/ClientAddress" }
           client_name: { $ref: "#/components/schemas/ClientName" }
           reason: { type: string }
-          by: { type: string, description: The address from which it was asked for }
+          by: { type: string, description: Who asked for it by their own word and from which address }
 
     Charts:
       description: The last five minutes, as far as somebody watched. Each list begins with the oldest

@@ -59,7 +59,7 @@ pub(crate) fn run(args: &ForcedReleases, format: Format) -> Result<u8, Failure> 
 fn table(releases: &[ForcedRelease]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_HORIZONTAL_ONLY);
-    table.set_header(["when", "lock", "taken from", "reason", "asked for at", "token"]);
+    table.set_header(["when", "lock", "taken from", "reason", "asked for by", "token"]);
     for release in releases {
         let ForcedRelease { at_ms, key, token, client: address, client_name, reason, by } = release;
         table.add_row([

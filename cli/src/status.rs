@@ -155,8 +155,11 @@ fn for_people(answers: &[Answer<Value>]) -> String {
         |(cluster, _): &&(Cluster, _)| cluster.voters.iter().any(|member| member.matched.is_some());
     let cluster = clusters.iter().find(informed).or_else(|| clusters.first());
     let mut page = servers.to_string();
-    if let Some((cluster, health)) = cluster.filter(|(cluster, _)| !cluster.voters.is_empty()) {
+    if let Some((cluster, health)) = cluster.filter(|(cluster, _)| cluster.voters.len() > 1) {
         page += &format!("\n\n{}", members(cluster, health));
+        if !cluster.serving {
+            page += "\nHow they keep up, only the leader knows: name its admin address, too.";
+        }
     }
     if !warnings.is_empty() {
         page += &format!("\n\nwarnings:\n  {}", warnings.join("\n  "));
@@ -204,9 +207,9 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
             Some(worst) => format!("{now}, at worst {worst}"),
             None => now,
         };
-        let behind = last.zip(member.matched).map(|(last, matched)| last.saturating_sub(matched).to_string());
+        let behind = last.zip(member.matched).map(|(last, matched)| last.saturating_sub(matched));
         let heard = member.heard_ms_ago.map(|ago| {
-            at_worst(format!("{ago} ms ago"), worst.map(|worst| format!("{} ms", worst.silence_ms)))
+            at_worst(format!("{ago} ms ago"), worst.map(|worst| format!("{} ms", worst.silence_ms.max(ago))))
         });
         table.add_row([
             member.slot.clone(),
@@ -215,7 +218,7 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
             heard.unwrap_or_else(|| "-".to_owned()),
             behind.map_or_else(
                 || "-".to_owned(),
-                |now| at_worst(now, worst.map(|worst| worst.behind.to_string())),
+                |now| at_worst(now.to_string(), worst.map(|worst| worst.behind.max(now).to_string())),
             ),
             member.release.clone().unwrap_or_else(|| "-".to_owned()),
             member.client.clone(),

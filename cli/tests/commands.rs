@@ -99,7 +99,10 @@ fn an_operator_finds_out_who_blocks_a_lock_and_frees_it() {
     assert_eq!(reasons.collect::<Vec<_>>(), ["nobody needs it", "host db3 is gone"]);
     let listed = operator(&["forced-releases", "--human"]).expect(0).stdout;
     assert!(listed.contains(" UTC") && listed.contains(&client) && listed.contains(&heir), "{listed}");
-    operator(&["release", "renamed", "--force", "--reason", "its program hangs"]).expect(0);
+    let mut sudo = bare();
+    sudo.env("TICKETING_ADMIN", server.admin_addr().to_string()).env("SUDO_USER", "alice");
+    sudo.run_with(["release", "renamed", "--force", "--reason", "its program hangs"]).expect(0);
+    server.wait_log("by=\"alice@127.0.0.1:");
     server.wait_log("name=\"payroll 2\" reason=\"its program hangs\"");
     let free = operator(&["show", "Payroll"]).expect(108).stderr;
     assert!(free.contains("nobody holds \"Payroll\"") && !free.contains("token"), "{free}");

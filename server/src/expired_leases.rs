@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
 
+use crate::driver::Published;
 use crate::shared::Shared;
 
 /// After each line: thousands of leases may end together, and ten lines a second tell as much.
@@ -19,7 +20,12 @@ pub(crate) fn channel() -> (mpsc::Sender<ExpiredLease>, mpsc::Receiver<ExpiredLe
 }
 
 /// Until the driver has ended.
-pub(crate) async fn tell(mut leases: mpsc::Receiver<ExpiredLease>, shared: Arc<Shared>) {
+pub(crate) async fn tell(
+    mut leases: mpsc::Receiver<ExpiredLease>,
+    shared: Arc<Shared>,
+    published: Published,
+) {
+    let mut told = 0;
     while let Some(ExpiredLease { key, owner, token, connection, held_secs }) = leases.recv().await {
         let client = shared.addresses.of(connection, owner);
         let address =
@@ -30,6 +36,14 @@ pub(crate) async fn tell(mut leases: mpsc::Receiver<ExpiredLease>, shared: Arc<S
             ?key, client = %address, ?name, token, held_secs,
             "a lease ran out: its holder has not released the lock"
         );
+        told += 1;
         sleep(PAUSE).await;
+        // First: what it counts has been sent by then.
+        let all = published.read().engine.expired;
+        if leases.is_empty() && all > told {
+            warn!(left_out = all - told, "more leases ran out than the log has named");
+            told = all;
+            sleep(PAUSE).await;
+        }
     }
 }

@@ -123,7 +123,7 @@ impl Server {
             expired,
             interceptor: (),
         };
-        tokio::spawn(expired_leases::tell(to_tell, Arc::clone(&shared)));
+        tokio::spawn(expired_leases::tell(to_tell, Arc::clone(&shared), published.clone()));
         let driver = tokio::spawn(driver.run());
         if cluster.is_some() && !has_peers {
             // It has only itself to wait for: nobody is turned away meanwhile.

@@ -101,7 +101,8 @@ test('the status page', { skip }, async (t) => {
     await page.locator('#others', { hasText: 'ticketing status --admin' }).waitFor();
     await elsewhere.page.locator('#headline', { hasText: `does not lead: ${leader.slot} does` }).waitFor();
     await elsewhere.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot}, .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
-    assert.ok(await elsewhere.page.locator('#locks').isHidden());
+    assert.equal(await elsewhere.page.locator('#advice a').getAttribute('href'), `${leader.admin}/`);
+    for (const part of ['#locks', '#skip']) assert.ok(await elsewhere.page.locator(part).isHidden(), part);
   });
 
   await t.test('shows a name as text, and a command that frees just that lock', async () => {

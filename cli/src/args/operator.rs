@@ -11,7 +11,8 @@ use crate::duration;
 /// Where a server tells operators about its locks.
 #[derive(Args, Debug)]
 pub(crate) struct AdminAddresses {
-    /// Admin address of a server on this machine, IP:PORT; of a cluster, the node that leads answers.
+    /// Admin address of a server on this machine, IP:PORT; of a cluster, that of the leader, or all
+    /// of them with commas between.
     #[arg(
         long = "admin",
         value_name = "ADDR",

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What a page of another site cannot make a browser send.
+/// What a page of another site cannot make a browser send. Its value names who asks.
 pub const OPERATOR_HEADER: &str = "ticketing-operator";
 
 /// How long a server may take.
@@ -120,6 +120,13 @@ pub async fn request(
     ask(admin, secret, method, path, PATIENCE).await
 }
 
+/// Who runs this program, for the server's log.
+fn user() -> String {
+    let named = |variable| std::env::var(variable).ok().filter(|name| !name.is_empty());
+    let name = ["SUDO_USER", "USER", "USERNAME"].into_iter().find_map(named);
+    escape(name.as_deref().unwrap_or("somebody"))
+}
+
 async fn ask(
     admin: SocketAddr,
     secret: Option<&AdminSecret>,
@@ -135,8 +142,9 @@ async fn ask(
         let mut stream = TcpStream::connect(admin).await?;
         let authorization =
             secret.map(|secret| format!("authorization: {}\r\n", secret.credentials)).unwrap_or_default();
+        let user = user();
         let head = format!(
-            "{method} {path} HTTP/1.0\r\nhost: {admin}\r\n{authorization}{OPERATOR_HEADER}: 1\r\ncontent-length: 0\r\n\r\n"
+            "{method} {path} HTTP/1.0\r\nhost: {admin}\r\n{authorization}{OPERATOR_HEADER}: {user}\r\ncontent-length: 0\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).await?;
         let mut answer = Vec::new();

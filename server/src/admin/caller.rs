@@ -9,6 +9,9 @@ use ticketing_admin_client::OPERATOR_HEADER;
 
 use crate::admin::listener::BoundedListener;
 
+/// Of the name of an operator, so many characters are kept.
+const LONGEST_NAME: usize = 48;
+
 /// What is said instead of an answer.
 pub(crate) type Refusal = (StatusCode, String);
 
@@ -40,6 +43,13 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
 }
 
 impl Caller {
+    /// Who asks for a change, by their own word, and from where.
+    pub(crate) fn describe(&self, headers: &HeaderMap) -> String {
+        let name = headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or_default();
+        let name = name.chars().filter(char::is_ascii_graphic).take(LONGEST_NAME).collect::<String>();
+        format!("{name}@{}", self.from)
+    }
+
     /// Names of locks, and of who holds them, are told on this machine alone, and to no page that a
     /// browser shows: one whose name leads here all of a sudden has that name in `host`. Who knows the secret may
     /// ask from anywhere, and a browser sends it to no other name than the one it was typed for.

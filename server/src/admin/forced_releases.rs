@@ -20,7 +20,7 @@ pub(crate) struct ForcedRelease {
     pub(crate) client: Option<String>,
     pub(crate) client_name: Option<Box<str>>,
     pub(crate) reason: String,
-    /// The address from which that was asked for.
+    /// Who asked for that, and from which address.
     pub(crate) by: String,
 }
 

@@ -126,18 +126,11 @@ async fn release(
             let (client, client_name) =
                 holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
             let (holder, name) = (client.as_deref(), client_name.as_deref());
-            warn!(key, token, holder, name, reason, by = %caller.from, "an operator has released a lock");
+            let by = caller.describe(&headers);
+            warn!(key, token, holder, name, reason, by, "an operator has released a lock");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());
-            admin.forced.note(ForcedRelease {
-                at_ms,
-                key,
-                token,
-                client,
-                client_name,
-                reason,
-                by: caller.from.to_string(),
-            });
+            admin.forced.note(ForcedRelease { at_ms, key, token, client, client_name, reason, by });
             Ok(String::new())
         }
         Some(b'N') => Err((StatusCode::NOT_FOUND, format!("{key:?} is not held, or not under that token\n"))),

@@ -184,7 +184,7 @@ pub struct Options {
     #[serde(skip)]
     pub log_memory: Option<usize>,
 
-    /// Serve /healthz, /readyz, /status, /metrics and /locks over HTTP on this address, `IP:PORT`
+    /// Serve the status page, /healthz, /readyz, /status, /metrics and /locks over HTTP on this address, `IP:PORT`
     #[arg(long, env = "TICKETING_ADMIN", value_name = "ADDR", value_parser = ip_address)]
     pub admin: Option<SocketAddr>,
     /// Let --admin be an address that other machines reach; its pages need no client secret. Only this machine is

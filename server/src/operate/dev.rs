@@ -185,11 +185,12 @@ impl Plan {
         let clients = self.slots.iter().map(|(_, slot)| slot.client.as_str()).collect::<Vec<_>>().join(",");
         page += &format!(
             "\nlogs in {}\n\nTake a lock:    ticketing --server {clients} lock demo -- echo mine\n\
-             Look at it:     ticketing-server status --admin 127.0.0.1:{}\n\
+             Look at it:     ticketing-server status --admin 127.0.0.1:{admin}\n\
+             In a browser:   http://127.0.0.1:{admin}/\n\
              Break it:       {KILL} any of the processes, and look again\n\
              End it:         Ctrl-C\n",
             self.dir.display(),
-            self.admin(0),
+            admin = self.admin(0),
         );
         page
     }

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use ticketing_test_support::{PATIENCE, Raw, Server, wait_for_queue, wire};
+use ticketing_test_support::{PATIENCE, Raw, Server, wait_for_queue, wait_until, wire};
 
 fn get(server: &Server, path: &str) -> Value {
     let (status, body) = server.admin_get(path);
@@ -69,6 +69,20 @@ fn a_lease_that_runs_out_is_told_with_its_client() {
     let line = log.lines().find(|line| line.contains("a lease ran out")).unwrap();
     let client = format!("client={}", holder.tcp().local_addr().unwrap());
     assert!(line.contains("\"payroll\"") && line.contains(&client), "{line}");
+}
+
+#[test]
+fn leases_that_the_log_leaves_out_are_counted_there() {
+    let server = Server::start(&[]);
+    let mut holder = Raw::open(server.addr());
+    for owner in 1..=500 {
+        holder.acquire(format!("k{owner}"), owner, 0, 1);
+    }
+    let told = |line: &str| match line.split_once("has named left_out=") {
+        Some((_, count)) => count.parse().unwrap_or(0),
+        None => u32::from(line.contains("a lease ran out")),
+    };
+    wait_until("a word of each", PATIENCE, || server.log().lines().map(told).sum::<u32>() == 500);
 }
 
 #[test]

@@ -46,7 +46,7 @@ function draw(server) {
   document.body.classList.remove('gone');
   setText(byId('moment'), `as of ${clock(server.at_ms, { timeZoneName: 'short' })}`);
   const { unseen } = server.locks;
-  byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
+  byId('skip').hidden = byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
   if (!unseen) drawTops(server.locks);
   drawForcedReleases(server.forced_releases);
   drawCharts(server.charts);
@@ -81,10 +81,15 @@ function wayTo({ slot, client, admin }) {
 
 const whereabouts = (leader) => `The leader knows who holds what. ${wayTo(leader)}`;
 
+/** A text in which the addresses of pages can be followed. */
+function linked(text) {
+  return text.split(/(http:\/\/[\da-f.:[\]]+\/)/).map((part, at) => (at % 2 ? element('a', part, { href: part }) : part));
+}
+
 function say(state, headline, advice, warnings = []) {
   byId('notice').dataset.state = state;
   setText(byId('headline'), headline);
-  setText(byId('advice'), advice);
+  if (byId('advice').textContent !== advice) byId('advice').replaceChildren(...linked(advice));
   const list = byId('warnings');
   const told = [...list.children].map(({ textContent }) => textContent);
   // What does not change is not read out again.
