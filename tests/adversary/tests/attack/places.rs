@@ -24,7 +24,7 @@ fn queue(server: &Server) -> (Raw, u64, Raw) {
     wait_for_queue(&mut holder, "k", 2);
     let before = server.usage().descriptors;
     first.reset();
-    // A process that another test is just starting has a copy of the socket, and keeps it open a moment longer.
+    // Until the server has seen that, a grant can be written to it, and may have been heard of.
     wait_until("the end of the connection", PATIENCE, || server.usage().descriptors < before);
     (holder, token, second)
 }
