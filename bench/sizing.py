@@ -46,9 +46,11 @@ FOR_NODES = FOR_CLIENTS | {"TICKETING_PEER_SECRET": "the secret of all nodes"}
 class Server:
     """A server process."""
 
-    def __init__(self, *flags: str) -> None:
+    def __init__(self, *flags: str, has_secret: bool = True) -> None:
         command = [str(SERVER), "--log-format", "json", *flags]
-        secrets = FOR_NODES if "--cluster" in flags else FOR_CLIENTS
+        secrets = dict(FOR_NODES if "--cluster" in flags else FOR_CLIENTS)
+        if not has_secret:
+            del secrets["TICKETING_CLIENT_SECRET"]
         # Nobody reads on after the start: that costs log lines, and nothing else.
         self.process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=secrets)
         assert self.process.stderr
@@ -81,9 +83,9 @@ class Server:
 
 
 @contextlib.contextmanager
-def alone(*flags: str) -> Iterator[Server]:
+def alone(*flags: str, has_secret: bool = True) -> Iterator[Server]:
     """A server that serves alone."""
-    server = Server("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", *flags)
+    server = Server("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", *flags, has_secret=has_secret)
     try:
         yield server
     finally:
@@ -91,8 +93,8 @@ def alone(*flags: str) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def cluster(distance: Distance | None = None) -> Iterator[list[Server]]:
-    """Three nodes in memory, the leader first."""
+def cluster(distance: Distance | None = None, data: Path | None = None, has_secret: bool = True) -> Iterator[list[Server]]:
+    """Three nodes, the leader first: in memory, or with folders below `data`."""
     with contextlib.ExitStack() as free:
         bound = [free.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(9)]
         addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in bound]
@@ -104,7 +106,8 @@ def cluster(distance: Distance | None = None) -> Iterator[list[Server]]:
         for name, peer, admin in zip("abc", peers, admins):
             first = [] if nodes else ["--init", "--restart-grace", "0"]
             own = ["--slot", name, "--peer-listen", peer, "--admin", admin]
-            nodes.append(Server("--cluster", slots, *own, *first))
+            disk = ["--data-dir", str(data / name)] if data else []
+            nodes.append(Server("--cluster", slots, *own, *disk, *first, has_secret=has_secret))
         wait_until(lambda: any(leads(node) for node in nodes), "a leader")
         yield sorted(nodes, key=leads, reverse=True)
     finally:
