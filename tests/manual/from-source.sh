@@ -45,6 +45,9 @@ follow docs/install.md "--path server"
 follow docs/operations.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version
 
+step sizing
+follow docs/sizing.md sizing.py "s/^sudo chrt -r 1 //"
+
 step Python
 PATH=$work/client/bin:$PATH follow README.md "pip install"
 has_its_turn "$work/client/bin/python" -c "$(block README.md python "our turn")"
