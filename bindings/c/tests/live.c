@@ -72,11 +72,13 @@ static void freed(void)
     OK(ticketing_release(second));
 }
 
+static told lease_is_over = TOLD_INIT;
+
 /* Keeps the thread of the broker busy for longer than the lease of whoever comes next. */
 static void is_slow(void *user_data, int status, ticketing_ticket ticket)
 {
     tell(user_data, status, ticket);
-    pause_ms(1500);
+    OK(outcome(&lease_is_over));
 }
 
 /* A ticket whose lease ran down on its way is none, and its lock is given back. */
@@ -96,16 +98,20 @@ static void late(int count, char **addresses)
     OK(ticketing_acquire_start(broker, "slow", 4, NULL, is_slow, &slow, NULL));
     OK(outcome(&slow));
     OK(ticketing_release(ticket));
+    /* Whoever stands behind it has the lock when that lease is over. */
+    OK(ticketing_acquire(other, "late", 4, NULL, &ticket));
+    tell(&lease_is_over, TICKETING_OK, ticket);
+    OK(ticketing_release(ticket));
     EXPECT(TICKETING_INSUFFICIENT_LEASE, outcome(&next));
     CHECK(next.ticket.id == 0);
     OK(ticketing_release(slow.ticket));
     OK(ticketing_broker_free(other));
 
     options.lease = 60;
-    options.min_remaining = 59;
+    options.min_remaining = 58;
     OK(ticketing_acquire(broker, "late", 4, &options, &ticket));
     OK(ticketing_ticket_check(ticket));
-    pause_ms(1000);
+    pause_ms(1800);
     EXPECT(TICKETING_INSUFFICIENT_LEASE, ticketing_ticket_check(ticket));
     OK(ticketing_last_error(&error));
     CHECK(strcmp(error.key, "late") == 0 && error.has_owner);

@@ -1,6 +1,7 @@
 /* Every mistake is a status: misuse ADDRESS */
 #include "check.h"
 
+#include <glob.h>
 #include <math.h>
 #include <limits.h>
 
@@ -186,6 +187,19 @@ static void times(ticketing_broker broker)
     EXPECT(TICKETING_INVALID_INPUT, ticketing_wait_ready(broker, -1));
 }
 
+/* A broker is ready with its first connection, and the text about them changes with each. */
+static void wait_until_all_lead(ticketing_broker broker)
+{
+    char text[4096];
+    size_t length;
+    double until = now() + 20;
+    do {
+        CHECK(now() < until);
+        pause_ms(1);
+        OK(ticketing_connections(broker, text, sizeof text, &length));
+    } while (strstr(text, "\"leads\":null") != NULL);
+}
+
 static void sizes(ticketing_broker broker, char *address)
 {
     /* What a later version of the header could have. */
@@ -239,6 +253,7 @@ static void sizes(ticketing_broker broker, char *address)
     larger.more = 1;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "larger", 6, &larger.known, &ticket));
 
+    wait_until_all_lead(broker);
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_connections(broker, NULL, 0, &length));
     buffer[0] = 'x';
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_connections(broker, buffer, 1, &length));
@@ -345,6 +360,21 @@ static void *no_failure_yet(void *nothing)
     return nothing;
 }
 
+/* A broker that a callback has closed ends in the background, with a lock and memory to give back. */
+static void wait_until_alone(void)
+{
+    glob_t threads;
+    size_t count;
+    double until = now() + 20;
+    do {
+        CHECK(now() < until);
+        pause_ms(1);
+        CHECK(glob("/proc/self/task/*", 0, NULL, &threads) == 0);
+        count = threads.gl_pathc;
+        globfree(&threads);
+    } while (count > 1);
+}
+
 int main(int argc, char **argv)
 {
     ticketing_broker broker = open_broker(argc - 1, argv + 1);
@@ -359,6 +389,7 @@ int main(int argc, char **argv)
     pthread_create(&thread, NULL, no_failure_yet, NULL);
     pthread_join(thread, NULL);
     OK(ticketing_broker_free(broker));
+    wait_until_alone();
     puts("ok");
     return 0;
 }

@@ -69,10 +69,10 @@ static void as_data(void)
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_ticket ticket;
     told lost = TOLD_INIT;
-    options.lease = 1;
+    options.lease = 3;
     OK(ticketing_acquire_all(broker, keys, lens, 2, &options, &ticket));
     OK(ticketing_keep(ticket, 60, tell, &lost));
-    pause_ms(1500);
+    pause_ms(3200);
     OK(ticketing_is_lost(ticket));
     OK(ticketing_ticket_detach_all(ticket, grants, 2, &count));
     OK(outcome(&lost));
