@@ -27,8 +27,10 @@ class Child
 
   def line(pattern)
     Support.until("#{pattern.inspect} from a child:\n#{@lines.join}") do
+      # Before the look: its last line may come in between.
+      ended = !@reader.alive?
       found = @lines.lazy.filter_map { |line| line.match(pattern) }.first
-      raise "it ended:\n#{@lines.join}" if found.nil? && !@reader.alive?
+      raise "it ended:\n#{@lines.join}" if found.nil? && ended
 
       found
     end

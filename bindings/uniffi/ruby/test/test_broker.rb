@@ -179,7 +179,7 @@ class BrokerTest < Minitest::Test
     broker.close
     assert_equal 0, held.remaining
     assert_raises(Ticketing::Closed) { held.release }
-    connect(address).try_acquire('k').release
+    connect(address).tap { |other| other.wait_ready(60) }.try_acquire('k').release
     assert_raises(Ticketing::Closed) { broker.acquire('k') }
     assert_raises(Ticketing::Closed) { broker.wait_ready(1) }
 
@@ -201,9 +201,12 @@ class BrokerTest < Minitest::Test
     assert connections.any?(&:open)
     assert_match(/\A[0-9a-f]{32}\z/, connections.find(&:open).domain)
 
-    nobody = connect('127.0.0.1:1')
+    # A port that is ours, and refuses.
+    deaf = Addrinfo.tcp('127.0.0.1', 0).bind
+    at_end { deaf.close }
+    nobody = connect(deaf.local_address.inspect_sockaddr)
     assert_raises(Ticketing::NotConnected) { nobody.wait_ready(0.3) }
-    assert_match(/connect/, nobody.connections.first.last_error)
+    assert_match(/connect/, Support.until('a cause') { nobody.connections.first.last_error })
   end
 
   def test_operators_see_the_name_of_a_broker

@@ -59,11 +59,10 @@ class RenewalsTest < Minitest::Test
 
   def test_a_block_has_its_lock_kept
     broker = connect
-    kept = %i[acquire try_acquire].map do |way|
-      broker.public_send(way, 'k', lease: 1, keep: 3600) do |ticket|
-        sleep 2
-        refute_predicate ticket.kept, :lost?
-        ticket.kept
+    kept = broker.acquire('k', lease: 3, keep: 3600) do |ticket|
+      broker.try_acquire('l', lease: 3, keep: 3600) do |tried|
+        sleep 4
+        [ticket.kept, tried.kept].each { |each| refute_predicate each, :lost? }
       end
     end
     assert_equal [false, false], kept.map(&:lost)

@@ -38,10 +38,10 @@ class SeveralTest < Minitest::Test
 
   def test_a_keeper_and_plain_data
     broker = connect
-    held = broker.acquire_all(KEYS.each, lease: 1)
+    held = broker.acquire_all(KEYS.each, lease: 3)
     kept = held.keep(60)
     assert_same kept, held.kept
-    sleep 1.5
+    sleep 3.2
     refute_predicate kept, :lost?
     assert_operator held.remaining, :>, 0
     grants = held.detach
@@ -54,8 +54,8 @@ class SeveralTest < Minitest::Test
 
   def test_a_block_has_them_kept
     broker = connect
-    kept = broker.acquire_all(KEYS, lease: 1, keep: 3600) do |held|
-      sleep 2
+    kept = broker.acquire_all(KEYS, lease: 3, keep: 3600) do |held|
+      sleep 3.2
       refute_predicate held.kept, :lost?
       held.kept
     end
@@ -64,7 +64,7 @@ class SeveralTest < Minitest::Test
 
   def test_the_loss_of_one_is_told
     broker = connect
-    held = broker.acquire_all(KEYS, lease: 1)
+    held = broker.acquire_all(KEYS, lease: 3)
     kept = held.keep(3600)
     broker.release('b', held.tokens['b'])
     assert kept.lost
@@ -181,11 +181,12 @@ class SeveralTest < Minitest::Test
 
   def test_tickets_are_not_handed_out_too_late
     broker = connect
-    acquire = broker.begin_acquire_all(KEYS, lease: 1)
+    acquire = broker.begin_acquire_all(KEYS, lease: 60, min_remaining: 58)
     Support.until('they are held') { !free?(broker, 'c') }
-    sleep 1.1
+    sleep 1.8
     assert_raises(Ticketing::InsufficientLease) { acquire.tickets }
-    broker.acquire_all(KEYS, wait: 0).release
+    # They are given back in the background, long before their leases end.
+    broker.acquire_all(KEYS, wait: 20).release
   end
 
   def test_what_nobody_keeps_is_given_back_with_a_warning

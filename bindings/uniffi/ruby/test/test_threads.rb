@@ -98,7 +98,8 @@ class ThreadsTest < Minitest::Test
   def test_a_signal_ends_the_waiting
     address = start_server
     holder = connect(address)
-    holder.acquire('k', lease: 250)
+    # The collector would give a ticket back.
+    holder.acquire('k', lease: 250).detach
     program = child(RbConfig.ruby, '-e', <<~RUBY, address)
       require 'ticketing'
       # What runs in the background inherits that it is ignored.
@@ -125,7 +126,8 @@ class ThreadsTest < Minitest::Test
   def test_a_program_ends_while_a_thread_waits
     address = start_server
     holder = connect(address)
-    holder.acquire('k', lease: 250)
+    # The collector would give a ticket back.
+    holder.acquire('k', lease: 250).detach
     program = child(RbConfig.ruby, '-e', <<~RUBY, address)
       require 'ticketing'
       broker = Ticketing::Broker.new(ARGV[0])
@@ -269,8 +271,10 @@ class ThreadsTest < Minitest::Test
   # The place that somebody who comes now gets.
   def probe(broker)
     acquire = broker.begin_acquire('k', wait: 200)
-    Support.until('a place') { acquire.place.place.nonzero? }
-  ensure
-    acquire&.cancel
+    place = Support.until('a place') { acquire.place.place.nonzero? }
+    acquire.cancel
+    # What comes next may take the other connection, and overtake the cancel.
+    Support.until('the probe left') { acquire.place.place.zero? }
+    place
   end
 end
