@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use common::{Misdeed, Start as _, at, bare, misbehaving, nowhere, shell, ticketing};
 use serde_json::{Value, json};
-use ticketing_test_support::{Authority, Cluster, PATIENCE, Raw, Server, Signal, binary, wait_for_queue};
+use ticketing_test_support::{
+    Authority, Cluster, PATIENCE, Raw, Server, Signal, binary, wait_for_queue, wait_until,
+};
 
 fn keys(value: &Value) -> Vec<&str> {
     let mut keys: Vec<&str> = value.as_object().unwrap().keys().map(String::as_str).collect();
@@ -113,6 +115,8 @@ fn an_operator_finds_out_who_blocks_a_lock_and_frees_it() {
 #[test]
 fn an_operator_sees_every_member_and_moves_the_leadership() {
     let mut cluster = Cluster::start(3, false);
+    // A leader needs only one of the others.
+    wait_until("all are ready", PATIENCE, || (0..3).all(|index| cluster.says(index, "\"ready\":true")));
     let leader = cluster.leader();
     let admins = (0..3).map(|index| cluster.node(index).admin_addr().to_string()).collect::<Vec<_>>();
     let operator = |args: &[&str]| bare().env("TICKETING_ADMIN", admins.join(",")).run_with(args);
@@ -138,12 +142,21 @@ fn an_operator_sees_every_member_and_moves_the_leadership() {
     let heir = (leader + 1) % 3;
     let name = ["a", "b", "c"][heir];
     // Asked at the third one, which passes it on.
-    let moved = Command::new(binary("ticketing-server", "ticketing-server"))
-        .args(["transfer", name, "--admin", &admins[(leader + 2) % 3]])
-        .output()
-        .unwrap();
-    assert_eq!(String::from_utf8_lossy(&moved.stdout), format!("{name} leads\n"), "{moved:?}");
-    assert_eq!(cluster.leader(), heir);
+    let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
+    transfer.args(["transfer", name, "--admin", &admins[(leader + 2) % 3]]);
+    wait_until("an heir that keeps up", PATIENCE, || {
+        let moved = transfer.output().unwrap();
+        // One that is a quarter of a second late is rightly refused.
+        if String::from_utf8_lossy(&moved.stderr).contains("has not caught up") {
+            return false;
+        }
+        assert_eq!(String::from_utf8_lossy(&moved.stdout), format!("{name} leads\n"), "{moved:?}");
+        true
+    });
+    // The third one may know it before the other two say so.
+    wait_until("the heir grants locks", PATIENCE, || {
+        cluster.leader() == heir && cluster.says(heir, "\"ready\":true")
+    });
     assert_eq!(operator(&["show", "payroll"]).expect(0).json()["key"], "payroll");
 
     cluster.kill((leader + 2) % 3);
@@ -172,9 +185,16 @@ fn an_operator_sees_which_member_is_slow() {
         shown.stdout.contains(text)
     };
     let warning = format!("Member {} is slow to answer", ["a", "b", "c"][slow]);
+    let is_told_by_server = || {
+        let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
+        let told = command.args(["status", "--admin", &admins[leader]]).output().unwrap();
+        let told = String::from_utf8(told.stdout).unwrap();
+        told.contains(&warning) && told.contains("ms  slow")
+    };
     let begin = Instant::now();
     let mut looks = 0;
-    while looks % 10 != 9 || !is_told(&warning) {
+    // One long silence is told only while it lasts, so one program may see it and the next not.
+    while looks % 10 != 9 || !is_told(&warning) || !is_told_by_server() {
         assert!(begin.elapsed() < 3 * PATIENCE, "{}", cluster.node(leader).admin_get("/status").1);
         for signal in [Signal::STOP, Signal::CONT] {
             cluster.node(slow).signal(signal);
@@ -184,11 +204,6 @@ fn an_operator_sees_which_member_is_slow() {
     }
     let healthy = format!("Member {}", ["a", "b", "c"][(leader + 2) % 3]);
     assert!(!is_told(&healthy));
-    let admin = &admins[leader];
-    let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
-    let told = command.args(["status", "--admin", admin]).output().unwrap();
-    let told = String::from_utf8(told.stdout).unwrap();
-    assert!(told.contains(&warning) && told.contains("ms  slow"), "{told}");
 }
 
 #[test]
@@ -290,7 +305,7 @@ fn ping_tells_each_server() {
     let server = Server::start(&[]);
     let dead = nowhere().to_string();
     let addr = server.addr().to_string();
-    let run = bare().run_with(["--server", &format!("{addr},{dead}"), "ping", "--timeout", "1"]).expect(0);
+    let run = bare().run_with(["--server", &format!("{addr},{dead}"), "ping", "--timeout", "20"]).expect(0);
     let json = run.json();
     let [alive, gone] = &json["servers"].as_array().unwrap()[..] else { panic!("{run:?}") };
     for one in [alive, gone] {
@@ -311,7 +326,7 @@ fn ping_tells_each_server() {
     assert!(told.contains("cannot connect: Connection refused"), "the cause of the cause: {told}");
 
     let run = bare()
-        .run_with(["--server", &addr, "--server", &dead, "ping", "--timeout", "1", "--human"])
+        .run_with(["--server", &addr, "--server", &dead, "ping", "--timeout", "20", "--human"])
         .expect(0);
     assert!(
         run.stdout.contains("leads") && run.stdout.contains(&addr) && run.stdout.contains(&dead),

@@ -113,7 +113,7 @@ fn indeterminate() {
 #[test]
 fn lost() {
     let server = Server::start(&[]);
-    let args = ["lock", "k", "--lease", "1", "--", "sleep", "1000"];
+    let args = ["lock", "k", "--lease", "2", "--", "sleep", "1000"];
     let run = ticketing(&server).run_with(args).expect(106);
     assert_eq!(run.stdout, "");
     let mut command = ticketing(&server);

@@ -5,8 +5,16 @@ mod common;
 
 use std::time::Duration;
 
-use common::{Start as _, bare, ticketing};
+use common::{Start as _, bare, state, ticketing};
 use ticketing_test_support::{Cluster, PATIENCE, Raw, Server, Signal, wait_for_queue, wait_until};
+
+/// Stops or kills a node. Its threads go on answering until one of them has taken the signal.
+#[track_caller]
+fn silence(node: &Server, signal: Signal) {
+    node.signal(signal);
+    let pid = node.pid().as_raw_pid().to_string();
+    wait_until("a node that is silent", PATIENCE, || matches!(state(&pid), Some('T') | None));
+}
 
 #[test]
 fn a_place_in_the_queue_survives_the_leader() {
@@ -105,7 +113,7 @@ fn ping_does_not_wait_for_a_dead_node() {
         for of_leader in [0, 1] {
             let cluster = Cluster::start(3, false);
             let lost = (cluster.leader() + of_leader) % 3;
-            cluster.node(lost).signal(signal);
+            silence(cluster.node(lost), signal);
             let mut command = bare();
             command.env("TICKETING_SERVERS", cluster.clients());
             let run = command.run_with(["ping", "--json", "--timeout", "60"]).expect(0);
@@ -129,7 +137,7 @@ fn ping_tells_in_time_that_a_leader_is_alone() {
     let cluster = Cluster::start(3, false);
     let leader = cluster.leader();
     for other in 1..3 {
-        cluster.node((leader + other) % 3).signal(Signal::STOP);
+        silence(cluster.node((leader + other) % 3), Signal::STOP);
     }
     let mut command = bare();
     command.env("TICKETING_SERVERS", cluster.node(leader).addr().to_string());

@@ -13,12 +13,13 @@ fn the_command_may_take_longer_than_its_lease() {
     let server = Server::start(&[]);
     let folder = tempfile::tempdir().unwrap();
     let mut command = ticketing(&server);
-    command.current_dir(&folder).args(["lock", "k", "--keep", "1h", "--lease", "2", "--"]);
-    command.args(["sh", "-c", "echo > began; sleep 7; echo done"]);
+    command.current_dir(&folder).args(["lock", "k", "--keep", "1h", "--lease", "3", "--"]);
+    command.args(["sh", "-c", "echo > began; sleep 7; echo > ended; echo done"]);
     let running = command.start();
     first_line(&folder.path().join("began"));
-    let waited = ticketing(&server).run_with(["lock", "k", "--wait", "30", "--", "true"]).expect(0);
-    assert!(waited.took > Duration::from_secs(6), "the lock was kept: {waited:?}");
+    let next = ["lock", "k", "--wait", "30", "--", "test", "-e", "ended"];
+    let waited = ticketing(&server).current_dir(&folder).run_with(next);
+    assert_eq!(waited.code, 0, "the lock was kept: {waited:?}");
     let run = running.finish().expect(0);
     assert_eq!((run.stdout.as_str(), run.stderr.as_str()), ("done\n", ""));
 }
@@ -27,9 +28,9 @@ fn the_command_may_take_longer_than_its_lease() {
 fn it_ends_when_the_time_is_over() {
     let server = Server::start(&[]);
     let run = ticketing(&server)
-        .run_with(["lock", "k", "--keep", "5", "--lease", "2", "--", "sleep", "60"])
+        .run_with(["lock", "k", "--keep", "7", "--lease", "3", "--", "sleep", "60"])
         .expect(106);
-    assert!(run.took > Duration::from_secs(3) && run.took < Duration::from_secs(20), "{run:?}");
+    assert!(run.took > Duration::from_secs(4) && run.took < Duration::from_secs(20), "{run:?}");
     assert!(run.stderr.contains("--keep"), "{run:?}");
 }
 

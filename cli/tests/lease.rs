@@ -24,8 +24,8 @@ const LOOK: &str = "for who in inner outer; do
 
 fn stubborn(server: &Server, folder: &TempDir, lease: &str) -> common::Running {
     let mut command = ticketing(server);
-    // SIGKILL comes 0.4 s before the end, which is time enough to die also on a busy machine.
-    command.current_dir(folder).args(["lock", "k", "--lease", lease, "--grace", "2"]);
+    // SIGKILL comes 1.6 s before the end, the guard's 0.8 s: time enough to die also on a busy machine.
+    command.current_dir(folder).args(["lock", "k", "--lease", lease, "--grace", "8"]);
     command.args(["--", "sh", "-c", STUBBORN]);
     let running = command.start();
     pids(folder);
@@ -47,7 +47,7 @@ fn survivors(server: &Server, folder: &TempDir) -> String {
 fn at_the_end_of_the_lease_the_whole_group_ends() {
     let server = Server::start(&[]);
     let folder = tempfile::tempdir().unwrap();
-    let running = stubborn(&server, &folder, "5");
+    let running = stubborn(&server, &folder, "10");
     assert_eq!(survivors(&server, &folder), "");
     let run = running.finish().expect(106);
     assert!(run.stderr.contains("ask for a longer --lease"), "{run:?}");
@@ -61,10 +61,12 @@ fn the_command_may_end_in_peace() {
     let mut command = ticketing(&server);
     command.current_dir(folder.path());
     // Lost all the same: it was not done.
-    let run =
-        command.run_with(["lock", "k", "--lease", "4", "--grace", "3", "--", "sh", "-c", script]).expect(106);
+    let run = command
+        .run_with(["lock", "k", "--lease", "10", "--grace", "8", "--", "sh", "-c", script])
+        .expect(106);
     assert_eq!(fs::read_to_string(folder.path().join("tidy")).unwrap(), "tidy\n");
-    assert!(run.took < Duration::from_secs(4), "{run:?}");
+    // SIGTERM comes after 2 s, and SIGKILL would after more than 8.
+    assert!(run.took < Duration::from_secs(6), "{run:?}");
     // And the lock is free at once, not when its lease ends.
     ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
 }
@@ -114,7 +116,7 @@ fn when_ticketing_is_killed_at_once_the_command_ends_too() {
 fn when_ticketing_is_stopped_the_whole_group_ends_with_the_lease() {
     let server = Server::start(&[]);
     let folder = tempfile::tempdir().unwrap();
-    let running = stubborn(&server, &folder, "5");
+    let running = stubborn(&server, &folder, "10");
     running.signal(Signal::STOP);
     assert_eq!(survivors(&server, &folder), "");
     running.signal(Signal::CONT);

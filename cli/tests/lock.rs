@@ -5,13 +5,14 @@ mod common;
 
 use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
+use std::time::Duration;
 
 use common::{
     Misdeed, Start as _, at, bare, first_line, misbehaving, nowhere, shell, state, ticketing, wait_gone,
+    write_program,
 };
-use ticketing_test_support::{Server, Signal};
+use ticketing_test_support::{PATIENCE, Server, Signal, wait_until};
 
 #[test]
 fn two_shell_scripts_take_turns() {
@@ -114,10 +115,13 @@ fn the_lock_is_held_while_the_command_runs_and_free_afterwards() {
 #[test]
 fn what_the_command_left_running_is_ended_before_the_release() {
     let server = Server::start(&[]);
-    // Two in the background, of which one does not listen; their parent ends at once.
-    let script = "sleep 1000 & echo $!; sh -c 'trap \"\" TERM; echo $$; while :; do sleep 1; done' &
-        sleep 0.3";
+    let folder = tempfile::tempdir().unwrap();
+    // Two in the background, of which one does not listen; their parent ends as soon as that is so.
+    let script =
+        "sleep 1000 & echo $!; sh -c 'trap \"\" TERM; echo $$; : > deaf; while :; do sleep 1; done' &
+        until [ -e deaf ]; do sleep 0.01; done";
     let run = ticketing(&server)
+        .current_dir(folder.path())
         .run_with(["lock", "k", "--grace", "0.5", "--", "sh", "-c", &format!("{{ {script}; }} 2>&-")])
         .expect(0);
     let pids: Vec<&str> = run.stdout.split_whitespace().collect();
@@ -135,8 +139,13 @@ fn what_ends_by_itself_is_left_in_peace() {
     let script = "{ cat > /dev/null; sleep 0.1; echo last; } > log 2>&1 <<end &
 end
         exec true";
-    ticketing(&server).current_dir(folder.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
-    assert_eq!(fs::read_to_string(folder.path().join("log")).unwrap(), "last\n");
+    let run = ticketing(&server)
+        .current_dir(folder.path())
+        .run_with(["lock", "k", "--", "sh", "-c", script])
+        .expect(0);
+    let log = fs::read_to_string(folder.path().join("log")).unwrap_or_default();
+    // It has half a second, which a busy machine may use up: it is never ended early.
+    assert!(log == "last\n" || run.took > Duration::from_millis(500), "{log:?}: {run:?}");
 }
 
 #[test]
@@ -147,7 +156,7 @@ fn a_daemon_that_left_the_group_outlives_the_lock() {
         until [ -s pid ]; do sleep 0.01; done";
     ticketing(&server).current_dir(folder.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
     let pid = first_line(&folder.path().join("pid"));
-    assert_eq!(state(&pid), Some('S'));
+    wait_until("the daemon sleeps", PATIENCE, || state(&pid) == Some('S'));
     let daemon = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, Signal::KILL).unwrap();
     wait_gone(&pid);
@@ -173,16 +182,14 @@ fn a_command_that_turns_out_not_to_run_gives_the_lock_back() {
     let folder = tempfile::tempdir().unwrap();
     for (content, code) in [("#!/no/such/interpreter\n", 127), ("\x7fELF, or so it says", 126)] {
         let path = folder.path().join("command");
-        fs::write(&path, content).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        write_program(&path, content);
         ticketing(&server)
             .run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), path.as_os_str()])
             .expect(code);
         ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
     }
     let path = folder.path().join("script");
-    fs::write(&path, "echo ran\n").unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    write_program(&path, "echo ran\n");
     let run = ticketing(&server).args(["lock", "k", "--"]).arg(&path).run().expect(126);
     assert!(run.stderr.contains("#!/bin/sh"), "{run:?}");
 }

@@ -6,11 +6,11 @@ mod common;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpStream;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use common::{Start as _, TICKETING};
+use common::{Start as _, TICKETING, write_program};
 use serde_json::Value;
 use tempfile::TempDir;
 use ticketing_test_support::{PATIENCE, Server, binary, free_addr, wait_until};
@@ -41,9 +41,7 @@ impl Workplace {
             symlink(program, folder.path().join(name)).unwrap();
         }
         for program in programs {
-            let path = folder.path().join(program);
-            fs::write(&path, "#!/bin/sh\necho \"${0##*/} $*\" >> ran\n").unwrap();
-            fs::set_permissions(path, PermissionsExt::from_mode(0o700)).unwrap();
+            write_program(&folder.path().join(program), "#!/bin/sh\necho \"${0##*/} $*\" >> ran\n");
         }
         Self(folder)
     }

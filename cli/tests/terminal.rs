@@ -198,12 +198,14 @@ fn a_command_that_catches_ctrl_c_has_the_last_word() {
 #[test]
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let server = Server::start(&[]);
-    let command = format!("ticketing lock k -- {ASK}");
+    let command = "ticketing lock k -- sh -c 'echo ready; for n in 1 2; do read word; echo got:$word; done'";
     // The terminal is lent at once here, and on demand there.
     let in_a_script = format!("sh -c \"{}; :\"", command.replace('$', "\\$"));
-    for line in [command, in_a_script] {
+    for line in [command, &in_a_script] {
         let mut session = Session::start(&server);
-        session.enter(&line, "ready");
+        session.enter(line, "ready");
+        // The SIGCONT with which it is lent would undo a Ctrl-Z of that moment.
+        session.enter("first", "got:first");
         session.keys(CTRL_Z);
         session.expect("Stopped");
         session.enter("echo shell:$((40 + 2))", "shell:42");
@@ -216,8 +218,9 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 #[test]
 fn a_stopped_job_ends_with_its_terminal() {
     let (server, mut session) = begin();
-    session.enter("ticketing lock k --lease 250 -- sh -c 'echo pid:$$.; read word'", "pid:");
-    session.expect(".");
+    session.enter("ticketing lock k --lease 250 -- sh -c 'echo pid:$$.; exec cat'", "pid:");
+    // It has the terminal: no SIGCONT is on its way that would undo the Ctrl-Z.
+    session.enter("hello", "hello");
     session.keys(CTRL_Z);
     session.expect("Stopped");
     let screen = session.screen.lock().unwrap().clone();

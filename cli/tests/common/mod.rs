@@ -2,8 +2,8 @@
 #![allow(dead_code, unreachable_pub)] // Every test file uses its own part of it.
 
 use std::ffi::OsStr;
-use std::io::{BufRead as _, BufReader, Read, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -180,6 +180,14 @@ pub fn first_line(path: &Path) -> String {
     read().lines().next().unwrap().to_owned()
 }
 
+/// Writes a file that may be executed. Another process does it: what other tests start meanwhile would
+/// inherit the open file from this one, and nothing runs while it is open for writing.
+#[track_caller]
+pub fn write_program(path: &Path, content: &str) {
+    let script = r#"printf %s "$1" > "$2" && chmod 755 "$2""#;
+    clean(Command::new("sh")).args(["-c", script, "sh", content]).arg(path).run().expect(0);
+}
+
 /// The state letter of a process; `None`: there is none, or a zombie.
 pub fn state(pid: &str) -> Option<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -255,6 +263,9 @@ fn serve(mut stream: TcpStream, misdeed: Misdeed) -> Option<()> {
             })
             .ok()?;
         if hang_up {
+            // With requests unread, or still on their way, a close would be a reset.
+            stream.shutdown(Shutdown::Write).ok()?;
+            io::copy(&mut reader, &mut io::sink()).ok()?;
             return None;
         }
         stream.write_all(&answers).ok()?;
