@@ -20,8 +20,9 @@ LOOPS: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
 }
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def server() -> Iterator[Server]:
+    """Of the test's own: locks and places that others leave would end at any moment, and change what it counts."""
     server = Server()
     yield server
     server.stop()

@@ -93,8 +93,10 @@ class Process:
         found: list[str] = []
 
         def looks() -> bool:
+            # First, since it may say it just before its end.
+            runs = self.process.poll() is None
             found[:] = re.findall(pattern, self.said())
-            assert found or self.process.poll() is None, f"it has ended: {self.said()}"
+            assert found or runs, f"it has ended: {self.said()}"
             return bool(found)
 
         try:
@@ -166,7 +168,8 @@ class Line:
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self._ends: list[socket.socket] = []
         self.loses_answers = False
-        threading.Thread(target=self._accept, daemon=True).start()
+        self._accepting = threading.Thread(target=self._accept, daemon=True)
+        self._accepting.start()
 
     def cut(self) -> None:
         """Ends all connections; new ones are whole again."""
@@ -180,6 +183,8 @@ class Line:
         # A close alone does not wake the one who accepts.
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
+        # A connection that is just being put through must be cut, too.
+        self._accepting.join(PATIENCE)
         self._listener.close()
         self.cut()
 

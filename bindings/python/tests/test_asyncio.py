@@ -82,7 +82,8 @@ async def test_a_cancelled_task_leaves_the_queue(
 async def test_a_time_out_at_any_moment_loses_no_lock(broker: ticketing.TicketBroker, key: str) -> None:
     """The grant comes before, after, or just as the caller gives up."""
     won = 0
-    for step in range(120):
+    # The long ones are for a machine on which every grant is late.
+    for step in [*range(120), *(2**power for power in range(7, 17))]:
         try:
             ticket = await asyncio.wait_for(broker.acquire(key, lease=250), step * 0.000_1)
         except (asyncio.TimeoutError, ticketing.TicketTimeout):

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 import pytest
 import ticketing
-from support import Server, eventually
+from support import Server, eventually, is_free
 from ticketing import _ticketing
 
 
@@ -22,9 +22,11 @@ async def test_a_ticket_knows_what_it_is(broker: ticketing.TicketBroker, server:
     assert (ticket.key, ticket.domain) == (key, "0" * 32)
     assert ticket.token > 0 and ticket.owner >= 0
     assert 5 < ticket.remaining() < 10
-    assert server.held() == before + 1
+    # The server counts after it has answered.
+    eventually(lambda: server.held() == before + 1)
     await ticket.release()
-    assert (server.held(), ticket.remaining()) == (before, 0)
+    assert is_free(broker, key) and ticket.remaining() == 0
+    eventually(lambda: server.held() == before)
     with pytest.raises(ticketing.TicketNotHeld, match="released or detached before") as told:
         await ticket.release()
     assert (told.value.key, told.value.token) == (key, ticket.token)
@@ -180,6 +182,8 @@ def test_a_blocked_acquire_can_be_watched_and_cancelled(broker: ticketing.Ticket
         acquire.cancel()
         with pytest.raises(concurrent.futures.CancelledError):
             waiting.result(60)
+    # The release may go over the other connection, and overtake the cancel.
+    eventually(lambda: acquire.place_sync().place == 0, "the acquire left the queue")
     held.release_sync()
     broker.try_acquire_sync(key).release_sync()
     early = broker.acquire(key)
@@ -275,6 +279,7 @@ def test_the_servers_may_stand_in_a_list(server: Server) -> None:
 
 async def test_a_broker_that_reaches_nobody_says_so() -> None:
     async with ticketing.connect("127.0.0.1:1", "127.0.0.1:2") as broker:
+        eventually(lambda: all("refused" in (state.last_error or "") for state in broker.connections()))
         with pytest.raises(ticketing.TicketNotConnected, match="refused"):
             await broker.wait_ready(0.2)
         with pytest.raises(ticketing.TicketNotConnected) as told:

@@ -14,8 +14,9 @@ import ticketing
 from support import PATIENCE, Cluster, eventually, join, on_threads
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[Cluster]:
+    """Of the test's own: a node that was killed comes back as another process, and has no vote for a while."""
     cluster = Cluster()
     yield cluster
     cluster.stop()
@@ -28,10 +29,11 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
         counter = entered = 0
         highest = 0
         end = time.monotonic() + 6
+        has_recovered = False
 
         async def add() -> None:
             nonlocal counter, entered, highest
-            while time.monotonic() < end:
+            while time.monotonic() < end or not has_recovered:
                 try:
                     ticket = await broker.acquire(key, wait=30, lease=10, min_remaining=5)
                 except ticketing.TicketIndeterminate as error:
@@ -60,13 +62,16 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
         while entered < 32:
             assert time.monotonic() - started < PATIENCE, "no lock in the beginning"
             await asyncio.sleep(0.01)
+        while not (leaders := [state.address for state in broker.connections() if state.leads]):
+            assert time.monotonic() - started < PATIENCE, "nobody leads"
+            await asyncio.sleep(0.01)
         before = entered
-        leader = next(state.address for state in broker.connections() if state.leads)
-        os.kill(cluster.pids[leader], signal.SIGKILL)
+        os.kill(cluster.pids[leaders[0]], signal.SIGKILL)
         killed = time.monotonic()
         while entered < before + 32:
             assert time.monotonic() - killed < PATIENCE, "no lock after the leader died"
             await asyncio.sleep(0.05)
+        has_recovered = True
         await asyncio.gather(*tasks)
         assert counter == entered > 0
         cluster.find(r"node \S+ is process \d+")
@@ -75,6 +80,7 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
 def test_threads_and_a_lease_that_ends(cluster: Cluster, key: str) -> None:
     with ticketing.TicketBroker(cluster.addresses) as broker:
         broker.wait_ready_sync(PATIENCE)
+        eventually(lambda: any(state.leads for state in broker.connections()), "a leader")
         counter = [0]
 
         def add(_: int) -> None:
@@ -86,8 +92,9 @@ def test_threads_and_a_lease_that_ends(cluster: Cluster, key: str) -> None:
 
         join(on_threads(16, add))
         assert counter == [160]
-        held = broker.acquire_sync(key, lease=1).detach()
+        ticket = broker.acquire_sync(key, lease=1)
         start = time.monotonic()
+        held = ticket.detach()
         broker.acquire_sync(key, wait=60).release_sync()
         assert time.monotonic() - start > held.remaining - 0.1
         acquire = broker.acquire(key, wait=200)

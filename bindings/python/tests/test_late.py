@@ -34,11 +34,12 @@ async def decorated(broker: ticketing.TicketBroker, key: str) -> None:
 
 @pytest.mark.parametrize("way", [acquire, block, decorated])
 async def test_while_the_loop_was_busy(
-    broker: ticketing.TicketBroker, key: str, way: Callable[[ticketing.TicketBroker, str], Awaitable[None]]
+    broker: ticketing.TicketBroker, server: Server, key: str, way: Callable[[ticketing.TicketBroker, str], Awaitable[None]]
 ) -> None:
     task = asyncio.ensure_future(way(broker, key))
     await asyncio.sleep(0)
-    # Some handler that does not await.
+    # Some handler that does not await. The lease begins only when the request has left.
+    eventually(lambda: server.held() == 1, "the grant")
     time.sleep(LEASE - ENOUGH + 0.1)
     with pytest.raises(ticketing.TicketInsufficientLease) as told:
         await task
@@ -46,10 +47,13 @@ async def test_while_the_loop_was_busy(
     eventually(lambda: is_free(broker, key), "the lock was given back")
 
 
-async def test_a_lease_that_ended_while_the_loop_was_busy(broker: ticketing.TicketBroker, key: str) -> None:
-    task = asyncio.ensure_future(broker.try_acquire(key, lease=1))
+async def test_a_lease_that_ended_while_the_loop_was_busy(
+    broker: ticketing.TicketBroker, server: Server, key: str
+) -> None:
+    task = asyncio.ensure_future(broker.try_acquire(key, lease=2))
     await asyncio.sleep(0)
-    time.sleep(1.1)
+    eventually(lambda: server.held() == 1, "the grant")
+    time.sleep(2.1)
     with pytest.raises(ticketing.TicketInsufficientLease):
         await task
 
@@ -86,10 +90,10 @@ async def test_no_block_begins_without_the_lock(broker: ticketing.TicketBroker, 
 def test_while_another_thread_had_the_interpreter(
     broker: ticketing.TicketBroker, server: Server, key: str
 ) -> None:
-    broker.acquire_sync(key, lease=1).detach()
+    broker.acquire_sync(key, lease=2).detach()
     [acquire] = on_threads(1, lambda _: broker.acquire_sync(key, wait=60, lease=1))
     eventually(lambda: server.waiting() == 1)
-    # A call into C that keeps the interpreter's lock: the grant comes after one second, and its lease ends.
+    # A call into C that keeps the interpreter's lock: the grant comes after two seconds, and its lease ends.
     ctypes.PyDLL(None).sleep(4)
     assert isinstance(acquire.exception(PATIENCE), ticketing.TicketInsufficientLease)
 

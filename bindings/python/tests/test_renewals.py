@@ -20,8 +20,8 @@ from test_fork import USE
 from test_greenlets import IMPORTS, PATCHES
 from test_inputs import BAD_DELTAS, BAD_LEASES
 
-#: Renewals come after a third of a lease, so the shortest one is lost soonest.
-LEASE = 1
+#: Renewals come after a third of a lease, so a short one is lost soon. With this one they may be nearly a second late.
+LEASE = 2
 HOUR = 3600
 MANY = 500
 
@@ -117,7 +117,7 @@ async def test_a_loop_that_is_blocked_for_long_keeps_its_locks(broker: ticketing
     kept = ticket.keep(HOUR, on_lost=lambda: pytest.fail("it is not lost"))
     async with broker.lock(f"{key}:block", lease=LEASE, keep=HOUR) as other:
         # A call into C that keeps the interpreter's lock, too.
-        ctypes.PyDLL(None).sleep(2 * LEASE + 1)
+        ctypes.PyDLL(None).sleep(LEASE + 1)
         assert ticket.remaining() > 0 and other.remaining() > 0
         await asyncio.sleep(0.1)
         assert not await asyncio.to_thread(is_free, broker, key)
@@ -132,11 +132,12 @@ def test_the_loss_of_many_locks_is_told_before_their_end(
     """Also if the first that is told fails."""
     server = Server()
     left: list[float] = []
+    first = threading.Lock()
 
     def keep(ticket: ticketing.Ticket) -> ticketing.Ticket:
         def on_lost() -> None:
             left.append(ticket.remaining())
-            if len(left) == 1:
+            if first.acquire(blocking=False):
                 raise SystemExit if where == "thread" else KeyError
 
         ticket.keep(HOUR, on_lost)
@@ -164,7 +165,8 @@ def test_the_loss_of_many_locks_is_told_before_their_end(
         for ticket in tickets:
             ticket.detach()
     assert len(left) == MANY
-    assert [record.exc_info is not None for record in caplog.records if "on_lost failed" in record.message] == [True]
+    eventually(lambda: "on_lost failed" in caplog.text, "the log of the failure")
+    assert [record.exc_info is not None for record in caplog.records if "on_lost failed" in record.getMessage()] == [True]
     server.stop()
 
 
@@ -180,9 +182,9 @@ async def test_a_broker_that_is_closed_loses_the_locks_that_are_kept(server: Ser
         ticket = await broker.acquire(key)
         kept = ticket.keep(HOUR, on_lost=lambda: told.append(key))
         waiting = asyncio.create_task(kept.lost())
-        with_block = asyncio.create_task(sleep_under(broker, f"{key}:block"))
-        await comes(lambda: server.held() >= 2)
-        await asyncio.sleep(0.1)
+        inside = asyncio.Event()
+        with_block = asyncio.create_task(sleep_under(broker, f"{key}:block", inside))
+        await comes(inside.is_set, "the block")
     assert await waiting and await kept.lost() and kept.lost_sync()
     await comes(lambda: told == [key])
     with pytest.raises(ticketing.TicketNotHeld, match="the broker was closed"):
@@ -190,8 +192,9 @@ async def test_a_broker_that_is_closed_loses_the_locks_that_are_kept(server: Ser
     ticket.detach()
 
 
-async def sleep_under(broker: ticketing.TicketBroker, key: str) -> None:
+async def sleep_under(broker: ticketing.TicketBroker, key: str, inside: asyncio.Event) -> None:
     async with broker.lock(key, keep=HOUR):
+        inside.set()
         await asyncio.sleep(PATIENCE)
 
 
@@ -217,7 +220,8 @@ async def test_a_lock_that_is_given_back_is_not_lost(
     assert await waiting is await waiting_apart is kept.is_lost() is other.is_lost() is False
     await asyncio.sleep(LEASE + 0.5)
     assert told == []
-    assert await asyncio.to_thread(is_free, broker, f"{key}:loop")
+    # A last renewal may have been on its way.
+    await (await broker.acquire(f"{key}:loop", wait=LEASE)).release()
 
 
 def test_a_thread_waits_for_the_loss(broker: ticketing.TicketBroker, key: str) -> None:
@@ -237,9 +241,9 @@ def test_a_thread_waits_for_the_loss(broker: ticketing.TicketBroker, key: str) -
 async def test_a_lock_is_kept_no_longer_than_it_should_be(broker: ticketing.TicketBroker, key: str) -> None:
     start = time.monotonic()
     with pytest.raises(ticketing.TicketNotHeld):
-        async with broker.lock(key, lease=LEASE, keep=2):
+        async with broker.lock(key, lease=LEASE, keep=2 * LEASE):
             await asyncio.sleep(PATIENCE)
-    assert 1 < time.monotonic() - start < PATIENCE
+    assert LEASE < time.monotonic() - start < PATIENCE
 
 
 async def test_a_block_ends_with_its_lock(broker: ticketing.TicketBroker, key: str) -> None:
@@ -293,7 +297,7 @@ async def test_what_a_kept_block_did_stands(
 ) -> None:
     @broker.lock(key, lease=LEASE, keep=HOUR)
     async def sell(ticket: ticketing.Ticket) -> str:
-        await asyncio.sleep(2 * LEASE)
+        await asyncio.sleep(LEASE + 1)
         return f"sold {ticket.remaining() > 0}"
 
     assert await sell() == "sold True"
@@ -307,7 +311,7 @@ async def test_what_a_kept_block_did_stands(
 def test_a_block_of_a_thread_can_ask(broker: ticketing.TicketBroker, key: str) -> None:
     @broker.lock(key, lease=LEASE, keep=HOUR)
     def sell(ticket: ticketing.Ticket) -> bool:
-        return ticket.kept.lost_sync(2 * LEASE) or ticket.remaining() == 0
+        return ticket.kept.lost_sync(LEASE + 1) or ticket.remaining() == 0
 
     assert not sell()
     with broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
@@ -318,7 +322,7 @@ def test_a_block_of_a_thread_can_ask(broker: ticketing.TicketBroker, key: str) -
 def test_a_kept_lock_in_a_fork(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
-    ticket = broker.acquire_sync("fork-kept", lease=1)
+    ticket = broker.acquire_sync("fork-kept", lease=2)
     kept = ticket.keep(3600, on_lost=lambda: print("lost in", os.getpid(), flush=True))
 
     def child():
@@ -326,16 +330,17 @@ def test_a_kept_lock_in_a_fork(server: Server) -> None:
         refused(lambda: ticket.renew_sync(60))
         refused(lambda: asyncio.run(ticket.renew(60)))
         with ticketing.connect(sys.argv[1]) as mine:
-            own = mine.acquire_sync("fork-own", lease=1)
-            own.keep(3600, on_lost=lambda: print("own lost", flush=True))
+            own = mine.acquire_sync("fork-own", lease=2)
+            told = threading.Event()
+            own.keep(3600, on_lost=lambda: (print("own lost", flush=True), told.set()))
             assert not is_free(mine, "fork-kept")
             mine.release_sync("fork-own", own.token)
             assert own.kept.lost_sync()
-            time.sleep(0.5)
+            assert told.wait(40)
             own.detach()
 
     assert ended(in_child(child)) == 0
-    time.sleep(2)
+    time.sleep(3)
     assert not kept.is_lost() and ticket.remaining() > 0
     ticket.release_sync()
     broker.close_sync()
@@ -347,7 +352,7 @@ def test_a_fork_under_a_thread_that_waits_for_the_loss(server: Server) -> None:
     body = """
     import signal
     broker = ticketing.connect(sys.argv[1])
-    ticket = broker.acquire_sync("fork-lost", lease=1)
+    ticket = broker.acquire_sync("fork-lost", lease=250)
     kept = ticket.keep(3600)
     children = []
 
@@ -372,7 +377,7 @@ def test_greenlets(server: Server, patch: str) -> None:
     """Whoever is called back there may wait for something."""
     body = """
     broker = ticketing.connect(sys.argv[1])
-    ticket = broker.acquire_sync("green-kept", lease=1)
+    ticket = broker.acquire_sync("green-kept", lease=2)
     order = []
 
     def on_lost():
@@ -431,7 +436,8 @@ def test_a_slow_on_lost_delays_no_other(key: str) -> None:
     broker = ticketing.connect(server.address)
     left: list[float] = []
     together = threading.Barrier(3)
-    tickets = [broker.acquire_sync(f"{key}:{number}", lease=LEASE) for number in range(3)]
+    # A fifth of it is the time in which all must be told.
+    tickets = [broker.acquire_sync(f"{key}:{number}", lease=5) for number in range(3)]
 
     def on_lost(ticket: ticketing.Ticket) -> None:
         left.append(ticket.remaining())

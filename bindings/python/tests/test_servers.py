@@ -146,10 +146,11 @@ def test_celery(server: Server, tmp_path: Path, pool: str) -> None:
     options = ["--pool", pool, "--concurrency", "8", "--loglevel", "INFO", "--without-gossip", "--without-mingle", "--without-heartbeat"]
     command = ["celery", "--app", "tasks", "worker", *options]
     send = "import tasks; [tasks.work.delay(number) for number in range(40)]"
+    # Before there is a worker, which would take the file of a task that is not written yet.
+    sender = Process(sys.executable, "-c", send, cwd=tmp_path, env={**os.environ, "SERVER": server.address})
+    try:
+        assert sender.process.wait(60) == 0, sender.said()
+    finally:
+        sender.stop()
     for _ in serve(server, tmp_path, command, r"(ready)\."):
-        sender = Process(sys.executable, "-c", send, cwd=tmp_path, env={**os.environ, "SERVER": server.address})
-        try:
-            assert sender.process.wait(60) == 0, sender.said()
-            eventually(lambda: len(list((tmp_path / "done").iterdir())) == 40, "the end of the tasks")
-        finally:
-            sender.stop()
+        eventually(lambda: len(list((tmp_path / "done").iterdir())) == 40, "the end of the tasks")

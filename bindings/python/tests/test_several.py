@@ -17,8 +17,8 @@ from support import PATIENCE, Server, eventually, is_free, join, on_threads, pyt
 
 #: The most that one call takes.
 MOST = 32
-#: For locks that are kept: the shortest lease is lost soonest.
-LEASE = 1
+#: For locks that are kept: a short lease is lost soon. With this one a renewal may be nearly a second late.
+LEASE = 2
 HOUR = 3600
 
 
@@ -45,9 +45,9 @@ async def test_each_has_a_token_and_all_end_together(
 
 def test_a_keeper_and_plain_data(broker: ticketing.TicketBroker, key: str) -> None:
     one, two = sorted(names(key, 2))
-    held = broker.acquire_all_sync((name for name in (two, one)), lease=1)
+    held = broker.acquire_all_sync((name for name in (two, one)), lease=LEASE)
     kept = held.keep(60)
-    time.sleep(1.5)
+    time.sleep(1.5 * LEASE)
     assert held.kept is kept and not kept.is_lost() and held.remaining() > 0
     grants = held.detach()
     assert [(grant.key, grant.token) for grant in grants] == list(held.tokens.items())
