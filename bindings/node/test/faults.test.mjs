@@ -37,7 +37,8 @@ test('a panic is an error of its call alone', { skip: !faulty && 'no TICKETING_F
       await bridge.ask((core, number) => core.waitReady(number, 30));
       await held.release();
       await (await waiting).release();
-      console.log('fine');
+      // Where the panics are told: two pipes are read in any order.
+      console.error('fine');
     })();
   `, { type: 'commonjs' });
   assert.deepEqual([code, signal], [0, null], text);

@@ -259,6 +259,11 @@ test('a broker that was closed leaves nothing open, whether it is collected or n
     }
     const after = open();
     console.log(handles.size > 0);
+    // A thread that was joined is listed until the kernel is done with it.
+    for (let look = 0; look < 300 && after[1] > before[1]; look += 1) {
+      await new Promise((resolve) => setTimeout(resolve, 10));
+      after[1] = open()[1];
+    }
     console.log(after.every((count, what) => count <= before[what]) ? 'nothing' : before + ' became ' + after);
     // Node closes handles in the next turns.
     while (handles.size > 0) await new Promise((resolve) => setTimeout(resolve, 10));

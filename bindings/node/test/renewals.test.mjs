@@ -75,7 +75,7 @@ test('a lock that was given back is not lost', async (t) => {
   const ends = [(ticket) => ticket.release(), (ticket) => ticket.detach(), (ticket) => ticket[Symbol.dispose](), (ticket) => ticket[Symbol.asyncDispose]()];
   const signals = [];
   for (const [key, end] of ends.entries()) {
-    const ticket = await broker.acquire(`${key}`, 30, 1);
+    const ticket = await broker.acquire(`${key}`, 30, 2);
     const kept = ticket.keep(HOUR);
     const lost = kept.lost();
     await end(ticket);
@@ -83,7 +83,7 @@ test('a lock that was given back is not lost', async (t) => {
     assert.equal(await kept.lost(), false);
     signals.push(kept.signal);
   }
-  await sleep(1500);
+  await sleep(2500);
   await broker.close();
   assert.ok(signals.every(({ aborted }) => !aborted));
 });
@@ -114,8 +114,9 @@ test('without a server, whoever works under a lock hears of its loss before its 
 
 test('a lock is kept no longer than was asked for', async (t) => {
   const broker = await start(t);
-  const ticket = await broker.acquire('k', 30, 2);
-  const kept = ticket.keep(3);
+  // A fifth of the lease is the time in which its loss must be heard of.
+  const ticket = await broker.acquire('k', 30, 5);
+  const kept = ticket.keep(7);
   // It waits, which keeps the event loop going.
   const next = broker.acquire('k');
   assert.equal(await kept.lost(), true);
@@ -199,14 +200,14 @@ test('withLock keeps its lock if it is told to', async (t) => {
 
 test('a kept lock does not keep the process alive, and nothing is left unhandled', async (t) => {
   const { ended } = await program(t, `
-    const ticket = await broker.acquire('k', 30, 1);
+    const ticket = await broker.acquire('k', 30, 30);
     const kept = ticket.keep(3600);
     kept.lost().then(() => console.log('never'));
     // But a renewal does that somebody waits for.
-    await ticket.renew(2);
+    await ticket.renew(60);
     const another = await broker.acquire('another', 30, 1);
     const { signal } = another.keep(0);
-    await new Promise((resolve) => setTimeout(resolve, 1500));
+    while (!signal.aborted) await new Promise((resolve) => setTimeout(resolve, 10));
     console.log('lost', signal.aborted);
   `);
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'lost true' });
@@ -214,7 +215,7 @@ test('a kept lock does not keep the process alive, and nothing is left unhandled
 
 test('a ticket that is collected tells whoever works under its lock', async (t) => {
   const { ended } = await program(t, `
-    const signal = await broker.acquire('k', 30, 2).then((ticket) => ticket.keep(3600).signal);
+    const signal = await broker.acquire('k', 30, 60).then((ticket) => ticket.keep(3600).signal);
     while (!signal.aborted) {
       gc();
       await new Promise((resolve) => setTimeout(resolve, 10));

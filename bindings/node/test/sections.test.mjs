@@ -22,7 +22,7 @@ test('a grant that came while the event loop was busy is given back, if too litt
     (await broker.acquire('k', { lease: 1 })).detach();
     const late = failure(acquire());
     const behind = broker.acquire('k');
-    await until('both wait', async () => (await behind.place()).place === 2);
+    await until('both wait', async () => (await behind.place()).waiters === 2);
     behind.cancel();
     await failure(behind);
     busy(3);
@@ -36,8 +36,9 @@ test('a grant that came while the event loop was busy is given back, if too litt
 
 test('whoever is busy with one ticket does not make the next one old', async (t) => {
   const broker = await start(t);
-  const wishes = { lease: 60, minRemaining: 59 };
-  const work = () => busy(1.5);
+  // The first one must be fresh enough, also where it comes a second late.
+  const wishes = { lease: 60, minRemaining: 58 };
+  const work = () => busy(2.5);
   const acquires = ['a', 'b'].map((key) => broker.acquire(key, wishes).then(work));
   const sections = ['c', 'd'].map((key) => broker.withLock(key, wishes, work));
   // So that all come at once.

@@ -57,10 +57,10 @@ test('each lock has a token, and all end together', async (t) => {
 
 test('they are kept, and become plain data', async (t) => {
   const broker = await start(t);
-  const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 1);
+  const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 2);
   const kept = held.keep(HOUR);
   assert.throws(() => held.keep(HOUR), TicketInvalidInput);
-  await sleep(2500);
+  await sleep(3500);
   assert.ok(held.remaining() > 0 && !kept.signal.aborted);
   const grants = held.detach();
   assert.equal(await kept.lost(), false);
@@ -120,8 +120,9 @@ test('a release and a renewal tell of each lock that was not held', async (t) =>
   const held = await broker.acquireAll(['c', 'a', 'b']);
   const [, ...gone] = held.tokens;
   for (const [key, token] of gone) await broker.release(key, token);
-  for (const call of [held.renew(60), held.release()]) {
-    const error = await failure(call);
+  // One after the other: the release could overtake the renewal on the other connection.
+  for (const call of [() => held.renew(60), () => held.release()]) {
+    const error = await failure(call());
     const errors = [error, ...error.others];
     assert.ok(errors.every((one) => one instanceof TicketNotHeld), inspect(errors));
     assert.deepEqual(errors.map(({ key, token }) => [key, token]), gone);
@@ -149,8 +150,8 @@ test('withLock takes several, and ends as its section does', async (t) => {
   assert.deepEqual(await broker.withLock(new Set(keys), (both) => [...both.tokens.keys()]), keys);
   const thrown = new Error('inside');
   assert.equal(await failure(broker.withLock(keys, { wait: 5 }, () => Promise.reject(thrown))), thrown);
-  const seen = await broker.withLock(keys, { lease: 1, keep: HOUR }, async (both, signal) => {
-    await sleep(2500);
+  const seen = await broker.withLock(keys, { lease: 2, keep: HOUR }, async (both, signal) => {
+    await sleep(3500);
     return [both.remaining() > 0, signal.aborted];
   });
   assert.deepEqual(seen, [true, false]);

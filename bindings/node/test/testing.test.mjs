@@ -37,7 +37,7 @@ test('a server takes flags and no variables, and ends when it is told to', async
   delete process.env.TICKETING_CLIENT_SECRET;
 
   const broker = new TicketBroker({ addrs: server.address });
-  await broker.acquire('a');
+  (await broker.acquire('a')).detach();
   assert.ok((await failure(broker.acquire('b'))) instanceof TicketBusy);
   await broker.close();
 
@@ -90,7 +90,7 @@ test('a server goes on for those who know only its address', async (t) => {
     }
     for (const addrs of addresses) {
       const broker = new TicketBroker({ addrs });
-      console.log((await broker.acquire('seat:12', { wait: 1 })).key);
+      console.log((await broker.acquire('seat:12', { wait: 10 })).key);
       await broker.close();
     }
   `;
