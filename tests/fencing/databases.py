@@ -122,9 +122,10 @@ def postgresql(root: Path) -> tuple[Server, int]:
     command = [program("postgres"), "-D", "data", "-p", str(port), "-k", ""]
     settings = ["listen_addresses=127.0.0.1", "fsync=off", "full_page_writes=off", "max_connections=100", "deadlock_timeout=200ms"]
     command += [word for setting in settings for word in ("-c", setting)]
-    # The request for TLS, which is answered as soon as sessions are.
-    request = bytes([0, 0, 0, 8, 4, 210, 22, 47])
-    return Server(folder, command, port, lambda port: answers(port, request, b"N"), signal.SIGQUIT), port
+    # The request for a session: it listens before it has started up, and refuses them until then.
+    startup = b"\0\3\0\0user\0test\0database\0postgres\0\0"
+    request = (4 + len(startup)).to_bytes(4, "big") + startup
+    return Server(folder, command, port, lambda port: answers(port, request, b"R"), signal.SIGQUIT), port
 
 
 def mariadb(root: Path) -> tuple[Server, int]:
