@@ -19,7 +19,7 @@ fn metrics(text: &str) -> BTreeSet<&str> {
 
 /// The metrics of a leader with a disk, which has heard its members, and of a server with a certificate.
 fn offered() -> BTreeSet<String> {
-    let cluster = Cluster::start(3, true);
+    let cluster = Cluster::steady(3, true);
     let authority = Authority::new();
     let with_tls = Server::builder().tls(&authority.issue("server", &["localhost"])).admin().start();
     let leader = cluster.node(cluster.leader());

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use ticketing::{Domain, ErrorKind, TicketBroker, TicketError, Token};
 use ticketing_protocol::ServerFrame;
+use ticketing_test_support::free_addr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -16,9 +17,8 @@ fn is_open(broker: &TicketBroker, connection: usize) -> bool {
 }
 
 /// An address that nobody listens on, for now.
-async fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+fn nobody() -> String {
+    free_addr().to_string()
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn a_release_without_any_answer_is_never_a_success() {
 
 #[tokio::test]
 async fn without_a_server_the_wait_is_kept_and_the_cause_is_told() {
-    let broker = TicketBroker::connect([nobody().await]).unwrap();
+    let broker = TicketBroker::connect([nobody()]).unwrap();
     for (wait, least) in [(secs(0), millis(1000)), (secs(2), millis(2000))] {
         let start = Instant::now();
         let error = soon("an outcome", broker.acquire("k", wait, secs(5))).await.unwrap_err();
@@ -113,7 +113,7 @@ async fn without_a_server_the_wait_is_kept_and_the_cause_is_told() {
 
 #[tokio::test]
 async fn a_server_that_comes_late_is_found_within_the_wait() {
-    let address = nobody().await;
+    let address = nobody();
     let broker = TicketBroker::connect([&address]).unwrap();
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
     tokio::time::sleep(millis(300)).await;
@@ -129,7 +129,7 @@ async fn a_server_that_comes_late_is_found_within_the_wait() {
 
 #[tokio::test]
 async fn a_release_waits_for_a_session() {
-    let address = nobody().await;
+    let address = nobody();
     let broker = TicketBroker::connect([&address]).unwrap();
     let release = {
         let broker = broker.clone();
@@ -147,7 +147,7 @@ async fn a_release_waits_for_a_session() {
 #[tokio::test]
 async fn a_lost_session_comes_back_after_a_pause() {
     let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, &nobody().await]).unwrap();
+    let broker = TicketBroker::connect([&server.address, &nobody()]).unwrap();
     let mut at = Vec::new();
     for _ in 0..4 {
         // Each session is far shorter than a second, so the pauses double.
@@ -212,7 +212,7 @@ async fn another_domain_is_refused_by_name() {
 /// What a broker says about a server that does this with its first connection.
 async fn opened_by(script: impl AsyncFnOnce(TcpStream)) -> TicketError {
     let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, &nobody().await]).unwrap();
+    let broker = TicketBroker::connect([&server.address, &nobody()]).unwrap();
     let stream = server.accept_raw().await;
     let failed = async {
         wait_until("it failed", || broker.connections()[0].last_error.is_some()).await;
@@ -241,6 +241,8 @@ async fn refusals_during_the_handshake_are_told() {
         while stream.read_u8().await.unwrap() != b'\n' {}
         tokio::time::sleep(millis(500)).await;
         stream.write_all(b"Enot_active\n").await.unwrap();
+        // If that came late, the client has a session until it has read it.
+        let _ = soon("the end", stream.read_to_end(&mut Vec::new())).await;
     });
     assert!(not_active.await.is_not_connected());
 }
@@ -273,13 +275,13 @@ async fn what_a_connection_waits_for_is_told_when_nobody_waits_any_longer() {
 #[tokio::test]
 async fn a_server_without_a_first_frame_is_used_after_a_silence() {
     let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, &nobody().await]).unwrap();
-    let mut peer = server.accept(&Intro::base()).await;
+    let broker = TicketBroker::connect([&server.address, &nobody()]).unwrap();
     let greeted = Instant::now();
+    let mut peer = server.accept(&Intro::base()).await;
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
     let owner = peer.next_acquire().await;
-    // Measured from the response, which came a moment after the greeting.
-    assert!(greeted.elapsed() >= millis(250), "{:?}", greeted.elapsed());
+    // The client counts from its response, which comes after the greeting.
+    assert!(greeted.elapsed() >= millis(300), "{:?}", greeted.elapsed());
     peer.busy(owner, "k").await;
     assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
 }
@@ -287,13 +289,14 @@ async fn a_server_without_a_first_frame_is_used_after_a_silence() {
 #[tokio::test]
 async fn no_request_is_sent_before_the_first_frame() {
     let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, &nobody().await]).unwrap();
+    let broker = TicketBroker::connect([&server.address, &nobody()]).unwrap();
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
     let silent = Intro { leader: None, ..Intro::leader("me:1") };
+    let greeted = Instant::now();
     let mut peer = server.accept(&silent).await;
     // Longer than the patience with servers that announce nothing, and than the
     // pause of a refusal: whoever announces itself may still refuse us.
-    peer.quiet_for(millis(500)).await;
+    peer.quiet_for(millis(500).saturating_sub(greeted.elapsed())).await;
     peer.send(ServerFrame::Leader { address: "me:1" }).await;
     let owner = peer.next_acquire().await;
     peer.busy(owner, "k").await;
@@ -303,7 +306,7 @@ async fn no_request_is_sent_before_the_first_frame() {
 #[tokio::test]
 async fn a_session_gone_silent_is_given_up_and_opened_anew() {
     let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, &nobody().await]).unwrap();
+    let broker = TicketBroker::connect([&server.address, &nobody()]).unwrap();
     let mut peer = server.accept_leading().await;
     peer.send_raw(b"\n").await;
     let start = Instant::now();

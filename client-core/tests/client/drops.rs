@@ -41,8 +41,13 @@ pub(crate) async fn poll_times(acquire: &mut (impl Future + Unpin), polls: usize
 }
 
 pub(crate) async fn settled(server: &LockServer) {
-    wait_until("nothing is left behind", || server.is_clean()).await;
-    let counts = server.counts();
+    // All of one moment: an acquire that is on its way may be granted in the next.
+    let mut counts = server.counts();
+    wait_until("nothing is left behind", || {
+        counts = server.counts();
+        (counts.held, counts.waiting) == (0, 0)
+    })
+    .await;
     assert_eq!(counts.granted, counts.released, "each grant is given back once: {counts:?}");
     assert_eq!(counts.not_held, 0, "and only once: {counts:?}");
 }

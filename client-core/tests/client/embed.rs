@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ticketing::embed::{Embedded, Submission, block_on};
 use ticketing::{ErrorKind, Ticket, TicketBroker, TicketError};
+use ticketing_test_support::free_addr;
 
 use crate::common::lock_server::LockServer;
 use crate::common::scripted::{Asked, Scripted};
@@ -86,7 +87,9 @@ async fn a_cancel_comes_before_the_release_that_follows_it() {
 #[test]
 fn jobs_run_in_their_order_and_begin_what_they_like() {
     let server = LockServer::start();
-    let embedded = start(&server);
+    // A single address would have two connections, and there is no order between them.
+    let addresses = [server.address.clone(), free_addr().to_string()];
+    let embedded = Embedded::start(TicketBroker::builder().addresses(addresses)).unwrap();
     // What waits for a session has no order.
     block_on(embedded.broker().wait_ready(PATIENCE)).unwrap();
     let begin = |keys: [&'static str; 2]| {

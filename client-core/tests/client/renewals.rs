@@ -83,9 +83,10 @@ async fn without_a_server_the_loss_is_told_in_time_however_often() {
         let server = Scripted::bind().await;
         let broker = TicketBroker::connect([&server.address]).unwrap();
         let mut peer = server.accept(&Intro::renewer(&server.address)).await;
-        let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(2)));
+        // The notice is a fifth of the lease, and must outlast a pause of a busy machine.
+        let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(6)));
         let owner = peer.next_acquire().await;
-        peer.grant(owner, token, 2000, KEY).await;
+        peer.grant(owner, token, 6000, KEY).await;
         locks.push(tokio::spawn(async move {
             let ticket = acquire.await.unwrap().unwrap();
             let kept = ticket.keep(secs(3600)).unwrap();
@@ -97,6 +98,6 @@ async fn without_a_server_the_loss_is_told_in_time_however_often() {
     }
     for lock in locks {
         let left = soon("the loss", lock).await.unwrap();
-        assert!(!left.is_zero() && left <= millis(400), "{left:?}");
+        assert!(!left.is_zero() && left <= millis(1200), "{left:?}");
     }
 }

@@ -4,7 +4,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use ticketing_test_support::{Cluster, PATIENCE, PEER_SECRET, Raw, Reply, Server, binary, wait_until};
+use ticketing_test_support::{
+    Cluster, PATIENCE, PEER_SECRET, Raw, Reply, Server, binary, wait_for_queue, wait_until,
+};
 
 fn run(args: &[&str]) -> (bool, String) {
     let output = Command::new(binary("ticketing-server", "ticketing-server")).args(args).output().unwrap();
@@ -13,7 +15,7 @@ fn run(args: &[&str]) -> (bool, String) {
 
 #[test]
 fn who_does_not_lead_says_busy_and_where_to_ask() {
-    let cluster = Cluster::start(3, false);
+    let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let address = cluster.node(leader).addr().to_string();
     let other = (leader + 1) % 3;
@@ -30,10 +32,13 @@ fn who_does_not_lead_says_busy_and_where_to_ask() {
 
 #[test]
 fn clients_are_told_of_a_new_leader_and_locks_stay_held() {
-    let mut cluster = Cluster::start(3, false);
+    let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let token = Raw::open(cluster.node(leader).addr()).take("held", 1, 250);
     let other = (leader + 1) % 3;
+    wait_until("the follower takes clients", PATIENCE, || {
+        Raw::try_open(cluster.node(other).addr()).is_some()
+    });
     let mut watcher = Raw::open(cluster.node(other).addr());
     cluster.kill(leader);
     let next = cluster.leader();
@@ -54,8 +59,9 @@ const PROMISED_TO_A_LEADER: Duration = Duration::from_millis(500);
 fn a_leader_whose_process_ends_is_not_waited_for() {
     let mut cluster = Cluster::start(3, true);
     let mut outage = || {
-        let leader = cluster.leader();
+        let mut leader = 0;
         wait_until("the others follow", PATIENCE, || {
+            leader = cluster.leader();
             cluster.node(leader).admin_get("/status").1.matches("\"health\":\"well\"").count() == 2
         });
         let killed = Instant::now();
@@ -72,11 +78,12 @@ fn a_leader_whose_process_ends_is_not_waited_for() {
 
 #[test]
 fn a_leader_that_is_told_to_stop_hands_over_and_refuses_its_waiters() {
-    let mut cluster = Cluster::start(3, false);
+    let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let mut raw = Raw::open(cluster.node(leader).addr());
     let token = raw.take("k", 1, 250);
     raw.acquire("k", 2, 250, 10);
+    wait_for_queue(&mut Raw::open_extended(cluster.node(leader).addr()), "k", 1);
     let server = cluster.nodes[leader].take().unwrap();
     rustix::process::kill_process(server.pid(), Signal::TERM).unwrap();
     raw.expect(&Reply::busy(2, "k"));
@@ -138,7 +145,7 @@ fn that_the_majority_is_gone_and_back_is_logged_once_each() {
 
 #[test]
 fn an_operator_sees_the_cluster() {
-    let cluster = Cluster::start(3, false);
+    let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let admin = cluster.node(leader).admin_addr().to_string();
     wait_until("all nodes are heard", PATIENCE, || cluster.says(leader, "\"role\":\"leader\""));
@@ -278,7 +285,7 @@ fn the_peer_secret_is_no_client_secret() {
 
 #[test]
 fn durable_nodes_come_back_as_themselves_after_all_were_killed() {
-    let mut cluster = Cluster::start(3, true);
+    let mut cluster = Cluster::steady(3, true);
     let leader = cluster.leader();
     let mut raw = Raw::open(cluster.node(leader).addr());
     let held = raw.take("held", 1, 250);

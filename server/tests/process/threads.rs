@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::thread;
 
-use ticketing_test_support::{Raw, Reply, Server, wire};
+use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until, wire};
 
 const CLIENTS: u64 = 8;
 const ROUNDS: u64 = 200;
@@ -20,7 +20,8 @@ fn every_request_is_answered_and_no_token_is_given_twice() {
         });
         assert_eq!(tokens.len() as u64, CLIENTS * ROUNDS);
         assert_eq!(tokens.iter().collect::<HashSet<_>>().len(), tokens.len());
-        assert_eq!(server.metric("ticketing_waiters"), Some(0.0));
+        // Answers leave before the numbers of their turn are published.
+        wait_until("nobody waits", PATIENCE, || server.metric("ticketing_waiters") == Some(0.0));
     }
 }
 

@@ -27,10 +27,10 @@ impl Cluster {
     /// Starts servers that wait to be initialised; `durable`: with a folder each.
     #[must_use]
     pub fn blank(nodes: usize, durable: bool) -> Self {
-        Self::blank_of(None, nodes, durable)
+        Self::blank_of(&Server::builder(), nodes, durable)
     }
 
-    fn blank_of(program: Option<&Path>, nodes: usize, durable: bool) -> Self {
+    fn blank_of(server: &ServerBuilder, nodes: usize, durable: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder for the cluster");
         let secret = folder.path().join("peer-secret");
         let mut file = std::fs::File::create(&secret).expect("room for the peer secret");
@@ -39,12 +39,12 @@ impl Cluster {
         let place = |(name, addrs): (char, &[SocketAddr])| format!("{name}={}@{}", addrs[0], addrs[1]);
         let slots = ('a'..).zip(addrs.chunks(2)).map(place).collect::<Vec<_>>().join(",");
         let builders = ('a'..).zip(addrs.chunks(2)).map(|(name, addrs)| {
-            let builder = Server::builder()
+            let builder = server
+                .clone()
                 .args(["--cluster", &slots, "--slot", &name.to_string()])
                 .arg("--peer-secret-file")
                 .arg(&secret)
                 .listen(addrs[1])
-                .program(program.map(Path::to_owned))
                 .admin();
             if durable { builder.data_dir(&folder.path().join(name.to_string())) } else { builder }
         });
@@ -62,7 +62,17 @@ impl Cluster {
     /// The same with this program, a server of another release; `None`: the one of this workspace.
     #[must_use]
     pub fn start_of(program: Option<&Path>, nodes: usize, durable: bool) -> Self {
-        let cluster = Self::blank_of(program, nodes, durable);
+        Self::initialised(&Server::builder().program(program.map(Path::to_owned)), nodes, durable)
+    }
+
+    /// As [`Cluster::start`], for a test that counts on its leader: one that is held up for a second stays.
+    #[must_use]
+    pub fn steady(nodes: usize, durable: bool) -> Self {
+        Self::initialised(&Server::builder().args(["--peer-round-trip", "500"]), nodes, durable)
+    }
+
+    fn initialised(server: &ServerBuilder, nodes: usize, durable: bool) -> Self {
+        let cluster = Self::blank_of(server, nodes, durable);
         let (success, said) = cluster.init();
         assert!(success, "init was refused: {said}");
         let _ = cluster.leader();

@@ -100,7 +100,8 @@ impl Scene {
         scene.other.release(&scene.key, scene.stale);
         scene.other.expect(&Reply::released(scene.stale, &scene.key));
         scene.last = scene.stale;
-        scene.set(state, if action == Action::Expire { 1 } else { 60 });
+        // The queue must be there, and be seen, before the lease runs out.
+        scene.set(state, if action == Action::Expire { 3 } else { 60 });
         scene
     }
 

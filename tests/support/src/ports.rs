@@ -2,9 +2,12 @@
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 
 /// Below these are the ports that need rights, from here on those that Linux gives to
 /// whoever asks for any: also to the outgoing connections of everything that runs beside a test.
@@ -22,5 +25,14 @@ pub fn free_addr() -> SocketAddr {
         let port = FIRST + NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
         SocketAddr::from(([127, 0, 0, 1], port))
     });
-    candidates.find(|addr| TcpListener::bind(addr).is_ok()).expect("a free port")
+    candidates.find(is_free).expect("a free port")
+}
+
+/// Finds that out without listening: a child that another thread is starting has a copy of every
+/// socket until it runs its program, and the copy of a listener would keep the port.
+fn is_free(addr: &SocketAddr) -> bool {
+    let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+    fcntl_setfd(&probe, FdFlags::CLOEXEC).expect("a flag of a descriptor");
+    sockopt::set_socket_reuseaddr(&probe, true).expect("a socket option");
+    bind(&probe, addr).is_ok()
 }

@@ -253,12 +253,13 @@ impl Server {
         kill_process(self.pid(), signal).expect("a running server");
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until it has ended by itself, and all of its log is read.
     #[track_caller]
     pub fn wait_exit(&mut self) -> ExitStatus {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().expect("the state of the server process") {
+                wait_until("the end of the log", PATIENCE, || self.log.has_ended());
                 return status;
             }
             assert!(start.elapsed() < PATIENCE, "the server does not end:\n{}", self.log());

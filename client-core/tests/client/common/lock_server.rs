@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use ticketing_protocol::handshake::{Domain, Greeting, Response};
 use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key, ServerFrame};
+use ticketing_test_support::free_addr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -99,7 +100,8 @@ impl LockServer {
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
-                let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+                // Not a port that another test has had: its broker may still dial it.
+                let listener = TcpListener::bind(free_addr()).await.unwrap();
                 let address = listener.local_addr().unwrap().to_string();
                 tell.send(address.clone()).unwrap();
                 tokio::select! {

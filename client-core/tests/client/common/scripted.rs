@@ -6,6 +6,7 @@ use ticketing_protocol::handshake::{Domain, Greeting, Response};
 use ticketing_protocol::{
     ClientFrame, ClientMessage, Decoder, Extensions, Key, ServerFrame, ServerMessage, ToServer,
 };
+use ticketing_test_support::free_addr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -90,7 +91,8 @@ impl Intro {
 
 impl Scripted {
     pub(crate) async fn bind() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // Not a port that another test has had: its broker may still dial it.
+        let listener = TcpListener::bind(free_addr()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         Self { listener, address }
     }

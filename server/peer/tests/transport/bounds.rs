@@ -40,7 +40,7 @@ async fn a_peer_takes_so_many_bytes_and_no_more() {
 #[tokio::test]
 async fn a_listener_takes_so_many_calls_of_a_connection_and_no_more() {
     let logs = Logs::collect();
-    let stall_timeout = Duration::from_millis(500);
+    let stall_timeout = Duration::from_secs(2);
     let node = Node::start(limited(Limits { calls: 3, stall_timeout, ..Limits::default() })).await;
     let mut wire = Wire::admitted(node.at, SECRET, ONE, TWO).await;
     let calls = (0..10).flat_map(|id| frame(HOLD, id, b"")).collect::<Vec<_>>();
@@ -124,9 +124,11 @@ async fn a_flood_of_strangers_is_bounded_and_keeps_nobody_out() {
     assert_eq!(echo(&node.peer(config()), "x").await.unwrap(), "x");
     // The oldest had to go, all but 16, of which the peer took one place.
     let mut left = 0;
-    for wire in &mut strangers {
-        match timeout(Duration::from_millis(20), wire.rest()).await {
+    for (number, wire) in strangers.iter_mut().enumerate() {
+        let patience = if number < 300 - 15 { Duration::from_secs(20) } else { Duration::from_millis(20) };
+        match timeout(patience, wire.rest()).await {
             Ok(rest) => assert!(rest.is_empty()),
+            Err(_) if number < 300 - 15 => panic!("stranger {number} is still there"),
             Err(_) => left += 1,
         }
     }

@@ -9,6 +9,7 @@ use bytes::{Buf as _, Bytes};
 use ticketing_peer::{
     Call, CallResult, ClusterId, Config, Handler, Limits, Link, Party, Peer, Refusal, Reply, Secret, Service,
 };
+use ticketing_test_support::free_addr;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -151,9 +152,9 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Node 2, at a port that the system chooses.
+    /// Node 2, at a port that no other test gets when it has stopped.
     pub(crate) async fn start(config: Config) -> Self {
-        Self::listen(TWO, config, TcpListener::bind("127.0.0.1:0").await.unwrap())
+        Self::listen(TWO, config, TcpListener::bind(free_addr()).await.unwrap())
     }
 
     pub(crate) fn listen(me: Party, config: Config, listener: TcpListener) -> Self {

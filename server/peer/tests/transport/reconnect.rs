@@ -24,9 +24,10 @@ async fn a_missed_deadline_drops_the_connection_and_the_next_call_opens_another(
     let peer = node.peer(config());
     echo(&peer, "useful").await.unwrap();
     let start = Instant::now();
-    let [late, patient] = [within(100), soon()].map(|deadline| peer.call(HOLD, "", deadline));
+    // A call whose time is over before it is sent drops no connection.
+    let [late, patient] = [within(1000), soon()].map(|deadline| peer.call(HOLD, "", deadline));
     assert_eq!(settled(late).await, Err(CallError::TimedOut));
-    assert!(start.elapsed() >= Duration::from_millis(100), "never early");
+    assert!(start.elapsed() >= Duration::from_secs(1), "never early");
     let lost = Err(CallError::Closed("a call was not answered in time".into()));
     assert_eq!(settled(patient).await, lost);
     assert!(start.elapsed() < Duration::from_secs(10));
@@ -50,7 +51,7 @@ async fn a_black_hole_is_left_by_every_call_in_time() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer = peer_at(listener.local_addr().unwrap(), config());
     let accept = || Wire::accept(&listener, SECRET, TWO, usize::MAX);
-    let call = peer.call(ECHO, vec![0; 8 << 20], within(200));
+    let call = peer.call(ECHO, vec![0; 8 << 20], within(1000));
     let hole = accept().await;
     assert_eq!(settled(call).await, Err(CallError::TimedOut));
     // A connection that never answered is followed by a pause.
@@ -193,7 +194,7 @@ fn what_was_given_up_while_a_process_slept_is_not_heard() {
     }
     // From now on the node sleeps.
     let given_up = runtime.block_on(async {
-        let calls = [("given up", within(200)), ("with it", soon())];
+        let calls = [("given up", within(1000)), ("with it", soon())];
         let [one, two] = calls.map(|(body, deadline)| peer.call(ECHO, body, deadline));
         (settled(one).await, settled(two).await)
     });
@@ -241,15 +242,15 @@ async fn attempts_are_one_at_a_time_and_apart() {
 #[tokio::test]
 async fn an_attempt_does_not_hang() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let limits = Limits { connect_timeout: Duration::from_millis(300), ..Limits::default() };
+    let limits = Limits { connect_timeout: Duration::from_secs(2), ..Limits::default() };
     let peer = peer_at(listener.local_addr().unwrap(), limited(limits));
     let start = Instant::now();
     let [short, long] = [within(50), soon()].map(|deadline| peer.call(ECHO, "", deadline));
     assert_eq!(settled(short).await, Err(CallError::TimedOut));
     let late = start.elapsed();
     assert!(late >= Duration::from_millis(50) && late < Duration::from_secs(10), "{late:?}");
-    assert!(unreachable(&settled(long).await).contains("no connection within 300ms"));
-    assert!(start.elapsed() >= Duration::from_millis(300));
+    assert!(unreachable(&settled(long).await).contains("no connection within 2s"));
+    assert!(start.elapsed() >= Duration::from_secs(2));
 }
 
 /// A call with a short deadline opens the connection for those that follow.

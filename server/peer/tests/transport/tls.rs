@@ -220,7 +220,8 @@ async fn a_good_certificate_between_two_nodes_is_found_out() {
 async fn a_tls_handshake_that_stalls_is_ended_and_holds_nobody_up() {
     let ca = Authority::new();
     let logs = Logs::collect();
-    let limits = Limits { handshake_timeout: Duration::from_millis(400), ..Limits::default() };
+    // The handshake of the good peer has no more time than that either.
+    let limits = Limits { handshake_timeout: Duration::from_secs(2), ..Limits::default() };
     let node = Node::start(Config { limits, ..over(ca.tls("127.0.0.1")) }).await;
     let start = Instant::now();
     let mut stalled = Wire::connect(node.at).await;
@@ -228,7 +229,7 @@ async fn a_tls_handshake_that_stalls_is_ended_and_holds_nobody_up() {
     echo(&node.peer(over(ca.tls("127.0.0.1"))), "x").await.unwrap();
     assert!(stalled.rest().await.is_empty());
     let took = start.elapsed();
-    assert!(took >= Duration::from_millis(400) && took < Duration::from_secs(20), "{took:?}");
+    assert!(took >= Duration::from_secs(2) && took < Duration::from_secs(20), "{took:?}");
     let lines = logs.with("the TLS handshake of a peer failed");
     assert!(lines.len() == 1 && lines[0].contains("it took too long"), "{lines:?}");
 }

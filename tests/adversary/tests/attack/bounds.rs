@@ -45,7 +45,7 @@ fn waiters_of_all_keys() {
     let tokens = [0, 1, 2].map(|number| holder.take(format!("k-{number}"), 1, 60));
     let mut raws = [Raw::open(server.addr()), Raw::open(server.addr())];
     for (number, raw) in [(0, 0), (1, 1), (2, 0), (0, 1)] {
-        raws[raw].acquire(format!("k-{number}"), 10, 1, 60);
+        raws[raw].acquire(format!("k-{number}"), 10, 3, 60);
         // In this order also at the server.
         raws[raw].release("fence", 1);
         raws[raw].expect(&Reply::not_held(1, "fence"));
@@ -80,7 +80,7 @@ fn held_locks() {
         raw.expect(&Reply::busy(2, "d"));
     }
     // A lock that is handed on is no further lock.
-    raw.acquire("a", 3, 60, 1);
+    raw.acquire("a", 3, 60, 3);
     raw.give_back("a", tokens[0]);
     let _ = raw.expect_granted("a", 3);
     raw.acquire("d", 4, 0, 60);

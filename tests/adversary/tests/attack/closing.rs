@@ -106,7 +106,8 @@ pub(crate) fn fill_with_unread_answers(deaf: &Raw) {
     let mut writer = deaf.tcp().try_clone().unwrap();
     writer.set_write_timeout(Some(Duration::from_millis(700))).unwrap();
     let mut sent = 0;
-    while let Ok(written) = writer.write(&requests) {
+    // A write that runs out of time may end inside a frame.
+    while let Ok(written) = writer.write(&requests[sent % requests.len()..]) {
         sent += written;
         assert!(sent < 256 * 1024 * 1024, "the server reads on and on");
     }
@@ -181,7 +182,7 @@ fn a_waiter_that_dies_while_it_is_served() {
 fn a_delivered_grant_outlives_its_connection() {
     in_every_mode(|server| {
         let mut gone = Raw::open(server.addr());
-        let token = gone.take("k", 1, 3);
+        let token = gone.take("k", 1, 60);
         gone.reset();
         let mut other = Raw::open(server.addr());
         other.acquire("k", 2, 0, 10);

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ticketing_test_support::{Raw, Reply, Server, wire};
+use ticketing_test_support::{Raw, Reply, Server, wait_for_queue, wire};
 
 use crate::bulk::{pipelined, scaled, token_of};
 use crate::timed;
@@ -51,7 +51,8 @@ fn expiry_is_punctual() {
                     let key = format!("k-{number}");
                     let mut holder = Raw::open(addr);
                     let mut waiter = Raw::open(addr);
-                    thread::sleep(Duration::from_millis(number * 37));
+                    // So far apart that one pause of the machine does not hit half of them.
+                    thread::sleep(Duration::from_millis(number * 97));
                     let _ = holder.take(&key, 1, 1);
                     let ((), took) = timed(|| {
                         waiter.acquire(&key, 2, 30, 10);
@@ -178,6 +179,8 @@ fn a_wait_longer_than_the_lease() {
     let mut waiter = Raw::open_extended(server.addr());
     let asked = Instant::now();
     waiter.acquire("k", 2, 60, 2);
+    // The server counts from when it has the request.
+    wait_for_queue(&mut waiter, "k", 1);
     thread::sleep(Duration::from_secs(3));
     holder.give_back("k", token);
     let (token, ends_ms) = waiter.expect_granted_until("k", 2);

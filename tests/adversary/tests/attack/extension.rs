@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{Raw, Reply, Server, wire};
+use ticketing_test_support::{Raw, Reply, Server, wait_for_queue, wire};
 
 #[test]
 fn base_version_1_never_sees_the_extension() {
@@ -56,6 +56,8 @@ fn the_end_of_a_grant_is_told_and_safe() {
     let token = other.take("queued", 1, 60);
     let sent = Instant::now();
     raw.acquire("queued", 2, 60, 1);
+    // The server counts from when it has the request.
+    wait_for_queue(&mut raw, "queued", 1);
     sleep(Duration::from_millis(1500));
     other.give_back("queued", token);
     let (_, ends_ms) = raw.expect_granted_until("queued", 2);

@@ -1,6 +1,6 @@
 //! Queues: who is next, and who must not be.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,26 +13,27 @@ use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wire}
 fn a_lock_is_handed_on_directly() {
     let server = Server::start(&[]);
     let addr = server.addr();
-    let over = AtomicBool::new(false);
+    let (over, tries) = (AtomicBool::new(false), AtomicU64::new(0));
     let mut raws: Vec<Raw> = (0..4).map(|_| Raw::open(addr)).collect();
     let mut token = raws[0].take("k", 0, 250);
     let mut watcher = Raw::open_extended(addr);
     thread::scope(|scope| {
         let barger = scope.spawn(|| {
             let mut raw = Raw::open(addr);
-            let (start, mut tries) = (Instant::now(), 0_u64);
+            let start = Instant::now();
             // It must end too when the other side has failed.
             while !over.load(Ordering::Relaxed) && start.elapsed() < 3 * PATIENCE {
                 // Many at a time, so that one is there at every moment.
                 raw.send(wire::acquire("k", 99, 0, 60).repeat(50));
                 for _ in 0..50 {
                     raw.expect(&Reply::timed_out(99, "k"));
-                    tries += 1;
+                    tries.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            tries
         });
-        for round in 0..100_u64 {
+        // The barger may begin late.
+        let has_barged = || tries.load(Ordering::Relaxed) > 100;
+        for round in (0_u64..).take_while(|&round| round < 100 || !(has_barged() || barger.is_finished())) {
             let holder = (round % 4) as usize;
             for waiter in 1..4 {
                 let index = (holder + waiter) % 4;
@@ -51,7 +52,8 @@ fn a_lock_is_handed_on_directly() {
             raws.swap((holder + 3) % 4, (holder + 1) % 4);
         }
         over.store(true, Ordering::Relaxed);
-        assert!(barger.join().unwrap() > 100);
+        barger.join().unwrap();
+        assert!(has_barged());
     });
 }
 
@@ -66,9 +68,9 @@ enum Fate {
 
 #[test]
 fn fifo_under_churn() {
-    let server = Server::start(&[]);
-    let addr = server.addr();
-    for seed in 0..4 {
+    let churn = |seed: u64| {
+        let server = Server::start(&[]);
+        let addr = server.addr();
         let mut random = StdRng::seed_from_u64(seed);
         let key = format!("k-{seed}");
         let mut holder = Raw::open(addr);
@@ -87,7 +89,8 @@ fn fifo_under_churn() {
             })
             .collect();
         for (queued, &owner) in order.iter().enumerate() {
-            let wait = if fates[owner as usize] == Fate::TimesOut { 2 } else { 120 };
+            // No wait may end before the last one has queued.
+            let wait = if fates[owner as usize] == Fate::TimesOut { 8 } else { 120 };
             raws[owner as usize / 10].as_mut().unwrap().acquire(&key, owner, wait, 250);
             wait_for_queue(&mut watcher, &key, queued + 1);
         }
@@ -125,7 +128,12 @@ fn fifo_under_churn() {
             token = next;
             raw.give_back(&key, token);
         }
-    }
+    };
+    thread::scope(|scope| {
+        for seed in 0..4 {
+            scope.spawn(move || churn(seed));
+        }
+    });
 }
 
 #[test]

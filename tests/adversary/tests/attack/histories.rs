@@ -26,7 +26,8 @@ fn many_clients_on_few_keys() {
 #[test]
 fn connections_come_and_go() {
     let server = Server::start(&[]);
-    let load = Load { seed: 2, hang_up: 1, leases: &[2, 3, 30], ..Load::default() };
+    // A grant that is lost with its connection blocks its key, and few keys are soon all blocked.
+    let load = Load { seed: 2, keys: 15, hang_up: 1, leases: &[2, 3, 30], ..Load::default() };
     let summary = run(&server, &load, &Rules::default());
     assert!(summary.indeterminate > 0, "{summary:?}");
 }

@@ -36,9 +36,14 @@ fn timed<T>(attack: impl FnOnce() -> T) -> (T, Duration) {
 /// Attacks a server that keeps everything in memory, and one that keeps it on disk:
 /// there, an answer waits for the log.
 fn in_every_mode(attack: impl Fn(&Server)) {
-    attack(&Server::start(&[]));
+    in_every_mode_with(&[], attack);
+}
+
+/// The same, of servers with these arguments.
+fn in_every_mode_with(args: &[&str], attack: impl Fn(&Server)) {
+    attack(&Server::start(args));
     let folder = tempfile::tempdir().unwrap();
-    attack(&Server::builder().data_dir(folder.path()).start());
+    attack(&Server::builder().args(args).data_dir(folder.path()).start());
 }
 
 /// Runs attacks that mostly wait, all at once.

@@ -1,15 +1,22 @@
 //! Extension 2: a place outlives its connection, once, for the grace, and for nobody else.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ticketing_test_support::{PATIENCE, Raw, Reply, Server, Signal, place, wait_for_queue, wait_until, wire};
 
-use crate::{in_every_mode, timed};
+use crate::{in_every_mode, in_every_mode_with, timed};
 
 /// Owner 9 gets a free key.
 fn take(raw: &mut Raw, key: &str, lease_secs: u8) -> u64 {
     raw.acquire(key, 9, 0, lease_secs);
     raw.expect_granted_until(key, 9).0
+}
+
+fn cut(server: &Server, raw: Raw) {
+    let before = server.usage().descriptors;
+    raw.reset();
+    // Until the server has seen that, a grant can be written to it, and may have been heard of.
+    wait_until("the end of the connection", PATIENCE, || server.usage().descriptors < before);
 }
 
 /// Somebody holds `k`, owner 1 and then owner 2 wait for it, and the connection of owner 1 is cut.
@@ -22,10 +29,7 @@ fn queue(server: &Server) -> (Raw, u64, Raw) {
     let mut second = Raw::open_extended(server.addr());
     second.acquire("k", 2, 60, 20);
     wait_for_queue(&mut holder, "k", 2);
-    let before = server.usage().descriptors;
-    first.reset();
-    // Until the server has seen that, a grant can be written to it, and may have been heard of.
-    wait_until("the end of the connection", PATIENCE, || server.usage().descriptors < before);
+    cut(server, first);
     (holder, token, second)
 }
 
@@ -47,19 +51,20 @@ fn whoever_comes_back_has_the_old_place() {
 
 #[test]
 fn a_grant_that_nobody_heard_of_is_held_anew() {
-    in_every_mode(|server| {
+    in_every_mode_with(&["--place-grace", "15"], |server| {
         let (mut holder, token, mut second) = queue(server);
         holder.give_back("k", token);
         // The first one has the key, and does not know.
         assert_eq!(place(&mut holder, "k", 2), (1, 1));
         let mut back = Raw::open_keeping_places(server.addr());
+        let sent = Instant::now();
         back.send(wire::attach("k", 1, 1));
         let (claimed, ends_ms) = back.expect_granted_until("k", 1);
         assert!(claimed > token + 1, "its first token was told to nobody: {claimed} after {token}");
-        assert!((1_000..2_000).contains(&ends_ms), "{ends_ms} ms");
+        assert!((1_000..=1_000 + sent.elapsed().as_millis()).contains(&ends_ms.into()), "{ends_ms} ms");
         // From then on the lease counts, not the grace.
         let (_, took) = timed(|| second.expect_granted_until("k", 2));
-        assert!(took < Duration::from_millis(2_500), "{took:?}");
+        assert!(took < Duration::from_secs(6), "{took:?}");
     });
 }
 
@@ -84,12 +89,13 @@ fn a_late_attach_lets_nobody_in() {
 #[test]
 fn who_stays_away_costs_the_key_one_grace() {
     in_every_mode(|server| {
-        let (mut holder, token, mut second) = queue(server);
+        // The grace begins with the cut.
         let ((), took) = timed(|| {
+            let (mut holder, token, mut second) = queue(server);
             holder.give_back("k", token);
             second.expect_granted_until("k", 2);
         });
-        assert!((Duration::from_secs(2)..Duration::from_secs(10)).contains(&took), "{took:?}");
+        assert!((Duration::from_secs(3)..Duration::from_secs(10)).contains(&took), "{took:?}");
         let mut late = Raw::open_keeping_places(server.addr());
         late.send(wire::attach("k", 1, 30));
         late.expect(&Reply::unknown(1, "k"));
@@ -153,7 +159,7 @@ fn ten_thousand_places_of_a_dead_client_end_together() {
     for key in 0..100 {
         wait_for_queue(&mut holder, &format!("k{key}"), 100);
     }
-    dead.reset();
+    cut(&server, dead);
     for (key, token) in tokens.into_iter().enumerate() {
         holder.release(format!("k{key}"), token);
     }

@@ -1,11 +1,11 @@
 //! Extension 3: a holder, and nobody else, makes its lease longer, up to a limit.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ticketing_test_support::{Cluster, PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
 
-use crate::{in_every_mode, timed};
+use crate::in_every_mode;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -32,14 +32,18 @@ fn a_lock_outlasts_its_lease_as_long_as_it_is_renewed() {
         let mut next = Raw::open_extended(server.addr());
         next.acquire("k", 2, 60, 20);
         wait_for_queue(&mut holder, "k", 1);
+        let mut asked = Instant::now();
         // Longer than the lease, with room for a pause of a busy machine.
         for _ in 0..6 {
             sleep(SECOND / 2);
+            // A renewal counts from its decision, and its answer waits for the disk.
+            asked = Instant::now();
             let ends_ms = renew(&mut holder, "k", token, 2);
             assert!((2_000..4_000).contains(&ends_ms), "{ends_ms} ms");
         }
-        let (_, took) = timed(|| next.expect_granted_until("k", 2));
-        assert!((SECOND * 19 / 10..SECOND * 5).contains(&took), "{took:?} after the last renewal");
+        next.expect_granted_until("k", 2);
+        let took = asked.elapsed();
+        assert!((SECOND * 2..SECOND * 5).contains(&took), "{took:?} after the last renewal");
         holder.send(wire::renew("k", token, 2));
         holder.expect(&Reply::not_held(token, "k"));
     });
@@ -51,11 +55,11 @@ fn a_renewed_lease_outlives_a_restart() {
     let builder = Server::builder().data_dir(folder.path());
     let server = builder.start();
     let mut holder = Raw::open_renewing(server.addr());
-    let token = take(&mut holder, "k", 1);
+    let token = take(&mut holder, "k", 2);
     assert!(renew(&mut holder, "k", token, 60) >= 60_000);
     server.kill();
     let server = builder.start();
-    sleep(SECOND * 3 / 2);
+    sleep(SECOND * 5 / 2);
     let mut holder = Raw::open_renewing(server.addr());
     holder.acquire("k", 2, 0, 20);
     holder.expect(&Reply::timed_out(2, "k"));
@@ -67,6 +71,7 @@ fn a_renewed_lease_outlives_a_restart() {
 fn nobody_else_renews_it_and_no_end_comes_earlier() {
     let server = Server::start(&["--max-hold", "30"]);
     let mut holder = Raw::open_renewing(server.addr());
+    let start = Instant::now();
     let token = take(&mut holder, "k", 20);
     for (key, stranger) in [("k", token + 1), ("k", 0), ("other", token)] {
         holder.send(wire::renew(key, stranger, 20));
@@ -76,7 +81,9 @@ fn nobody_else_renews_it_and_no_end_comes_earlier() {
     // Anybody who knows the token may, on any connection, up to the limit.
     let mut other = Raw::open_renewing(server.addr());
     let ends_ms = renew(&mut other, "k", token, 250);
-    assert!((29_000..=30_100).contains(&ends_ms), "{ends_ms} ms");
+    // Each second of the server's clock in which it was held counts whole: a moment can lie in two.
+    let least = 28_000 - 1_000 * start.elapsed().as_secs() as u32;
+    assert!((least..=30_100).contains(&ends_ms), "{ends_ms} ms");
     sleep(SECOND * 2);
     let ends_ms = renew(&mut other, "k", token, 250);
     assert!(ends_ms <= 28_100, "{ends_ms} ms: it is no more");
@@ -103,7 +110,7 @@ fn without_the_extension_there_is_none() {
 
 #[test]
 fn a_renewed_lease_outlives_the_leader() {
-    let mut cluster = Cluster::start(3, false);
+    let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let mut holder = Raw::open_renewing(cluster.node(leader).addr());
     let token = take(&mut holder, "k", 60);

@@ -171,6 +171,7 @@ fn the_log_says_what_a_lost_data_directory_means() {
 
 #[test]
 fn restart_grace() {
+    let before = Instant::now();
     let server = Server::builder().args(["--restart-grace", "3"]).admin().start();
     let start = Instant::now();
     assert_eq!(server.admin_get("/readyz").0, 503);
@@ -189,9 +190,9 @@ fn restart_grace() {
             Err(said) => assert!(said.contains("not_active"), "{said}"),
         }
     };
-    // The server's own clock began a little before ours.
+    // The server's own clock began between our two.
     let took = start.elapsed();
-    assert!(took >= Duration::from_millis(2500) && took < PATIENCE, "served after {took:?}");
+    assert!(before.elapsed() >= Duration::from_secs(3) && took < PATIENCE, "served after {took:?}");
     let _ = raw.take("k", 2, 10);
     assert_eq!(server.admin_get("/readyz").0, 200);
 }

@@ -152,10 +152,11 @@ fn back_pressure_is_not_a_stalled_frame() {
     let stream = frame.repeat(count);
     let sender = std::thread::spawn(move || std::io::Write::write_all(&mut writer, &stream));
     // Reads in steps of which each lets the server read a little, now and then in the
-    // middle of a frame, and which are further apart than a frame may take.
+    // middle of a frame, and of which two take longer than a frame may. Five seconds
+    // without any would end the connection.
     let mut read = 0;
     for _ in 0..3 {
-        sleep(Duration::from_millis(4500));
+        sleep(Duration::from_millis(3500));
         for _ in 0..20_000 {
             raw.expect(&Reply::not_held(1, "k".repeat(120)));
         }
@@ -178,8 +179,10 @@ fn a_waiter_without_signs_of_life_is_passed_over() {
     // Clients that never send empty frames while they wait are not missed.
     let mut quiet = Raw::open(server.addr());
     quiet.acquire("k", 3, 60, 60);
-    dead.send("\n");
-    let (_, took) = timed(|| dead.expect_closed());
+    let (_, took) = timed(|| {
+        dead.send("\n");
+        dead.expect_closed()
+    });
     assert!(took >= SILENCE - Duration::from_millis(100), "given up after {took:?}");
     assert!(took < SILENCE + SLACK, "given up only after {took:?}");
     holder.give_back("k", token);
@@ -216,8 +219,10 @@ fn tcp_keep_alive_is_on() {
     wait_until("a keep-alive probe within five seconds", PATIENCE, || {
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
         let mut ends = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let ours =
-            ends.find(|fields| fields.get(1..3) == Some(&[&*local, &*remote])).expect("the server's end");
+        // The table is read in pieces, and a line can be missed while other sockets come and go.
+        let Some(ours) = ends.find(|fields| fields.get(1..3) == Some(&[&*local, &*remote])) else {
+            return false;
+        };
         let (timer, ticks) = ours[5].split_once(':').unwrap();
         timer == "02" && u32::from_str_radix(ticks, 16).unwrap() <= 500
     });

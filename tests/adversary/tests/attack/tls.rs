@@ -29,8 +29,9 @@ fn a_stalled_handshake_is_cut_and_disturbs_nobody() {
     };
     at_once([
         Box::new(move || {
+            let start = Instant::now();
             let tcp = TcpStream::connect(addr).unwrap();
-            assert!(cut(Instant::now(), tcp) >= five_seconds - Duration::from_millis(500));
+            assert!(cut(start, tcp) >= five_seconds);
         }),
         Box::new(move || {
             let start = Instant::now();
