@@ -114,7 +114,7 @@ fn an_operator_finds_out_who_blocks_a_lock_and_frees_it() {
 
 #[test]
 fn an_operator_sees_every_member_and_moves_the_leadership() {
-    let mut cluster = Cluster::start(3, false);
+    let mut cluster = Cluster::steady(3, false);
     // A leader needs only one of the others.
     wait_until("all are ready", PATIENCE, || (0..3).all(|index| cluster.says(index, "\"ready\":true")));
     let leader = cluster.leader();
@@ -176,7 +176,7 @@ fn an_operator_sees_every_member_and_moves_the_leadership() {
 
 #[test]
 fn an_operator_sees_which_member_is_slow() {
-    let cluster = Cluster::start(3, false);
+    let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let slow = (leader + 1) % 3;
     let admins = (0..3).map(|index| cluster.node(index).admin_addr().to_string()).collect::<Vec<_>>();

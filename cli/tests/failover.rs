@@ -22,7 +22,7 @@ fn a_place_in_the_queue_survives_the_leader() {
     for (signal, keys) in
         [(Signal::KILL, "k"), (Signal::TERM, "k"), (Signal::KILL, "a k"), (Signal::TERM, "a k")]
     {
-        let mut cluster = Cluster::start(3, false);
+        let mut cluster = Cluster::steady(3, false);
         let leader = cluster.leader();
         let clients = cluster.clients();
         let addr = cluster.node(leader).addr();
@@ -43,7 +43,7 @@ fn a_place_in_the_queue_survives_the_leader() {
 /// Whoever blocks a lock is most likely one that says nothing any more.
 #[test]
 fn the_next_leader_knows_who_holds_a_lock() {
-    let mut cluster = Cluster::start(3, false);
+    let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let fates = [("lives", Signal::CONT), ("hangs", Signal::STOP), ("dies", Signal::KILL)];
     let holders = fates.map(|(name, _)| {
@@ -96,7 +96,7 @@ fn a_wait_that_begins_while_the_leader_changes_goes_on() {
 /// A list may be older than the member that leads now. Clients find it, so it is no outage.
 #[test]
 fn ping_finds_a_leader_that_is_not_in_the_list() {
-    let cluster = Cluster::start(3, false);
+    let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let mut command = bare();
     command.env("TICKETING_SERVERS", cluster.node((leader + 1) % 3).addr().to_string());
