@@ -140,6 +140,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Lets the nodes bear with a late leader for as long as they can, for tests that need it to stay and
+    /// are not about that.
+    pub fn patient(self) -> Self {
+        self.arg("--peer-round-trip").arg("500")
+    }
+
     /// Adds an argument for every node.
     pub fn arg(mut self, arg: &str) -> Self {
         self.args.push(arg.to_owned());
@@ -298,10 +304,12 @@ impl Cluster {
         self.slots.iter().enumerate().map(addresses).collect::<Vec<_>>().join(",")
     }
 
-    /// Gives the cluster its identity, from the host of the first node.
+    /// Gives the cluster its identity, from the host of the first node, and waits until all take part.
     pub fn init(&self) {
         let (done, said) = self.try_init(&[]);
         assert!(done, "init was refused:\n{said}");
+        // That is done once a majority has a leader.
+        self.wait_whole();
     }
 
     /// Asks for an identity, with these arguments too; whether there is one now, and what
@@ -479,7 +487,7 @@ impl Cluster {
     pub fn wait_leader(&self) -> Host {
         let mut leader = None;
         wait_until("a leader", PATIENCE, || {
-            leader = self.leader();
+            leader = self.leader().filter(|&host| self.is_ready(host));
             leader.is_some()
         });
         leader.expect("a leader")
@@ -490,10 +498,15 @@ impl Cluster {
     pub fn wait_leader_but(&self, not: Host) -> Host {
         let mut leader = None;
         wait_until("another leader", PATIENCE, || {
-            leader = self.leader_among(|host| host != not);
+            leader = self.leader_among(|host| host != not).filter(|&host| self.is_ready(host));
             leader.is_some()
         });
         leader.expect("a leader")
+    }
+
+    /// A leader says that it serves a moment before it answers clients as one.
+    fn is_ready(&self, host: Host) -> bool {
+        matches!(self.nodes[host.0].admin("/readyz"), Some((200, _)))
     }
 
     fn leader_among(&self, wanted: impl Fn(Host) -> bool) -> Option<Host> {

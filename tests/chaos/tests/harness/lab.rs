@@ -111,8 +111,8 @@ fn a_rate_is_limited() {
 fn what_a_killed_run_left_behind_is_removed() {
     let Some(first) = lab(1) else { return };
     let own = first.place(Host(0)).netns().unwrap().to_owned();
+    // It counts as there until it is waited for: so long the labs of other tests leave its namespace alone.
     let mut ended = Command::new("true").spawn().unwrap();
-    ended.wait().unwrap();
     let left = format!("ticketing-lab-{}-0-0", ended.id());
     let ip = |args: &[&str]| assert!(Command::new("ip").args(args).status().unwrap().success(), "{args:?}");
     ip(&["netns", "add", &left]);
@@ -122,6 +122,7 @@ fn what_a_killed_run_left_behind_is_removed() {
     let inode =
         |path: &std::path::Path| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(path).unwrap());
     wait_until("a process that is in there", PATIENCE, || inode(in_there.as_ref()) == inode(&netns(&left)));
+    ended.wait().unwrap();
 
     let second = lab(1).unwrap();
     assert!(!netns(&left).exists());
@@ -138,10 +139,9 @@ fn a_lab_is_out_of_reach_from_outside() {
     let addr = SocketAddr::new(network.ip(Host(0)), 7002);
     let listener = network.place(Host(0)).within(|| TcpListener::bind(addr)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let dial = || TcpStream::connect_timeout(&addr, Duration::from_millis(500));
     // Something else may have that address out there, so it is the listener who is asked.
-    drop(dial());
+    drop(TcpStream::connect_timeout(&addr, Duration::from_millis(500)));
     assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
-    network.place(Host(1)).within(dial).unwrap();
-    listener.accept().unwrap();
+    network.place(Host(1)).within(|| TcpStream::connect_timeout(&addr, PATIENCE)).unwrap();
+    wait_until("the connection from inside", PATIENCE, || listener.accept().is_ok());
 }

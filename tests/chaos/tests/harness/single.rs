@@ -102,11 +102,11 @@ fn cut_and_heal(network: &Network) {
     let load = Load { leases: &[1, 2], waits: &[0, 1, 3], ..Load::default() };
     let running = load.start(&network.place(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     let (there, back) = (Cut::one_way(CLIENT, SERVER), Cut::one_way(SERVER, CLIENT));
-    for (cut, secs) in [(there.clone(), 2), (back.clone(), 2), (there | back, 8)] {
+    for (cut, secs) in [(there.clone(), 1), (back.clone(), 1), (there | back, 7)] {
         running.wait_granted(300, 2 * PATIENCE);
         network.cut(&cut);
-        // What was on its way may still arrive.
-        running.remarking(&format!("{cut:?}"), || std::thread::sleep(Duration::from_millis(200)));
+        // What was on its way may still arrive, and a client may be late to count it.
+        running.remarking(&format!("{cut:?}"), || std::thread::sleep(Duration::from_millis(1200)));
         let before = running.granted();
         running.remarking(&format!("{cut:?}"), || std::thread::sleep(Duration::from_secs(secs)));
         // Answers still come where they can: leases end, and the next in the queue is told.

@@ -81,7 +81,10 @@ fn very_many_keys(count: u64) -> Option<()> {
     let took = start.elapsed();
     eprintln!("replaced within {took:?}");
     assert!(took < Duration::from_secs(15), "{took:?} to replace a node");
-    assert_eq!(cluster.status(host).unwrap().held, count);
+    // It has a vote once it has the log, and applies that later.
+    wait_until("all keys at the new node", PATIENCE, || {
+        cluster.status(host).is_some_and(|it| it.held == count)
+    });
     give_back(&mut session, &releases)?;
     // Of what they took no more than a fifth stays behind; an allocator may take its time.
     let mut now = most.clone();

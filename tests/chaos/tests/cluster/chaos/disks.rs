@@ -51,8 +51,7 @@ fn a_disk_is_full() {
     // Up to the last byte.
     let _ = std::io::copy(&mut std::io::repeat(0), &mut filler);
     wait_until("the end of the node whose disk is full", 2 * PATIENCE, || !cluster.node(host).is_running());
-    let log = cluster.server(host).log();
-    assert!(log.contains("No space left"), "{log}");
+    cluster.server(host).wait_log("No space left");
     running.wait_granted(50, PATIENCE);
     // It takes its room until it is closed.
     drop(filler);

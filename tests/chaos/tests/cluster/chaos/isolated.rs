@@ -1,12 +1,13 @@
 //! A leader that a majority cannot hear: what it says meanwhile, and what it piles up.
 
 use std::io::Write as _;
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ticketing_chaos::{Cluster, Cut, Host, Load};
 use ticketing_history::{Rules, SECOND};
-use ticketing_test_support::{Raw, Reply, wait_until, wire};
+use ticketing_test_support::{Reply, wait_until, wire};
 
 use super::client::Client;
 use super::{PATIENCE, heard, judge, judge_all, judge_by, load, note, rules, same_state, time};
@@ -18,9 +19,8 @@ fn free(number: u64) -> String {
 /// Asks for one free key after the other, from before the cut until well after it: some
 /// of these are in the log of the majority, some in that of the leader alone, some in
 /// none. Returns how many were asked for.
-fn ask_throughout(session: &Raw, cut: impl FnOnce()) -> u64 {
+fn ask_throughout(mut writer: TcpStream, cut: impl FnOnce()) -> u64 {
     let is_over = AtomicBool::new(false);
-    let mut writer = session.tcp().try_clone().unwrap();
     std::thread::scope(|scope| {
         let asked = scope.spawn(|| {
             let mut asked = 0;
@@ -57,7 +57,10 @@ fn isolate_the_leader(nodes: usize, with: usize) {
     let cut = Cut::between(&minority, far);
     let ways = minority.iter().flat_map(|&from| far.iter().map(move |&to| Cut::one_way(from, to)));
     let mute = ways.fold(Cut::none(), |all, one| all | one);
-    let asked = ask_throughout(&session, || {
+    let mut early = Vec::new();
+    let asked = ask_throughout(session.tcp().try_clone().unwrap(), || {
+        // One at least is answered before the cut.
+        early.extend(session.read_within(PATIENCE));
         running.remarking(&format!("{cut:?}"), || {
             // What is sent from here on reaches no majority, and the leader, which hears of
             // one still, takes it into its log.
@@ -66,7 +69,7 @@ fn isolate_the_leader(nodes: usize, with: usize) {
             cluster.network().cut(&cut);
         });
     });
-    let early = heard(&mut session, Duration::from_millis(1));
+    early.extend(heard(&mut session, Duration::from_millis(1)));
     let _ = session.try_send(wire::acquire("held", u64::MAX, 1, 5));
     let _ = session.try_send(wire::release("held", token));
     let _ = session.try_send(wire::release("held", token + 1_000_000));

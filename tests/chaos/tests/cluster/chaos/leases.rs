@@ -147,12 +147,14 @@ fn an_expiry_storm() {
         assert!(left > Duration::from_secs(5), "too slow to tell anything");
         refused += take_piece(&mut session, piece * PIECE, u8::try_from(left.as_secs()).unwrap());
     }
-    let status = || cluster.status(leader).unwrap();
-    let held = || status().held;
-    assert_eq!(held(), 10 * PIECE - refused);
-    let term = status().term;
+    assert_eq!(cluster.status(leader).unwrap().held, 10 * PIECE - refused);
     let until = end.checked_sub(Duration::from_millis(1500)).unwrap();
     std::thread::sleep(until.saturating_duration_since(Instant::now()));
+    // An election in the quiet time before is not the storm's.
+    let leader = cluster.wait_leader();
+    let status = || cluster.status(leader).unwrap();
+    let held = || status().held;
+    let term = status().term;
     wait_until("the end of the first leases", PATIENCE, || held() < 10 * PIECE - refused);
     let first = Instant::now();
     wait_until("the end of all leases", PATIENCE, || held() == 0);

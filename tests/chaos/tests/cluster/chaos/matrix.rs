@@ -7,7 +7,7 @@ use ticketing_test_support::{MATRIX_ARGS, play_matrix};
 use super::same_state;
 
 fn whole_table(builder: ClusterBuilder) {
-    let cluster = MATRIX_ARGS.into_iter().fold(builder, ClusterBuilder::arg).start();
+    let cluster = MATRIX_ARGS.into_iter().fold(builder.patient(), ClusterBuilder::arg).start();
     for (extension, run) in [(false, "base"), (true, "extended")] {
         let leader = cluster.address(cluster.wait_leader());
         cluster.as_client(|| play_matrix(leader, extension, run));

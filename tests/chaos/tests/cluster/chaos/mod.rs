@@ -174,10 +174,12 @@ fn heard(session: &mut Raw, time: Duration) -> Vec<Reply> {
     std::iter::from_fn(|| session.read_within(deadline.saturating_duration_since(Instant::now()))).collect()
 }
 
-/// Grants of a history that came after a moment.
+/// Grants of a history that cannot have been on their way at a moment.
 fn granted_since(history: &History, moment: u64) -> usize {
     let late = |op: &&ticketing_history::Op| {
-        op.returned.is_some_and(|it| it.at > moment && matches!(it.outcome, Outcome::Granted { .. }))
+        let on_the_way = if op.invoked > moment { 0 } else { 2 * SECOND };
+        op.returned
+            .is_some_and(|it| it.at > moment + on_the_way && matches!(it.outcome, Outcome::Granted { .. }))
     };
     history.ops.iter().filter(late).count()
 }

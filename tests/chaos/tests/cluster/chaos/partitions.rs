@@ -131,6 +131,12 @@ fn rolling_partitions() {
     let apart = Duration::from_secs(if long() { 10 } else { 3 });
     for step in 0..rounds(10) {
         hosts.shuffle(&mut rand::rng());
+        if step == 0 {
+            // By chance alone the leader may keep its majority in every step, and nobody notices anything.
+            running.wait_granted(20, PATIENCE);
+            let leader = cluster.wait_leader();
+            hosts.sort_by_key(|&host| host != leader);
+        }
         let cut = match step % 5 {
             0 => Cut::between(&hosts[..1], &hosts[1..]),
             1 => Cut::between(&hosts[..2], &hosts[2..]),

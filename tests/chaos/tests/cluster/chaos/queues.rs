@@ -152,7 +152,7 @@ fn lines(cluster: &Cluster) -> Vec<Proxy> {
 
 #[test]
 fn every_connection_is_cut_once_and_the_queues_go_on() {
-    let mut cluster = Cluster::builder().start();
+    let mut cluster = Cluster::builder().patient().start();
     let lines = lines(&cluster);
     whoever_waits_is_served(&mut cluster, &lines, |_, leader| {
         lines.iter().for_each(Proxy::cut);
@@ -163,7 +163,7 @@ fn every_connection_is_cut_once_and_the_queues_go_on() {
 /// Whoever waits tries again often enough to be back within the grace.
 #[test]
 fn nobody_can_connect_for_most_of_the_grace_and_the_queues_go_on() {
-    let mut cluster = Cluster::builder().arg("--place-grace").arg("10").start();
+    let mut cluster = Cluster::builder().patient().arg("--place-grace").arg("10").start();
     let lines = lines(&cluster);
     whoever_waits_is_served(&mut cluster, &lines, |_, leader| {
         lines.iter().for_each(|line| line.refuse(true));

@@ -94,7 +94,10 @@ fn calls_to_a_node_that_is_gone() {
         call(host, party(leaders_id), party(old)),
         Err(CallError::Refused(Refusal::Node { meant: old, answering: new }))
     );
-    assert_eq!(call(leader, party(old), party(leaders_id)), Err(CallError::Refused(Refusal::Retired)));
+    // Nodes show the new voters before those are committed, and only then is the old one gone.
+    wait_until("that the old node is told", PATIENCE, || {
+        call(leader, party(old), party(leaders_id)) == Err(CallError::Refused(Refusal::Retired))
+    });
     let other = ClusterId([9; 16]);
     let foreign = call(leader, Party { cluster: other, node: 2 }, Party { cluster: other, node: leaders_id });
     assert!(matches!(foreign, Err(CallError::Refused(Refusal::Cluster { .. }))), "{foreign:?}");
@@ -141,8 +144,6 @@ fn the_memory_of_a_majority_is_lost() {
     cluster.node(first).kill();
     running.wait_granted(20, PATIENCE);
     running.remarking("the majority is gone", || cluster.node(leader).kill());
-    // What was on its way arrives.
-    std::thread::sleep(Duration::from_millis(500));
     let lost = ticketing_chaos::now();
     cluster.node(first).start();
     cluster.node(leader).start();
@@ -192,7 +193,11 @@ fn replacements_one_by_one_are_no_end() {
         cluster.network().cut(&Cut::isolate(*lonely, &hosts));
         let new = |statuses: &[Option<Status>]| statuses[host.0].as_ref()?.node;
         cluster.wait("a vote for the new node", |statuses| {
-            let knows = |status: &Status| new(statuses).is_some_and(|node| voters(status).contains(&node));
+            // While the old one has a vote too, the next cut would leave the former voters no majority.
+            let knows = |status: &Status| {
+                status.voters.len() == hosts.len()
+                    && new(statuses).is_some_and(|node| voters(status).contains(&node))
+            };
             statuses[leader.0].as_ref().is_some_and(knows) && statuses[host.0].as_ref().is_some_and(knows)
         });
     }

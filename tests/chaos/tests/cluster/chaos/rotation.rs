@@ -162,6 +162,7 @@ fn all_secrets_and_certificates_change_and_nobody_is_shut_out() {
         .output()
         .unwrap();
     assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
+    wait_until("all take part", PATIENCE, || nodes.iter().all(Node::is_ready));
 
     let roots = folder.path().join("both.pem");
     fs::write(&roots, both.map(|root| fs::read_to_string(root.root_file()).unwrap()).concat()).unwrap();

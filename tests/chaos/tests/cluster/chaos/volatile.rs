@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use ticketing::{Domain, ErrorKind, TicketBroker};
 use ticketing_chaos::{Cluster, Host, Status};
-use ticketing_test_support::Raw;
+use ticketing_test_support::{Raw, wait_until};
 
 use super::client::Client;
-use super::{expect_not_active, heard, is_definite};
+use super::{PATIENCE, expect_not_active, heard, is_definite};
 
 /// A follower, then the leader, is replaced by a process without a memory: a
 /// hundred locks are still held, and can be released.
@@ -88,8 +88,12 @@ fn a_new_cluster_waits_for_the_leases_of_the_former_one() {
 
     let is_told = |cluster: &mut Cluster| {
         for host in cluster.hosts() {
-            let (code, said) = cluster.node(host).admin("/readyz").unwrap();
-            assert!(code == 503 && said.contains("nothing is granted for another"), "{said}");
+            // Until it has heard of the leader, it names another obstacle.
+            wait_until("that it tells of the old leases", PATIENCE, || {
+                let (code, said) = cluster.node(host).admin("/readyz").unwrap();
+                assert_eq!(code, 503, "{said}");
+                said.contains("nothing is granted for another")
+            });
             expect_not_active(cluster, host);
         }
     };
@@ -129,6 +133,7 @@ fn a_survivor_leads_the_next_cluster() {
         });
         let (done, said) = cluster.try_init(&["--new-identity"]);
         assert!(done, "{said}");
+        cluster.wait_whole();
         // Whoever begins, and then the others, until the survivor has led.
         for _ in 0..8 {
             let leader = cluster.wait_leader();
