@@ -48,7 +48,7 @@ def eventually(condition: Callable[[], bool], what: str) -> None:
 
 
 @contextmanager
-def running(folder: Path, *command: str | Path) -> Iterator[Callable[[str], list[tuple[str, str]]]]:
+def running(folder: Path, *command: str | Path, **env: str) -> Iterator[Callable[[str], list[tuple[str, str]]]]:
     """Runs a program, with its output in a file of the folder.
 
     Yields a function that waits until a pattern is in the output, and returns what its groups match.
@@ -56,7 +56,7 @@ def running(folder: Path, *command: str | Path) -> Iterator[Callable[[str], list
     said = folder / f"said{len(list(folder.iterdir()))}"
     with said.open("wb") as output:
         process = subprocess.Popen(
-            [*LEASH, *command], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=ENVIRONMENT
+            [*LEASH, *command], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=ENVIRONMENT | env
         )
 
     def find(pattern: str) -> list[tuple[str, str]]:
@@ -123,7 +123,8 @@ def in_grace(folder: Path) -> Iterator[str]:
 @contextmanager
 def cluster(folder: Path) -> Iterator[list[str]]:
     """Three nodes. Yields their admin addresses as URLs."""
-    with running(folder, BIN / "ticketing-server", "dev", "--nodes", "3") as find:
+    # The leader is to stay, also when a busy machine holds it up.
+    with running(folder, BIN / "ticketing-server", "dev", "--nodes", "3", TICKETING_PEER_ROUND_TRIP="500") as find:
         find("End it:")
         nodes = find(r"clients (\S+) +admin (\S+)")
         admins = [f"http://{admin}" for _, admin in nodes]

@@ -83,9 +83,11 @@ test('the status page', { skip }, async (t) => {
   const leader = await leaderOf(cluster);
   const follower = cluster.nodes.find((node) => node !== leader);
   for (const key of ['payroll', HOSTILE]) {
+    const look = () => fetch(`${leader.admin}/locks/${encodeURIComponent(key)}`);
     acquire(t, cluster, key);
-    await until(key, async () => (await fetch(`${leader.admin}/locks/${encodeURIComponent(key)}`)).ok);
+    await until(key, async () => (await look()).ok);
     acquire(t, cluster, key);
+    await until(`a waiter for ${key}`, async () => (await (await look()).json()).waiters === 1);
   }
 
   const browser = await openBrowser(t, chromium);
@@ -143,6 +145,8 @@ test('the status page', { skip }, async (t) => {
 
   await t.test('can be used without a mouse, and by everybody', async () => {
     await page.reload();
+    // Its tables are empty until it has heard of the server.
+    await page.locator('#headline', { hasText: 'This node leads' }).waitFor();
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.keyboard.type('payroll');

@@ -29,7 +29,9 @@ export async function until(what, condition) {
 
 /** A cluster of three on this machine, whose nodes are started again when they end. */
 export async function startCluster(t) {
-  const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--nodes', '3'], { stdio: ['ignore', 'pipe', 'inherit'] });
+  // Its leader is to stay, also when a browser holds it up.
+  const env = { ...process.env, TICKETING_PEER_ROUND_TRIP: '500' };
+  const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--nodes', '3'], { env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve, reject) => child.on('error', reject).on('close', resolve));
   t.after(() => {
     // It ends its nodes, once it runs.
