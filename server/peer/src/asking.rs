@@ -146,7 +146,7 @@ impl Asking {
                         return Lost::Io(error);
                     }
                 }
-                () = &mut timer, if !timer.is_elapsed() => {
+                () = &mut timer, if self.pending.first_deadline().is_some() => {
                     if self.pending.overdue(Instant::now()).is_some() {
                         return Lost::Overdue;
                     }

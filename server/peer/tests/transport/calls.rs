@@ -1,5 +1,7 @@
 //! Calls and their answers.
 
+use std::time::Duration;
+
 use ticketing_peer::{CallError, Limits};
 use ticketing_test_support::free_addr;
 use tokio::net::TcpListener;
@@ -87,6 +89,23 @@ async fn a_row_of_calls_goes_on_as_long_as_answers_come() {
     assert_eq!(node.state.links(), 1);
     // Nothing comes any more: its time is that of a single one.
     assert_eq!(settled(peer.call_in_row(HOLD, "", within(300))).await, Err(CallError::TimedOut));
+}
+
+/// Its deadline passes while this process has no time, and something else is due with it.
+#[tokio::test]
+async fn a_deadline_is_not_lost_among_other_events() {
+    for next in [HOLD, ECHO] {
+        let node = Node::start(config()).await;
+        let peer = node.peer(config());
+        echo(&peer, "open").await.unwrap();
+        let late = peer.call(HOLD, "", within(1000));
+        until("it is held", || node.state.held() == 1).await;
+        let earlier = tokio::time::sleep(Duration::from_millis(10));
+        std::thread::sleep(Duration::from_millis(1100));
+        earlier.await;
+        let _next = peer.call(next, "", within(3_600_000));
+        assert_eq!(settled(late).await, Err(CallError::TimedOut));
+    }
 }
 
 #[tokio::test]
