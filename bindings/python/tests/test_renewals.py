@@ -125,7 +125,7 @@ async def test_a_loop_that_is_blocked_for_long_keeps_its_locks(broker: ticketing
     await ticket.release()
 
 
-@pytest.mark.parametrize("where", ["loop", "thread"])
+@pytest.mark.parametrize("where", ["loop", "thread", "busy thread"])
 def test_the_loss_of_many_locks_is_told_before_their_end(
     key: str, where: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -138,7 +138,7 @@ def test_the_loss_of_many_locks_is_told_before_their_end(
         def on_lost() -> None:
             left.append(ticket.remaining())
             if first.acquire(blocking=False):
-                raise SystemExit if where == "thread" else KeyError
+                raise KeyError if where == "loop" else SystemExit
 
         ticket.keep(HOUR, on_lost)
         return ticket
@@ -155,11 +155,14 @@ def test_the_loss_of_many_locks_is_told_before_their_end(
     def in_thread() -> list[ticketing.Ticket]:
         tickets = [keep(broker.acquire_sync(f"{key}:{number}", lease=10)) for number in range(MANY)]
         server.process.kill()
+        # Whoever waits for another thread then waits for the interpreter, too.
+        while where == "busy thread" and len(left) < MANY and tickets[-1].remaining():
+            pass
         eventually(lambda: len(left) == MANY)
         return tickets
 
     with ticketing.connect(server.address) as broker:
-        tickets = in_thread() if where == "thread" else asyncio.run(in_loop())
+        tickets = asyncio.run(in_loop()) if where == "loop" else in_thread()
         assert min(left) > 0
         assert all(ticket.kept.is_lost() and ticket.kept.lost_sync() for ticket in tickets)
         for ticket in tickets:

@@ -39,6 +39,17 @@ def start(name: str, function: Callable[..., object], *args: object) -> None:
         _thread.start_new_thread(function, args)
 
 
+def start_soon(name: str, function: Callable[..., object], *args: object) -> None:
+    """The same from one of those, whose mask of signals it inherits, without waiting until it runs.
+
+    That wait takes two turns at the interpreter's lock: 10 ms in a busy program.
+    """
+    if running_hub() is None:
+        _thread.start_new_thread(threading.Thread(target=function, args=args, name=name, daemon=True).start, ())
+    else:
+        start(name, function, *args)
+
+
 def _start_without_signals(thread: threading.Thread) -> None:
     """What is sent to the process must interrupt a thread of the program, such as uwsgi's that waits for requests."""
     if sys.platform == "win32":

@@ -16,7 +16,7 @@ from typing import Any, NoReturn, TypeVar
 from . import _exit
 from ._calls import ask, ask_sync, call_back
 from ._errors import TicketError, TicketInvalidInput, TicketWarning, error_of
-from ._greenlets import start
+from ._greenlets import start_soon
 from ._kept import Kept
 from ._ticketing import Failure, Held, Keeping
 from ._types import Grant, Seconds
@@ -264,8 +264,8 @@ def _tell_lost(reference: weakref.ref[Holding]) -> None:
     if ticket is None or ticket._on_lost is None or not ticket._held.is_here() or not ticket.kept.is_lost():
         return
     if asyncio._get_running_loop() is None:
-        # Other locks may be lost at the same moment, whose turn must not wait for this one's end.
-        start("ticketing-lost", _call_on_lost, ticket, ticket._on_lost)
+        # Other locks may be lost at the same moment, whose turn must not wait for this one's start or end.
+        start_soon("ticketing-lost", _call_on_lost, ticket, ticket._on_lost)
     else:
         _call_on_lost(ticket, ticket._on_lost)
 
