@@ -32,6 +32,18 @@ const LOOK: Duration = Duration::from_millis(250);
 /// A lease that became longer by less is no news.
 const NEWS: Duration = Duration::from_millis(50);
 
+/// A moment on the clock of the guard.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline(Duration);
+
+impl Deadline {
+    /// When what is `left` will be over. The clock is read first: a stop between the two must not make it later.
+    pub(crate) fn after(left: impl FnOnce() -> Duration) -> Self {
+        let start = now();
+        Self(start + left())
+    }
+}
+
 /// A running guard.
 #[derive(Debug)]
 pub(crate) struct Guard {
@@ -55,14 +67,18 @@ impl Guard {
         Ok(Self { process, end: Duration::ZERO })
     }
 
-    /// Makes it kill the group that a command leads when `left` is over, unless it is dismissed before, or told
+    /// Makes it kill the group that a command leads at `end`, unless it is dismissed before, or told
     /// of a later end.
     ///
     /// The new process says so itself, before it becomes the command: this one may be killed as soon as it has
     /// started it.
     #[allow(unsafe_code, reason = "it acts between fork and exec")]
-    pub(crate) fn watch_from_start(&mut self, command: &mut Command, left: Duration) -> io::Result<()> {
-        self.end = now() + left;
+    pub(crate) fn watch_from_start(
+        &mut self,
+        command: &mut Command,
+        Deadline(end): Deadline,
+    ) -> io::Result<()> {
+        self.end = end;
         let end_ms = self.end.as_millis();
         let pipe =
             self.process.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?.as_fd().try_clone_to_owned()?;
@@ -80,8 +96,7 @@ impl Guard {
     }
 
     /// Tells it of a later end.
-    pub(crate) fn watch(&mut self, group: Pid, left: Duration) -> io::Result<()> {
-        let end = now() + left;
+    pub(crate) fn watch(&mut self, group: Pid, Deadline(end): Deadline) -> io::Result<()> {
         if end <= self.end + NEWS {
             return Ok(());
         }
@@ -150,4 +165,22 @@ fn now() -> Duration {
     const CLOCK: ClockId = ClockId::Monotonic;
     let now = clock_gettime(CLOCK);
     Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_makes_no_deadline_later() {
+        let lease_ends = now() + Duration::from_secs(3600);
+        let stop = || std::thread::sleep(Duration::from_millis(10));
+        let Deadline(end) = Deadline::after(|| {
+            stop();
+            let left = lease_ends.saturating_sub(now());
+            stop();
+            left
+        });
+        assert!(end <= lease_ends);
+    }
 }

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::held::Held;
 use crate::output;
 use crate::system::unix::group::Group;
-use crate::system::unix::guard::Guard;
+use crate::system::unix::guard::{Deadline, Guard};
 use crate::system::unix::signals::{self, Signals};
 use crate::system::unix::terminal::Terminal;
 
@@ -43,8 +43,8 @@ impl Grace {
     }
 
     /// The guard acts only if nobody did before, and still within the lease.
-    fn until_guard_acts(self, left: Duration) -> Duration {
-        left.saturating_sub(self.kill / 2)
+    fn guard_acts(self, held: &Held) -> Deadline {
+        Deadline::after(|| held.remaining().saturating_sub(self.kill / 2))
     }
 
     /// With less left than this a command would be ended as soon as it is started.
@@ -84,9 +84,7 @@ impl Supervisor {
         let Self { signals, guard } = self;
         let child_changed = signal(SignalKind::child()).map_err(not_watched)?;
         let terminal = Terminal::open();
-        guard
-            .watch_from_start(&mut command, grace.until_guard_acts(held.remaining()))
-            .map_err(not_guarded)?;
+        guard.watch_from_start(&mut command, grace.guard_acts(held)).map_err(not_guarded)?;
         let group = Group::spawn(command).map_err(|error| not_started(&error))?;
         let terminal = terminal.filter(|terminal| terminal.stay_awake().is_ok());
         let mut watch = Watch { group, terminal, held, kept, grace, signals, guard, child_changed };
@@ -130,7 +128,7 @@ impl Watch<'_> {
             if left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
                 return Ok(None);
             }
-            self.guard.watch(self.group.id(), self.grace.until_guard_acts(self.held.remaining()))?;
+            self.guard.watch(self.group.id(), self.grace.guard_acts(self.held))?;
             if let Some(signal) = self.group.stopped()? {
                 self.command_stopped(signal);
             }
