@@ -4,13 +4,14 @@
 
 use std::fs::{File, TryLockError};
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use ticketing_cluster::{Init, Slot, Slots};
 use ticketing_peer::{Config, Limits, Secret};
+use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 use tokio::signal::ctrl_c;
 use tokio::time::{sleep, timeout};
@@ -34,6 +35,8 @@ struct Plan {
     slots: Slots,
     admin: Vec<u16>,
     dir: PathBuf,
+    /// Keep the system from giving a port to somebody else while its node does not run.
+    _reserved: Vec<TcpSocket>,
 }
 
 pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>) -> Result<String, String> {
@@ -124,9 +127,8 @@ fn secret(path: &Path) -> std::io::Result<(Secret, File)> {
 fn plan(nodes: u8, dir: &Path) -> Result<Plan, String> {
     let wrong = |error: std::io::Error| format!("no free port: {error}");
     // All are bound at the same time, so that no two are the same.
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(wrong);
-    let bound = (0..3 * nodes).map(|_| bind()).collect::<Result<Vec<_>, _>>()?;
-    let ports = bound.iter().map(|listener| Ok(listener.local_addr()?.port()));
+    let bound = (0..3 * nodes).map(|_| reserve_port()).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
+    let ports = bound.iter().map(|socket| Ok(socket.local_addr()?.port()));
     let ports = ports.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
     let slots = ('a'..).zip(ports.chunks(3)).map(|(name, ports)| Slot {
         name: name.to_string(),
@@ -135,7 +137,18 @@ fn plan(nodes: u8, dir: &Path) -> Result<Plan, String> {
     });
     let slots = Slots::new(slots.collect()).map_err(|error| error.to_string())?;
     let admin = ports.chunks(3).filter_map(|ports| ports.get(2).copied()).collect();
-    Ok(Plan { slots, admin, dir: dir.to_owned() })
+    // Only Linux lets a node listen beside them.
+    let reserved = if cfg!(target_os = "linux") { bound } else { Vec::new() };
+    Ok(Plan { slots, admin, dir: dir.to_owned(), _reserved: reserved })
+}
+
+/// A socket that has a port, and refuses connections.
+fn reserve_port() -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    #[cfg(target_os = "linux")]
+    socket.set_reuseaddr(true)?;
+    Ok(socket)
 }
 
 impl Plan {

@@ -1,17 +1,21 @@
 //! A cluster to try things out: nothing of it outlives the process that runs it.
 
 use std::io::{BufRead as _, BufReader};
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use rustix::net::{AddressFamily, SocketType, bind, socket};
+use rustix::process::{Pid, kill_process};
 use ticketing_test_support::{Signal, binary, wait_until};
 
 use super::PATIENCE;
 
-/// A running `ticketing-server dev`, and the processes of its nodes.
+/// A running `ticketing-server dev`, and the processes and admin addresses of its nodes.
 struct Dev {
     parent: Child,
     nodes: Vec<String>,
+    admin: Vec<SocketAddr>,
 }
 
 impl Dev {
@@ -23,18 +27,20 @@ impl Dev {
 
     fn start(folder: &Path) -> Self {
         let mut parent = Self::command(folder).stdout(Stdio::piped()).spawn().unwrap();
-        let mut nodes = Vec::new();
+        let (mut nodes, mut admin) = (Vec::new(), Vec::new());
         let mut lines = BufReader::new(parent.stdout.take().unwrap()).lines();
         while let Some(Ok(line)) = lines.next().filter(|_| nodes.len() < 3) {
-            nodes.extend(line.split_once("  process ").map(|(_, process)| process.to_owned()));
+            if let Some((addresses, process)) = line.split_once("  process ") {
+                nodes.push(process.to_owned());
+                admin.push(addresses.rsplit(' ').next().unwrap().parse().unwrap());
+            }
         }
         assert_eq!(nodes.len(), 3, "it did not start: {:?}", parent.try_wait());
-        Self { parent, nodes }
+        Self { parent, nodes, admin }
     }
 
     fn signal(&self, signal: Signal) {
-        let parent = rustix::process::Pid::from_child(&self.parent);
-        rustix::process::kill_process(parent, signal).unwrap();
+        kill_process(Pid::from_child(&self.parent), signal).unwrap();
     }
 
     /// Whether a node still runs: one that has ended is gone, or nobody has asked for its status.
@@ -77,4 +83,18 @@ fn two_clusters_to_try_do_not_share_a_folder() {
     assert!(!second.status.success() && said.contains("name another folder"), "{said}");
     assert_eq!(std::fs::read(folder.path().join("peer-secret")).unwrap(), secret);
     assert!(dev.has_nodes());
+}
+
+#[test]
+fn the_port_of_a_dead_node_is_kept_for_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path());
+    // So that it starts nobody again.
+    dev.signal(Signal::STOP);
+    for (node, admin) in dev.nodes.iter().zip(&dev.admin) {
+        kill_process(Pid::from_raw(node.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+        wait_until("a server can listen there", PATIENCE, || TcpListener::bind(admin).is_ok());
+        let other = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        assert_eq!(bind(&other, admin), Err(rustix::io::Errno::ADDRINUSE));
+    }
 }
