@@ -215,6 +215,16 @@ fn a_node_that_is_told_to_stop_lets_the_last_one_come_back_before() {
     });
 }
 
+/// Its peers wait for it then, and memory that is touched for the first time is slow.
+#[test]
+fn to_become_a_node_takes_little_memory() {
+    let cluster = Cluster::blank(3, false);
+    let before = cluster.node(0).usage().rss;
+    assert!(cluster.init().0);
+    let grown = cluster.node(0).usage().rss.saturating_sub(before);
+    assert!(grown < 16 << 20, "{grown} bytes more");
+}
+
 #[test]
 fn whoever_has_initialised_a_cluster_is_served() {
     for _ in 0..3 {

@@ -103,6 +103,9 @@ pub(crate) async fn on_disk(
     find: impl FnOnce(&DataDir, &Config) -> Result<Option<Opened>, DataDirError> + Send + 'static,
 ) -> Result<(Config, Disk), StartError> {
     let open = move || {
+        // The first Raft of a process would fill 25 MiB of tables for its statistics: deaf to its peers, just
+        // when they wait for it to join.
+        drop(base2histogram::Histogram::<()>::new());
         let marker = config.state_dir.as_deref().map(Marker::open).transpose()?.map(Arc::new);
         let data_dir = config.data_dir.as_deref().map(DataDir::take).transpose()?.map(Arc::new);
         let opened = match &data_dir {
