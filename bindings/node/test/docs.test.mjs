@@ -28,7 +28,7 @@ for (const page of PAGES) {
     const folder = await project(t);
     for (const [index, source] of sources.entries()) {
       const file = path.join(folder, `example-${index}.mjs`);
-      await writeFile(file, source.replaceAll('127.0.0.1:5225', addr));
+      await writeFile(file, source.replaceAll(/[\w.-]+:5225/g, addr));
       const env = { ...process.env, TICKETING_CLIENT_SECRET: 'a secret of 16+ bytes', TICKETING_SERVERS: `${addr}, ${addr}` };
       const { code, text } = await new Process(t, process.execPath, [file], { env }).ended;
       assert.equal(code, 0, `${source}\n${text}`);

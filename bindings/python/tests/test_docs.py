@@ -30,7 +30,7 @@ def test_every_page_has_python() -> None:
 
 @pytest.mark.parametrize("snippet", SNIPPETS)
 def test_a_snippet_runs(server: Server, snippet: str) -> None:
-    said(python(snippet.replace("127.0.0.1:5225", server.address)))
+    said(python(re.sub(r"[\w.-]+:5225", server.address, snippet)))
 
 
 MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.")]

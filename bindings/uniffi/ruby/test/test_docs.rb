@@ -18,7 +18,7 @@ class DocsTest < Minitest::Test
       address = start_server
       sources.each do |source|
         file = Tempfile.new(['example', '.rb'])
-        file.write(source.gsub('127.0.0.1:5225', address))
+        file.write(source.gsub(/[\w.-]+:5225/, address))
         file.flush
         program = child({ 'TICKETING_CLIENT_SECRET' => 'a secret of 16+ bytes' }, RbConfig.ruby, file.path)
         assert_predicate program.status, :success?, "#{source}\n#{program.lines.join}"

@@ -139,8 +139,14 @@ fn a_lab_is_out_of_reach_from_outside() {
     let addr = SocketAddr::new(network.ip(Host(0)), 7002);
     let listener = network.place(Host(0)).within(|| TcpListener::bind(addr)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    // Something else may have that address out there, so it is the listener who is asked.
-    drop(TcpStream::connect_timeout(&addr, Duration::from_millis(500)));
+    // Nothing is sent from out here, where somebody else may have that address. Another lab has it, too.
+    let other = lab(2).unwrap();
+    let refused = other.place(Host(1)).within(|| TcpStream::connect_timeout(&addr, PATIENCE));
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    assert_eq!(TcpListener::bind(addr).unwrap_err().kind(), ErrorKind::AddrNotAvailable);
+    let routes =
+        Command::new("ip").args(["route", "show", "root", &format!("{}/24", addr.ip())]).output().unwrap();
+    assert!(routes.status.success() && routes.stdout.is_empty(), "{routes:?}");
     assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
     network.place(Host(1)).within(|| TcpStream::connect_timeout(&addr, PATIENCE)).unwrap();
     wait_until("the connection from inside", PATIENCE, || listener.accept().is_ok());
