@@ -6,7 +6,6 @@ mod common;
 use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
-use std::time::Duration;
 
 use common::{
     Misdeed, Start as _, at, bare, first_line, misbehaving, nowhere, shell, state, ticketing, wait_gone,
@@ -139,13 +138,8 @@ fn what_ends_by_itself_is_left_in_peace() {
     let script = "{ cat > /dev/null; sleep 0.1; echo last; } > log 2>&1 <<end &
 end
         exec true";
-    let run = ticketing(&server)
-        .current_dir(folder.path())
-        .run_with(["lock", "k", "--", "sh", "-c", script])
-        .expect(0);
-    let log = fs::read_to_string(folder.path().join("log")).unwrap_or_default();
-    // It has half a second, which a busy machine may use up: it is never ended early.
-    assert!(log == "last\n" || run.took > Duration::from_millis(500), "{log:?}: {run:?}");
+    ticketing(&server).current_dir(folder.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
+    assert_eq!(fs::read_to_string(folder.path().join("log")).unwrap(), "last\n");
 }
 
 #[test]

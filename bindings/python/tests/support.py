@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
-import fcntl
 import json
 import os
 import re
@@ -78,15 +77,14 @@ class Process:
 
     def __init__(self, *command: str | Path, **options: Any) -> None:
         self._said = tempfile.TemporaryFile("w+", encoding="utf-8")  # noqa: SIM115 (`stop` closes it)
-        # Both processes share one position in it: without this, what is said would go to where was read last.
-        fcntl.fcntl(self._said, fcntl.F_SETFL, os.O_APPEND)
         self.process = subprocess.Popen(
             [*LEASH, *command], stdin=subprocess.DEVNULL, stdout=self._said, stderr=subprocess.STDOUT, **options
         )
 
     def said(self) -> str:
-        self._said.seek(0)
-        return self._said.read()
+        # Both processes share one position in the file, which this leaves alone.
+        file = self._said.fileno()
+        return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
 
     def find(self, pattern: str) -> list[str]:
         """Waits until it has said such a thing."""

@@ -74,5 +74,6 @@ fn a_second_signal_hurries() {
     holder.expect_error("shutting_down");
     drop(holder);
     assert!(server.wait_exit().success());
-    assert!(start.elapsed() < Duration::from_millis(2_400), "{:?}", start.elapsed());
+    // It would wait that long for the lock.
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 
-/// Below these are the ports that need rights, from here on those that Linux gives to
+/// Above these are the ports of the conformance suite's servers, and then those that Linux gives to
 /// whoever asks for any: also to the outgoing connections of everything that runs beside a test.
 const FIRST: u16 = 10_000;
-const COUNT: u16 = 32_768 - FIRST;
+const COUNT: u16 = 20_000 - FIRST;
 
 /// An address on 127.0.0.1 where nothing listens, and where a test can start or restart
 /// something later: the system gives its port to nobody who does not ask for it.

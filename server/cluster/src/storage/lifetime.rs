@@ -152,7 +152,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn this_machine_tells_how_long_it_has_been_up() {
-        let (first, start) = (Uptime::now().unwrap(), std::time::Instant::now());
+        let (start, first) = (std::time::Instant::now(), Uptime::now().unwrap());
         std::thread::sleep(std::time::Duration::from_millis(50));
         let second = Uptime::now().unwrap();
         assert_eq!(first.boot, second.boot);

@@ -37,8 +37,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         assert!(!is_refused(&address).await);
-        drop(listener);
-        assert!(is_refused(&address).await);
+        // Not the same one, closed: a child that another test is starting may have a copy of it.
+        let deaf = tokio::net::TcpSocket::new_v4().unwrap();
+        deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        assert!(is_refused(&deaf.local_addr().unwrap().to_string()).await);
         assert!(!is_refused("no-port").await);
     }
 }

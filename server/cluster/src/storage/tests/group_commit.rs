@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -53,12 +53,11 @@ fn many_share_a_sync_and_none_is_told_before_it() {
     // What was on the disk when so many had been told.
     let mut told = Vec::<(usize, Files)>::new();
     runtime().block_on(async {
-        let start = Instant::now();
-        let mut waiting = Vec::new();
-        for index in 0..200 {
-            waiting.push(append(&mut log, entry(1, index)).await);
-        }
-        assert!(start.elapsed() < Duration::from_millis(500), "to append is not to wait");
+        disk.hold(true);
+        let at_once = |index| unconstrained(append(&mut log, entry(1, index))).now_or_never();
+        let waiting = (0..200).map(at_once).collect::<Option<Vec<_>>>();
+        disk.hold(false);
+        let waiting = waiting.expect("to append is not to wait");
         for (count, flushed) in (1..).zip(waiting) {
             flushed.await.unwrap().unwrap();
             let synced = disk.synced();
@@ -80,7 +79,7 @@ fn many_share_a_sync_and_none_is_told_before_it() {
 fn they_are_told_in_order() {
     let disk = Disk::default();
     let mut log = log(&disk);
-    disk.set_sync(Duration::from_millis(200), false);
+    disk.hold(true);
     // Without tokio's budget, which would have them look in another order.
     runtime().block_on(unconstrained(async {
         let mut waiting = FuturesUnordered::new();
@@ -89,7 +88,9 @@ fn they_are_told_in_order() {
             waiting.push(async move { flushed.await.map(|_| index) });
         }
         // All of them wait; then they come in the order in which they are woken.
-        assert!(waiting.next().now_or_never().is_none());
+        let early = waiting.next().now_or_never();
+        disk.hold(false);
+        assert!(early.is_none());
         let mut told = Vec::new();
         while let Some(index) = waiting.next().await {
             told.push(index.unwrap());
