@@ -182,17 +182,18 @@ impl Engine {
             // This attach may have been on its way for long, and its client may be at work by now, with a
             // grant from another connection. Nobody else gets in before the end that it was told.
             let promised_secs = self.promised_secs(now, lock);
-            let lease_secs = lease_secs.max(promised_secs.unwrap_or(0));
-            self.hand_off(now, lock, false, (Holder { connection, owner, token }, lease_secs));
+            let least_secs = if fault!(ClaimsShortenLeases) { 0 } else { promised_secs.unwrap_or(0) };
+            let secs = lease_secs.max(least_secs);
+            self.hand_off(now, lock, false, (Holder { connection, owner, token }, secs));
             if let Some(lock) = self.locks.get_mut(lock) {
-                lock.verified = promised_secs.is_some();
+                lock.verified = promised_secs.is_some() && !fault!(GivesBackClaimsInUse);
             }
             let connections = self.connections.entry(connection);
             connections.in_flight += 1;
             connections.has_attached = true;
             let token = if fault!(ClaimsTellTheOldToken) { before } else { token };
             let answer = Answer::Claimed { token, owner, ends_ms: ends_ms(received, now, lease_secs), key };
-            let dependency = CommitDependency::Lease { lock, secs: lease_secs, had_place: false };
+            let dependency = CommitDependency::Lease { lock, secs, had_place: false };
             return self.answer(connection, answer, dependency);
         }
 

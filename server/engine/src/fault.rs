@@ -81,6 +81,10 @@ faults! {
     /// Whoever comes back for a grant is told the token that it had: a late answer of its former
     /// connection, given to the caller.
     ClaimsTellTheOldToken,
+    /// A late attach puts the lease that it asks for in the place of a longer one, which is in use.
+    ClaimsShortenLeases,
+    /// What a late attach has got is given back when nobody comes for it, though its owner is at work.
+    GivesBackClaimsInUse,
     /// Whoever asks for a place that it does not have gets one.
     AttachMakesAPlace,
     /// Whoever waited at a leader has to begin anew at the next one.

@@ -25,12 +25,13 @@ enum Fault {
     ElectionStorm,
     Refusals,
     BreakConnections,
+    FailingProxy,
     KillClient,
     PauseClient,
     Burst,
 }
 
-const FAULTS: [(u32, Fault); 17] = [
+const FAULTS: [(u32, Fault); 18] = [
     (14, Fault::KillNode),
     (2, Fault::PowerLoss),
     (5, Fault::StopNode),
@@ -45,6 +46,7 @@ const FAULTS: [(u32, Fault); 17] = [
     (2, Fault::ElectionStorm),
     (6, Fault::Refusals),
     (12, Fault::BreakConnections),
+    (8, Fault::FailingProxy),
     (6, Fault::KillClient),
     (7, Fault::PauseClient),
     (10, Fault::Burst),
@@ -144,6 +146,13 @@ impl World {
                 self.inflict(Fault::Burst);
             }
             Fault::BreakConnections => self.break_connections(),
+            Fault::FailingProxy => {
+                let lasts = self.ctx.random.between(SECOND, 20 * SECOND);
+                self.ctx.network.fail_proxy(client, self.ctx.now + lasts);
+                self.ctx.note(Line::FailingProxy(client, lasts));
+                // Whoever waits has to attach.
+                self.hang_up_all(Endpoint::Client(client), Side::Client, true);
+            }
             Fault::KillClient => {
                 let by_word = self.ctx.random.chance(0.7);
                 self.end_client(client, !by_word);
@@ -323,6 +332,9 @@ impl World {
         let voters = self.ctx.members.voters.clone();
         let slots = voters.iter().filter_map(|&voter| self.ctx.members.place(voter)).map(|place| place.0);
         for slot in slots.take(majority).collect::<Vec<_>>() {
+            self.with_node(slot, |ctx, node| {
+                ctx.ledger.last_acknowledged = ctx.ledger.last_acknowledged.max(node.raft.log.last());
+            });
             self.end_node(slot, true);
             self.repair_in(SECOND, Repair::Start(Endpoint::Node(slot)));
         }

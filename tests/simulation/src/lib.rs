@@ -32,10 +32,10 @@
 //! A cluster-hour is an hour of virtual time of one cluster of 3 or 5 nodes and 2 to 6
 //! clients. A run is one to two of them: 20 to 100 minutes of faults, and then 20 quiet
 //! ones in which everything must come to an end. In the mean of a thousand hours, an
-//! hour has 2,150 acquires (600 are granted to somebody who takes them, 580 time out,
-//! 620 are refused, 120 are indeterminate), 1,100 entries of the log, 320 hand-offs, 160
-//! leases that run out, 210 faults of 17 kinds, 72 epochs that begin, 10 voters that are
-//! replaced and 7 snapshots.
+//! hour has 1,860 acquires (540 are granted to somebody who takes them, 590 time out,
+//! 440 are refused, 60 are indeterminate), 2,470 entries of the log, 310 hand-offs, 140
+//! leases that run out, 240 faults of 18 kinds, 96 epochs that begin, 11 voters that are
+//! replaced and 9 snapshots.
 //!
 //! An hour takes half a second of a processor in an everyday build, with its assertions;
 //! `cargo xtask test --all` runs a thousand, on all processors.

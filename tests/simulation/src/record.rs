@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Sent, Violation, check};
 
-use crate::ledger::{Count, Ledger};
+use crate::ledger::Ledger;
 use crate::time::Time;
 
 /// More than what any two clocks of a run differ by, in millionths.
@@ -63,20 +63,20 @@ impl Record {
 
     /// The second judgement. Nothing is promised about times, which the ledger knows
     /// better: it knows the faults.
-    pub(crate) fn violations(&self, count: &Count) -> Vec<Violation> {
+    pub(crate) fn violations(&self, ledger: &Ledger) -> Vec<Violation> {
         let rules = Rules {
             late_answer: None,
             late_expiry: None,
             busy: true,
             dense: true,
-            lost_grants: count.claimed,
+            lost_grants: ledger.lost_grants(),
             drift_ppm: DRIFT_PPM,
         };
         check(&self.history, &rules)
     }
 
     pub(crate) fn judge(&self, ledger: &mut Ledger) {
-        if let Some(violation) = self.violations(&ledger.count).first() {
+        if let Some(violation) = self.violations(ledger).first() {
             ledger.fail("History", violation.to_string());
         }
     }

@@ -135,9 +135,10 @@ impl fmt::Display for Campaign {
         let Count { asked, granted, timed_out, busy, uncertain, verified, .. } = self.count;
         write!(f, "{asked} acquires: {granted} granted, {timed_out} timed out, {busy} busy, ")?;
         writeln!(f, "{uncertain} indeterminate, {verified} cleared up by verify")?;
-        let Count { committed, skipped, handed_off, claimed, places, renewed, expired, .. } = self.count;
-        write!(f, "{committed} entries ({skipped} skipped), {handed_off} hand-offs, {claimed} claims, ")?;
-        write!(f, "{places} places, ")?;
+        let Count { committed, skipped, handed_off, claimed, superseded, places, renewed, expired, .. } =
+            self.count;
+        write!(f, "{committed} entries ({skipped} skipped), {handed_off} hand-offs, {claimed} claims ")?;
+        write!(f, "({superseded} of locks in use), {places} places, ")?;
         write!(f, "{renewed} leases renewed, {expired} ran out; ")?;
         let Count { faults, epochs, snapshots, replaced, upgrades, .. } = self.count;
         write!(f, "{faults} faults, {epochs} epochs, {snapshots} snapshots, {replaced} voters replaced, ")?;
@@ -174,6 +175,7 @@ impl std::ops::AddAssign for Count {
         self.expired += other.expired;
         self.handed_off += other.handed_off;
         self.claimed += other.claimed;
+        self.superseded += other.superseded;
         self.committed += other.committed;
         self.skipped += other.skipped;
         self.epochs += other.epochs;

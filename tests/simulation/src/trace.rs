@@ -23,6 +23,7 @@ pub(crate) enum Line {
     Healed(Vec<(Endpoint, Endpoint)>),
     Slow(Endpoint, Time),
     Broken { conn: u64, client: u8, slot: u8 },
+    FailingProxy(u8, Time),
     Refusing(bool),
     Burst(bool),
     Calm,
@@ -87,6 +88,9 @@ impl fmt::Display for Line {
             Self::Slow(who, by) => write!(f, "{who}: slower by {} ms", by / 1_000_000),
             Self::Broken { conn, client, slot } => {
                 write!(f, "connection {conn} of client {client} and node {slot} breaks")
+            }
+            Self::FailingProxy(client, lasts) => {
+                write!(f, "the proxy of client {client} fails for {} ms", lasts / 1_000_000)
             }
             Self::Refusing(on) => {
                 write!(f, "leaders {} writes", if *on { "refuse some" } else { "take all" })

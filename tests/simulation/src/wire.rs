@@ -20,6 +20,8 @@ pub(crate) struct Wire {
     heard: Lines<ToClient>,
     /// Acquires that have no answer.
     pending: Vec<(u64, Vec<u8>)>,
+    /// The owners of attaches that no grant has answered.
+    attached: Vec<u64>,
 }
 
 /// Frames behind the one line of the handshake.
@@ -45,13 +47,13 @@ impl Wire {
     pub(crate) fn new(client: (u8, u32), conn: u64) -> Self {
         let sent = Lines { open: false, decoder: Decoder::with(Extensions::ALL) };
         let heard = Lines { open: false, decoder: Decoder::with(Extensions::ALL) };
-        Self { client, conn, sent, heard, pending: Vec::new() }
+        Self { client, conn, sent, heard, pending: Vec::new(), attached: Vec::new() }
     }
 
     /// The client's kernel has taken these bytes.
     pub(crate) fn sent(&mut self, ctx: &mut Context, bytes: &[u8]) {
         let greets = !self.sent.open;
-        let Self { conn, sent, pending, .. } = self;
+        let Self { conn, sent, pending, attached, .. } = self;
         let frames = sent.frames(bytes);
         let outcome = sent.decoder.feed(frames, |message| match message {
             ClientMessage::Frame(frame @ ClientFrame::Acquire { owner, .. }) => {
@@ -63,7 +65,8 @@ impl Wire {
                 }
             }
             ClientMessage::Frame(ClientFrame::Release { token, .. }) => ctx.ledger.given_back(token),
-            ClientMessage::Frame(_) | ClientMessage::Attach { .. } | ClientMessage::Renew { .. } => {}
+            ClientMessage::Attach { owner, .. } => attached.push(owner),
+            ClientMessage::Frame(_) | ClientMessage::Renew { .. } => {}
         });
         self.judge(ctx, outcome);
         if greets && self.sent.open {
@@ -84,13 +87,14 @@ impl Wire {
 
     /// The client has read these bytes.
     pub(crate) fn heard(&mut self, ctx: &mut Context, bytes: &[u8]) {
-        let Self { heard, pending, .. } = self;
+        let Self { heard, pending, attached, .. } = self;
         let frames = heard.frames(bytes);
         let outcome = heard.decoder.feed(frames, |message| match message {
             ServerMessage::Frame(
                 ServerFrame::Granted { token, owner, .. } | ServerFrame::GrantedUntil { token, owner, .. },
             ) => {
                 pending.retain(|(pending, _)| *pending != owner);
+                attached.retain(|&attached| attached != owner);
                 ctx.heard(owner, token);
             }
             ServerMessage::Frame(ServerFrame::TimedOut { owner, .. } | ServerFrame::Busy { owner, .. }) => {
@@ -112,6 +116,7 @@ impl Wire {
 
     /// The connection is over at this end.
     pub(crate) fn ends(&mut self, ctx: &mut Context) {
+        self.attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner));
         ctx.lost.extend(self.pending.drain(..).map(|(_, frame)| (self.client, frame)));
     }
 }

@@ -88,7 +88,7 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>, lines: usize, judges: Judge
 #[cfg(feature = "seeded-faults")]
 pub(crate) fn run_for_clients(seed: u64) -> Vec<ticketing_history::Violation> {
     let ctx = simulate(seed, None, 1, Judges::Nobody).ctx;
-    ctx.record.violations(&ctx.ledger.count)
+    ctx.record.violations(&ctx.ledger)
 }
 
 /// A runtime gives the shipped code its timers. Its time stands still while anybody has something

@@ -58,7 +58,7 @@ fn assert_something_happened(count: Count, hours: u64) {
     for happened in [count.uncertain, count.verified, count.claimed, count.snapshots, count.replaced] {
         assert!(happened > hours, "{count:?}");
     }
-    for happened in [count.skipped, count.upgrades] {
+    for happened in [count.skipped, count.superseded, count.upgrades] {
         assert!(happened > hours / 10, "{count:?}");
     }
 }

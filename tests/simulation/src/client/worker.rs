@@ -263,6 +263,11 @@ impl Worker {
 
     /// Needs a longer lease at times.
     async fn work(&self, ticket: &Ticket, wish: &Wish, pause: Time) {
+        // Chance alone would hardly ever have a late attach meet a lease that is longer than its own.
+        if self.with(|ctx, _| ctx.ledger.has_lost_attach(ticket.owner()) && ctx.random.chance(0.5)).await {
+            self.renew(ticket, (u64::from(wish.lease_secs) + 20).min(250)).await;
+            return sleep(ticket.remaining()).await;
+        }
         let (renews, keeps) = self.with(|ctx, _| (ctx.random.chance(0.1), ctx.random.chance(0.02))).await;
         if keeps {
             return self.keep(ticket, wish).await;
@@ -272,6 +277,11 @@ impl Worker {
         }
         sleep(Duration::from_nanos(pause / 2)).await;
         let secs = self.with(|ctx, _| ctx.random.between(1, wish.lease_secs.into())).await;
+        self.renew(ticket, secs).await;
+        sleep(Duration::from_nanos(pause / 2)).await;
+    }
+
+    async fn renew(&self, ticket: &Ticket, secs: u64) {
         match ticket.renew(Duration::from_secs(secs)).await {
             Ok(()) => self.holds_on(ticket).await,
             Err(error) if error.is_not_held() => {
@@ -279,7 +289,6 @@ impl Worker {
             }
             Err(_) => {}
         }
-        sleep(Duration::from_nanos(pause / 2)).await;
     }
 
     /// Works for several leases, and stops when the lock is lost.
@@ -330,7 +339,8 @@ impl Worker {
                 }
                 Err(ErrorKind::NotHeld) => {
                     ctx.ledger.not_held(ctx.now, token, true);
-                    (Outcome::NotHeld { retried: false }, "was not held")
+                    // As with a release that is sent twice, a request of its own has ended the grant.
+                    (Outcome::NotHeld { retried: ctx.ledger.is_superseded(token) }, "was not held")
                 }
                 Err(_) => (Outcome::Indeterminate, "release unconfirmed"),
             };

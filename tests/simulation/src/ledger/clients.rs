@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ticketing_engine::Epoch;
 
-use super::{Ask, Grant, Ledger, No, PLACE_GRACE};
+use super::{Ask, End, Grant, Ledger, No, PLACE_GRACE};
 use crate::time::Time;
 
 impl Ledger {
@@ -20,6 +20,7 @@ impl Ledger {
             verified: false,
             had_place: false,
             has_place: false,
+            has_lost_attach: false,
             token: None,
             kept: None,
         };
@@ -68,7 +69,7 @@ impl Ledger {
             let early = (until - at) / 1_000_000;
             return self.fail("Lease", format!("{token} ended {early} ms before its holder's own end"));
         }
-        if grant.ended.is_some_and(|end| !end.expired) {
+        if grant.ended == Some(End::GivenBack) {
             return self.fail("Lost lock", format!("{token} was given back before {owner:x} heard of it"));
         }
         if grant.holder.replace((client, until)).is_some() {
@@ -176,7 +177,10 @@ impl Ledger {
         let Some(grant) = self.grants.get(&token) else { return };
         if grant.ended.is_none() {
             self.fail("Answer", format!("{token} is said not to be held, but it is"));
-        } else if first && grant.holder.is_some_and(|(_, until)| until >= now) {
+        } else if first
+            && grant.ended != Some(End::Superseded)
+            && grant.holder.is_some_and(|(_, until)| until >= now)
+        {
             self.fail("Lost lock", format!("{token} was lost while its holder could act"));
         }
     }
@@ -217,6 +221,31 @@ impl Ledger {
                 grant.kept = Some((now + PLACE_GRACE, epoch));
             }
         }
+    }
+
+    /// A client has lost a connection with an attach on it, which may still be on its way.
+    pub(crate) fn loses_attach(&mut self, owner: u64) {
+        if let Some(ask) = self.asks.get_mut(&owner) {
+            ask.has_lost_attach = true;
+        }
+    }
+
+    pub(crate) fn has_lost_attach(&self, owner: u64) -> bool {
+        self.asks.get(&owner).is_some_and(|ask| ask.has_lost_attach)
+    }
+
+    /// Whether such an attach has got the key in place of this grant.
+    pub(crate) fn is_superseded(&self, token: u64) -> bool {
+        self.grants.get(&token).is_some_and(|grant| grant.ended == Some(End::Superseded))
+    }
+
+    /// How many tokens no client can account for: those before a claim, and those of places that had their
+    /// turn at one leader after their last word from another.
+    pub(crate) fn lost_grants(&self) -> u64 {
+        let was_gone = |ask: &&Ask| {
+            ask.had_place && ask.token.is_some() && matches!(ask.refused, Some(No::TimedOut | No::Busy))
+        };
+        self.count.claimed + self.asks.values().filter(was_gone).count() as u64
     }
 
     /// Somebody asks a server how an acquire stands.

@@ -46,7 +46,7 @@ impl Ledger {
         self.entries.push((entry.clone(), hash, progress));
         self.count.committed += 1;
         trace.note(now, Line::Committed { index, term: entry.term, what: describe(&entry.command, counts) });
-        if self.is_over {
+        if self.is_over && index > self.last_acknowledged {
             self.fail("Identity", format!("entry {index} commits although a majority has lost its memory"));
         }
         if let (Some(node), Command::Batch { record, .. }) = (self.lagging, &*entry.command)
@@ -85,14 +85,21 @@ impl Ledger {
                     }
                     self.grant((key, owner, None), token, lease_secs, epoch, progress);
                 }
-                Effect::Release { key, token } => self.end(now, key, token, false, epoch),
-                Effect::Expire { key, token } => self.end(now, key, token, true, epoch),
+                Effect::Release { key, token } => self.end(now, key, token, End::GivenBack, epoch),
+                Effect::Expire { key, token } => self.end(now, key, token, End::Expired, epoch),
                 Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                     // Whoever comes back for a grant gets it anew.
                     let is_claim = !expired && self.grants.get(&ended).is_some_and(|it| it.owner == owner);
                     let count = if is_claim { &mut self.count.claimed } else { &mut self.count.handed_off };
                     *count += 1;
-                    self.end(now, key, ended, expired, epoch);
+                    let end = if expired {
+                        End::Expired
+                    } else if is_claim && self.has_lost_attach(owner) {
+                        End::Superseded
+                    } else {
+                        End::GivenBack
+                    };
+                    self.end(now, key, ended, end, epoch);
                     self.grant((key, owner, is_claim.then_some(ended)), token, lease_secs, epoch, progress);
                 }
                 Effect::Renew { token, lease_secs, .. } => {
@@ -172,20 +179,29 @@ impl Ledger {
         self.grants.insert(token, grant);
     }
 
-    fn end(&mut self, now: Time, key: &[u8], token: u64, expired: bool, epoch: Epoch) {
+    fn end(&mut self, now: Time, key: &[u8], token: u64, end: End, epoch: Epoch) {
         if self.held.remove(key) != Some(token) {
             self.fail("Log", format!("{token} ends and does not hold the key"));
         }
         let Some(grant) = self.grants.get_mut(&token) else { return };
-        grant.ended = Some(End { expired });
-        let held = grant.holder.is_some_and(|(_, until)| until > now) && grant.release_at.is_none();
-        if expired {
-            self.count.expired += 1;
-            if grant.undelivered == Some(epoch) && grant.epoch == epoch {
+        grant.ended = Some(end);
+        let is_orphan = grant.undelivered == Some(epoch) && grant.epoch == epoch;
+        // Its owner may be at work under the token of a grant that this one has superseded.
+        let kept = self.asks.get(&grant.owner).and_then(|ask| ask.kept);
+        let held = kept.and_then(|kept| self.grants.get(&kept)).is_some_and(|kept| {
+            kept.holder.is_some_and(|(_, until)| until > now) && kept.release_at.is_none()
+        });
+        match end {
+            End::Superseded => self.count.superseded += u64::from(held),
+            End::GivenBack if held => {
+                self.fail("Lost lock", format!("{token} is given back while its holder may act"));
+            }
+            End::GivenBack => {}
+            End::Expired if held => self.fail("Lease", format!("{token} runs out while its holder may act")),
+            End::Expired if is_orphan => {
                 self.fail("Orphan", format!("{token} never left the server, and its lease had to end it"));
             }
-        } else if held {
-            self.fail("Lost lock", format!("{token} is given back while its holder may act"));
+            End::Expired => self.count.expired += 1,
         }
     }
 
@@ -274,6 +290,7 @@ impl Ledger {
         }
         if let Some((until, noted_in)) = grant.kept
             && epoch == Some(noted_in)
+            && !is_verified
             && now > until.max(ready) + PROMPT
         {
             return self.fail("Orphan", format!("nobody came for {token}, and its lease had to end it"));

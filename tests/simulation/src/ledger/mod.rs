@@ -57,8 +57,10 @@ pub struct Count {
     pub expired: u64,
     /// Locks that went straight to the next in line.
     pub handed_off: u64,
-    /// Grants that nobody had heard of, and that their owners got anew on another connection.
+    /// Grants that their owners got anew on another connection.
     pub claimed: u64,
+    /// Of them: by an attach that was so late that its owner was at work already.
+    pub superseded: u64,
     /// Entries that committed.
     pub committed: u64,
     /// Of them: batches that did not count.
@@ -100,6 +102,8 @@ struct Ask {
     had_place: bool,
     /// It is there.
     has_place: bool,
+    /// An attach may arrive whose connection is over for its client.
+    has_lost_attach: bool,
     token: Option<u64>,
     /// Its caller has taken this grant.
     kept: Option<u64>,
@@ -136,9 +140,14 @@ struct Grant {
     holder: Option<((u8, u32), Time)>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct End {
-    expired: bool,
+/// How a grant has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    Expired,
+    GivenBack,
+    /// An attach that may have been late has got the key anew. Whoever acts on the old grant can neither
+    /// renew nor release it, and the new one must keep all others out for as long as the old one would have.
+    Superseded,
 }
 
 #[derive(Debug, Default)]
@@ -168,6 +177,8 @@ pub(crate) struct Ledger {
     told: u64,
     /// The cluster has lost its memory: nothing may be decided any more.
     pub(crate) is_over: bool,
+    /// The last entry that one of the lost voters had: its acknowledgement may still be on its way.
+    pub(crate) last_acknowledged: u64,
 }
 
 impl Ledger {

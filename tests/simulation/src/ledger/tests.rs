@@ -124,7 +124,7 @@ fn a_lock_is_not_lost() {
     bench.breaks("Lost lock");
 
     let mut bench = Bench::held();
-    bench.ledger.grants.get_mut(&1).unwrap().ended = Some(super::End { expired: true });
+    bench.ledger.grants.get_mut(&1).unwrap().ended = Some(super::End::Expired);
     bench.ledger.not_held(bench.now, 1, true);
     bench.breaks("Lost lock");
 }

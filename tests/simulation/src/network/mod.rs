@@ -1,6 +1,7 @@
 //! What lies between processes: delays, partitions, and connections.
 
 pub(crate) mod endpoint;
+mod proxy;
 pub(crate) mod stream;
 mod streams;
 
@@ -20,6 +21,8 @@ pub(crate) struct Network {
     cuts: Vec<u8>,
     /// Added to every delay from or to this endpoint.
     slowness: Vec<Time>,
+    /// Up to when the proxy of a client fails.
+    failing_proxies: BTreeMap<u8, Time>,
     delay: Time,
     /// How large the buffers of a stream are.
     buffers: (u64, u64),
@@ -35,6 +38,7 @@ impl Network {
             endpoints,
             cuts: vec![0; endpoints * endpoints],
             slowness: vec![0; endpoints],
+            failing_proxies: BTreeMap::new(),
             delay,
             buffers,
             conns: BTreeMap::new(),

@@ -58,6 +58,9 @@ impl Network {
         let broken = || Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         let Some((from, end)) = self.conns.get(&id).map(|conn| conn.ends(to)) else { return broken() };
         let delay = self.delay(random, from, end);
+        if to == Side::Server {
+            self.pass_proxy(now, queue, random, id);
+        }
         let Some(stream) = self.conns.get_mut(&id).map(|conn| conn.stream(to)) else { return broken() };
         if !stream.writer_open {
             return broken();

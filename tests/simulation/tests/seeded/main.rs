@@ -61,6 +61,8 @@ const fn expected(fault: Fault) -> Way {
         | Fault::NobodyIsTooLate
         | Fault::GivesBackBeforeTheWaitersLeave
         | Fault::ClaimsTellTheOldToken
+        | Fault::ClaimsShortenLeases
+        | Fault::GivesBackClaimsInUse
         | Fault::AttachMakesAPlace
         | Fault::NewLeadersForgetPlaces
         | Fault::NewLeadersTurnQueuesRound
@@ -85,7 +87,11 @@ fn every_fault_of_the_engine_is_caught() {
             Some(format!("{rule:?}, {}", seen.seen))
         };
         let by_chance = || {
-            let broken = campaign(1, THREADS, LEDGER_TIME, Duration::MAX, None).failure?.outcome.broken?;
+            let failure = campaign(1, THREADS, LEDGER_TIME, Duration::MAX, None).failure?;
+            Fault::seed(None);
+            assert_eq!(run(failure.seed, None).broken, None, "seed {}, without {fault:?}", failure.seed);
+            Fault::seed(Some(fault));
+            let broken = failure.outcome.broken?;
             Some(format!("{}, {}", broken.rule, broken.text))
         };
         let caught = match expected(fault) {

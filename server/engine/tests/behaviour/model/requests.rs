@@ -42,6 +42,7 @@ impl Model {
         }
         if let Some(lock) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
             let ended = lock.token;
+            let ends_ms = ends_ms(now, received, lease_secs);
             // What a client may have been told stays true for everybody else.
             let verified = lock.verified || lock.told_secs.is_some();
             let left = lock.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
@@ -51,7 +52,6 @@ impl Model {
             let token = self.take_token();
             self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs });
             self.locks.insert(key, Lock { owner, token, lease: None, held_since, verified, told_secs });
-            let ends_ms = ends_ms(now, received, lease_secs);
             return self.say_once_committed(conn, key, Answer::Claimed { token, owner, ends_ms, key });
         }
         let holds = self.locks.get(key).is_some_and(|lock| lock.owner == owner);

@@ -154,6 +154,9 @@ fn a_late_attach_keeps_a_renewal<M: StateMachine>() {
     // The second one finds a grant that has no end yet.
     attach(&mut scene, 8, 1);
     attach(&mut scene, 9, 1);
-    scene.settle();
+    assert!(
+        scene.settle().ends_with("c9: claimed k for 1 under 3 for 20000 ms"),
+        "no more than it asked for"
+    );
     is_held_for(&mut scene, 25);
 }
