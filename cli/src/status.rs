@@ -100,6 +100,9 @@ pub(crate) fn run(args: &Status, format: Format) -> Result<u8, Failure> {
         }
     }?;
     if is_ready {
+        if format == Format::Human {
+            point_to_the_leader(args, &answers);
+        }
         return Ok(0);
     }
     match answers.iter().find_map(|(_, answer)| answer.as_ref().err()) {
@@ -111,6 +114,16 @@ pub(crate) fn run(args: &Status, format: Format) -> Result<u8, Failure> {
             output::note("no server grants locks");
             Ok(Exit::Busy.code())
         }
+    }
+}
+
+/// Where only followers were asked: they tell the leader's admin address to whoever asks for locks.
+fn point_to_the_leader(args: &Status, answers: &[Answer<Value>]) {
+    let mut servers = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    if servers.all(|server| server["cluster"]["serving"] == false)
+        && let Err(elsewhere) = args.admin.ask("GET", "/locks?limit=1")
+    {
+        output::note(elsewhere.message());
     }
 }
 

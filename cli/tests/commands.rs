@@ -131,6 +131,10 @@ fn an_operator_sees_every_member_and_moves_the_leadership() {
     let name = ["a", "b", "c"][leader];
     assert_eq!(shown.matches(&format!("no: {name} does")).count(), 2, "only one grants locks:\n{shown}");
     assert_eq!(shown.matches("votes").count(), 2, "{shown}");
+    wait_until("a follower names the leader's admin address", PATIENCE, || {
+        let run = bare().run_with(["status", "--human", "--admin", &admins[(leader + 1) % 3]]).expect(0);
+        run.stderr.contains(&admins[leader])
+    });
 
     let top = operator(&["top", "--count", "2", "--interval", "0.1"]).expect(0).stdout;
     let looks = top.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect::<Vec<_>>();
