@@ -28,6 +28,32 @@ systemd-analyze verify --man=no ticketing-server.service ticketing-server@a.serv
 systemd-analyze security --no-pager --threshold=20 ticketing-server.service | tail -n 1
 systemd-analyze security --no-pager --threshold=20 ticketing-server@a.service | tail -n 1
 
+step "runbook: whose lease ran out, and who is connected"
+ticketing acquire payroll --lease 250
+ticketing acquire forgotten --lease 1
+journal_names_it() { follow docs/alerts.md "a lease ran out" | grep forgotten; }
+await journal_names_it
+follow docs/alerts.md "--since" | grep listening
+exec 3<>/dev/tcp/127.0.0.1/5225
+follow docs/alerts.md "ss -Htn" | grep -xE ' *[0-9]+ 127.0.0.1'
+exec 3<&-
+
+step "status page: from another machine through a tunnel, and no other way"
+ip netns add laptop
+ip link add server up type veth peer laptop netns laptop
+ip address add 10.0.1.1/24 dev server
+ip -n laptop -batch - <<<$'address add 10.0.1.2/24 dev laptop\nlink set laptop up\nlink set lo up'
+ssh-keygen -q -t ed25519 -N '' -f ~root/.ssh/id_ed25519
+cp ~root/.ssh/{id_ed25519.pub,authorized_keys}
+echo "10.0.1.1 $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >~root/.ssh/known_hosts
+browse() { nsenter --net=/run/netns/laptop curl --silent --fail --max-time 30 "http://$1"; }
+if browse 10.0.1.1:9225; then fail "the page is open to other machines"; fi
+# -N: nobody sits at its shell.
+serve docs/status-page.md "ssh -L" "s|^|nsenter --net=/run/netns/laptop |; s/HOST/-N 10.0.1.1/"
+await browse 127.0.0.1:9225
+browse 127.0.0.1:9225/locks | grep payroll
+stop
+
 step "secret: made by root as the settings say, and read by the server alone"
 follow docs/install.md "sudo editor" "s/editor/sed -i 's|^#client-secret-file|client-secret-file|'/"
 if setpriv --reuid=nobody --clear-groups cat /etc/ticketing/client-secret 2>/dev/null; then

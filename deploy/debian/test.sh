@@ -15,7 +15,8 @@ tar=$(realpath -m "${2:-$work/root.tar}")
 here=$(dirname "$(realpath "$0")")
 
 if [ ! -e "$tar" ]; then
-    mmdebstrap --quiet --variant=apt --include=systemd-sysv,procps,sudo,openssl,iproute2 bookworm "$work/new.tar"
+    mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io \
+        --include=systemd-sysv,procps,sudo,openssl,iproute2,openssh-server,curl bookworm "$work/new.tar"
     mv "$work/new.tar" "$tar"
 fi
 root=$work/root

@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# Gives what the manual has for PostgreSQL and Prometheus to the real programs:
+#
+#   tests/manual/integrations.sh FOLDER_OF_COMMANDS
+#
+# Needs root, for a network of its own with the addresses of the manual, and Debian's postgresql, prometheus
+# and iproute2.
+set -euo pipefail
+if [ "${2:-}" != inside ]; then
+    exec unshare --net sh -c 'ip link set lo up && exec "$@"' - pg_virtualenv -t "$0" "$1" inside
+fi
+PATH=$(realpath "$1"):$PATH
+pages=$(realpath "$(dirname "$0")/../..")
+# shellcheck source=tests/manual/blocks.sh
+. "$pages/tests/manual/blocks.sh"
+
+work=$(mktemp -d)
+trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
+cd "$work"
+unset "${!TICKETING_@}"
+for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
+TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/operations.md "this machine alone"
+await ticketing ping
+
+step "psql: the holder writes, unless a newer one has"
+block docs/cli.md sql "report.sql" >report.sql
+psql --command "CREATE TABLE report AS SELECT 1 AS id, '' AS body, 0::numeric(20) AS token"
+follow docs/cli.md "report.sql" | grep -x "UPDATE 1"
+psql --command "UPDATE report SET token = 2 * token"
+follow docs/cli.md "report.sql" | grep -x "UPDATE 0"
+
+step "Prometheus: loads the rules, and scrapes each address"
+cp "$pages/deploy/monitoring/alerts.yml" .
+block docs/operations.md yaml "scrape_configs" >prometheus.yml
+echo "global: { scrape_interval: 2s }" >>prometheus.yml
+promtool check config prometheus.yml
+prometheus --config.file prometheus.yml --storage.tsdb.path metrics --log.level warn &
+has_scraped() { promtool query instant http://127.0.0.1:9090 'count(ticketing_build_info)' | grep '=> 3 '; }
+await has_scraped
+
+step "all is well"
