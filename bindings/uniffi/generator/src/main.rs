@@ -1,9 +1,10 @@
 //! Makes the sources of other languages out of the compiled library, which carries their
 //! description: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings`.
 
+use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use camino::Utf8PathBuf;
 use uniffi_bindgen::bindings::{GenerateOptions, TargetLanguage, generate_with_bindgen_paths};
 use uniffi_bindgen::{BindgenPaths, BindgenPathsLayer};
@@ -38,5 +39,17 @@ fn main() -> Result<()> {
         };
         generate_with_bindgen_paths(options, paths).with_context(|| format!("{folder} was not generated"))?;
     }
-    Ok(())
+    resume_elsewhere(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
+}
+
+/// The generated Kotlin resumes a coroutine on the thread that wakes it, which is the broker's. One without
+/// a dispatcher, such as `suspend fun main`, would go on there: it would hold up all renewals, and could
+/// keep the JVM from ending.
+fn resume_elsewhere(kotlin: &Path) -> Result<()> {
+    const RESUME: &str = "uniffiContinuationHandleMap.remove(data).resume(pollResult)";
+    const ELSEWHERE: &str =
+        "kotlinx.coroutines.Dispatchers.IO.dispatch(kotlin.coroutines.EmptyCoroutineContext)";
+    let source = fs::read_to_string(kotlin)?;
+    ensure!(source.contains(RESUME), "UniFFI resumes coroutines in a new way: adapt `resume_elsewhere`");
+    Ok(fs::write(kotlin, source.replace(RESUME, &format!("{ELSEWHERE} {{ {RESUME} }}")))?)
 }
