@@ -1,4 +1,4 @@
-// Every example of the documentation is run as it stands, or compiled.
+// Every example of the documentation is run as it stands.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -38,18 +38,24 @@ for (const page of PAGES) {
   });
 }
 
-test('the examples in TypeScript compile', async (t) => {
+test('the examples in TypeScript compile and run', async (t) => {
+  const { addr } = await startServer(t);
   const folder = await project(t);
   const sources = examples('docs/node.md', 'ts');
   assert.ok(sources.length > 0);
   const files = await Promise.all(
     sources.map(async (source, index) => {
-      await writeFile(path.join(folder, `example-${index}.mts`), source);
+      await writeFile(path.join(folder, `example-${index}.mts`), `${source.replaceAll(/[\w.-]+:5225/g, addr)}\nawait sell();`);
       return `example-${index}.mts`;
     }),
   );
-  const options = ['--strict', '--noEmit', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node'];
+  const options = ['--strict', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node'];
   execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...options, ...files], { cwd: folder, stdio: 'inherit' });
+  for (const file of files) {
+    const { code, text } = await new Process(t, process.execPath, [path.join(folder, file.replace('.mts', '.mjs'))]).ended;
+    assert.equal(code, 0, text);
+    assert.match(text, /our turn, token \d+n/);
+  }
 });
 
 test('docs/fencing.md has the statements of the fence, and the names of its errors', () => {

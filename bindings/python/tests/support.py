@@ -46,6 +46,17 @@ def eventually(condition: Callable[[], bool], what: str = "the condition") -> No
         time.sleep(0.01)
 
 
+def blocks(page: str, language: str) -> list[str]:
+    """What a page has in that language."""
+    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+
+
+def block(page: str, language: str, words: str) -> str:
+    """The one block in which the words stand."""
+    (found,) = (text for text in blocks(page, language) if words in text)
+    return found
+
+
 def manual_modules() -> dict[str, str]:
     """The modules in Python on the page of the manual about tests, by their names."""
     page = (ROOT / "docs" / "testing.md").read_text()

@@ -6,20 +6,17 @@ import doctest
 import importlib
 import pkgutil
 import re
-from pathlib import Path
 
 import pytest
 import ticketing
-from support import BIN, ROOT, Server, python, said
+from support import BIN, Server, blocks, python, said
 from ticketing import fencing
 
 PAGES = ["docs/python.md", "docs/fencing.md", "docs/sizing.md", "README.md", "bindings/python/README.md"]
 SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES
-    for number, snippet in enumerate(
-        re.findall(r"^```python\n(.*?)^```", Path(ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
-    )
+    for number, snippet in enumerate(blocks(page, "python"))
 ]
 
 
@@ -30,7 +27,7 @@ def test_every_page_has_python() -> None:
 
 @pytest.mark.parametrize("snippet", SNIPPETS)
 def test_a_snippet_runs(server: Server, snippet: str) -> None:
-    said(python(re.sub(r"[\w.-]+:5225", server.address, snippet)))
+    said(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet)))
 
 
 MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.")]

@@ -23,7 +23,7 @@ import sqlalchemy
 import sqlalchemy.orm
 import ticketing.fencing.sqlalchemy
 from fences import DOMAIN, OTHER, Database, Shown
-from support import PATIENCE, on_threads
+from support import PATIENCE, block, on_threads
 from ticketing import fencing
 from ticketing.fencing._dialects import POSTGRESQL
 from ticketing.fencing._rule import steps
@@ -87,7 +87,8 @@ def test_another_domain_is_refused_and_not_compared(database: Database, token: i
     assert (caught.value.domain, caught.value.seen_domain, caught.value.key) == (OTHER, DOMAIN, "seat:12")
     assert (database.buyer(), database.mark()) == ("b", 9)
     # As the page says that a fence moves; tokens of the old domain are refused from then on.
-    database.run(f"UPDATE ticketing_fence SET domain = '{OTHER}', token = '{0:020}' WHERE domain = '{DOMAIN}'")
+    move = block("docs/fencing.md", "sql", "NEW DOMAIN")
+    database.run(move.replace("NEW DOMAIN", OTHER).replace("OLD DOMAIN", DOMAIN))
     sell(database, Shown(3, domain=OTHER), "c")
     with pytest.raises(fencing.ForeignDomain):
         sell(database, Shown(10), "of the past")

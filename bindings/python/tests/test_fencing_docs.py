@@ -1,27 +1,28 @@
-"""docs/fencing.md says what the helpers do, word for word; and its script for Redis holds."""
+"""docs/fencing.md says what the helpers do, word for word; and its fences for one row and for Redis hold."""
 
 from __future__ import annotations
 
-import re
 import socket
 
 import pytest
-from fences import DOMAIN, OTHER, port
-from support import ROOT
+from fences import DOMAIN, OTHER, Database, port
+from support import block, blocks
 from ticketing.fencing import _dialects
-
-PAGE = (ROOT / "docs" / "fencing.md").read_text()
-
-
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
 
 
 @pytest.mark.parametrize("dialect", dict.fromkeys(_dialects.DIALECTS.values()), ids=lambda dialect: dialect.name)
 def test_the_page_has_each_statement(dialect: _dialects.Dialect) -> None:
-    said = [block.strip() for block in blocks("sql")]
+    said = [text.strip() for text in blocks("docs/fencing.md", "sql")]
     for statement in (dialect.create, *dialect.raise_and_look):
         assert statement in said
+
+
+def test_the_statement_for_one_row(bare: Database) -> None:
+    statement = block("docs/fencing.md", "sql", "UPDATE seats").replace(":seat", "12")
+    bare.run("ALTER TABLE seats ADD fence bigint NOT NULL DEFAULT 0")
+    for token, buyer, stands in ((7, "a", "a"), (7, "again", "again"), (9, "b", "b"), (8, "too late", "b")):
+        bare.run(statement.replace(":buyer", f"'{buyer}'").replace(":token", str(token)))
+        assert bare.buyer() == stands
 
 
 class Redis:
@@ -48,7 +49,7 @@ class Redis:
 
 
 def test_the_script_for_redis() -> None:
-    (script,) = blocks("lua")
+    (script,) = blocks("docs/fencing.md", "lua")
     redis = Redis()
     redis.ask("FLUSHALL")
 

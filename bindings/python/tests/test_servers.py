@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import concurrent.futures
 import os
+import re
 import sys
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import Process, Server, eventually
+from support import Process, Server, block, eventually
 
 #: A page that only one request at a time is inside of. The broker is made when the module is
 #: loaded, which may be in the parent of the process that serves.
@@ -105,6 +106,15 @@ def test_gunicorn(server: Server, folder: Path, flags: str) -> None:
     command = ["gunicorn", "--bind", "127.0.0.1:0", "--workers", "2", *flags.split(), application]
     for address in serve(server, folder, command, r"Listening at: http://(\S+)"):
         check(address, "--preload" in flags)
+
+
+def test_the_hook_of_the_manual_gives_each_worker_its_broker(server: Server, tmp_path: Path) -> None:
+    settings = block("docs/python.md", "python", "post_fork")
+    (tmp_path / "gunicorn.conf.py").write_text(re.sub(r"[\w.-]+:5225", server.address, settings))
+    (tmp_path / "shop.py").write_text(PAGE)
+    command = ["gunicorn", "--bind", "127.0.0.1:0", "--workers", "2", "shop:application"]
+    for address in serve(server, tmp_path, command, r"Listening at: http://(\S+)"):
+        check(address, is_forked=False)
 
 
 @pytest.mark.parametrize("flags", UWSGI)

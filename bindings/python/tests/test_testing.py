@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing
-from support import BIN, PATIENCE, eventually, manual_modules, python, said
+from support import BIN, PATIENCE, block, eventually, manual_modules, python, said
 from ticketing.testing import InProcessServer, Server, ServerNotInstalled, ServerNotStarted
 
 PROGRAM = str(BIN / "ticketing-server")
@@ -47,6 +47,18 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
     assert sorted(modules) == ["conftest", "invoices", "test_invoices"]
     done = run_pytest(tmp_path, **modules)
     assert "2 passed" in done.stdout, done.stdout
+
+
+def test_the_example_of_a_server_in_the_process_runs() -> None:
+    said(python(block("docs/testing.md", "python", "InProcessServer")))
+
+
+def test_the_settings_of_the_manual_fail_a_test_that_drops_its_ticket(tmp_path: Path) -> None:
+    test = "def test_job(ticketing_broker): ticketing_broker.acquire_sync('nightly')"
+    assert run_pytest(tmp_path, test_job=test).returncode == 0
+    (tmp_path / "pyproject.toml").write_text(block("docs/python.md", "toml", "filterwarnings"))
+    done = run_pytest(tmp_path)
+    assert "1 failed" in done.stdout and "TicketWarning" in done.stdout, done.stdout
 
 
 def test_each_worker_has_its_server_and_ends_it_also_after_a_failure(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ import { fileURLToPath } from 'node:url';
 import mysqlWithCallbacks from 'mysql2';
 import pg from 'pg';
 import { FencingError, ForeignDomain, guardMysql, guardPg, NoTransaction, schema, StaleToken, UnusableFence } from 'ticketing/fencing';
+import ts from 'typescript';
 
 import { database, kinds } from './databases.mjs';
 
@@ -231,11 +232,34 @@ test('the transactions of better-sqlite3 see a refusal as any other error', asyn
   assert.deepEqual(await made.run('SELECT buyer FROM seats'), [['c']]);
 });
 
+/** The TypeScript of the manual. */
+async function example() {
+  const page = await readFile(new URL('../../../docs/fencing.md', import.meta.url), 'utf8');
+  return page.match(/^```ts\n([\s\S]*?)^```/m)[1];
+}
+
+test('the example of the manual sells, unless a newer holder was there', async (t) => {
+  const file = new URL('example.mjs', import.meta.url);
+  await writeFile(file, ts.transpile(await example(), { target: ts.ScriptTarget.ES2022 }));
+  t.after(() => rm(file));
+  const manual = await import(file);
+
+  const made = await database(t, 'postgresql');
+  await made.run(schema('postgresql'));
+  const { raw } = await made.connect();
+  const pool = new pg.Pool({ host: raw.host, port: raw.port, user: raw.user, database: raw.database });
+  t.after(() => pool.end());
+  // In place of a broker: these tests run without the compiled addon.
+  const granting = (token) => ({ withLock: (key, _options, section) => section(shown(token, key)) });
+
+  assert.equal(await manual.sell(granting(9n), pool, 'Ada'), true);
+  assert.equal(await manual.sell(granting(8n), pool, 'too late'), false);
+  assert.deepEqual(await made.run('SELECT buyer FROM seats'), [['Ada']]);
+});
+
 test('programs in TypeScript compile, with the types of the drivers', async (t) => {
   const here = fileURLToPath(new URL('.', import.meta.url));
-  const page = await readFile(new URL('../../../docs/fencing.md', import.meta.url), 'utf8');
-  const [, example] = page.match(/^```ts\n([\s\S]*?)^```/m);
-  await writeFile(path.join(here, 'example.mts'), example);
+  await writeFile(path.join(here, 'example.mts'), await example());
   t.after(() => rm(path.join(here, 'example.mts')));
   const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--skipLibCheck', '--types', 'node'];
   execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
