@@ -1,4 +1,3 @@
-# syntax=docker/dockerfile:1
 # The server and the command line. From the root of the repository:
 #
 #   docker build --file deploy/docker/Dockerfile --tag ticketing .

@@ -12,6 +12,8 @@ name: ticketing
 
 x-node: &node
   image: ticketing
+  # It is built here. What a registry has under that name is not ours.
+  pull_policy: never
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
@@ -57,6 +59,8 @@ services:
 
 networks:
   ticketing:
+    # Compose would call it ticketing_ticketing.
+    name: ticketing
 
 volumes:
   data-a:

@@ -104,6 +104,9 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
+            # A new pod has a new address, and DNS commonly tells the old one for 30 seconds more. If an
+            # update or a drain took the next pod by then, no majority would find each other.
+            initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
