@@ -4,7 +4,8 @@
 #
 #   deploy/release/build.sh x86_64-unknown-linux-gnu
 #
-# Needs help2man and GNU tar; for glibc cargo-deb, for musl its C compiler (Debian: musl-tools).
+# Needs a C compiler, make, help2man and GNU tar; for glibc cargo-deb and dpkg-dev, for musl its C compiler
+# (Debian: musl-tools).
 #
 # Windows gets the two commands in a zip file. Linux can build it, too: x86_64-pc-windows-gnu, with
 # gcc-mingw-w64-x86-64 and python3.
