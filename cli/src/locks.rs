@@ -60,7 +60,11 @@ pub(crate) fn list(args: &Ls, format: Format) -> Result<u8, Failure> {
     }
     let page: Page = read(&answer)?;
     if page.locks.is_empty() {
-        output::note(if args.after.is_some() { "there are no more" } else { "no such lock is held" });
+        output::note(match (&args.after, args.prefix.is_empty()) {
+            (Some(_), _) => "there are no more",
+            (None, true) => "no lock is held",
+            (None, false) => "no such lock is held",
+        });
         return Ok(0);
     }
     print_result(&table(&page.locks).to_string())?;
