@@ -21,8 +21,12 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 const NO_IP_ADDRESS: &str =
     "an IP address and a port are needed, such as 127.0.0.1:5225 or [::1]:5225; names are not resolved";
 
+/// An operator's shell has the admin addresses of all nodes in the variable that a server reads, too.
+const NO_LIST: &str = "a server listens on one address, and a list is for the commands that ask servers: \
+                       name this server's own with the flag, which wins over a variable";
+
 pub(super) fn ip_address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse().map_err(|_| NO_IP_ADDRESS)
+    text.parse().map_err(|_| if text.contains(',') { NO_LIST } else { NO_IP_ADDRESS })
 }
 
 /// What is wrong with a file of settings, in words that name no type of this program.

@@ -148,6 +148,7 @@ fn a_start_that_is_refused_says_why() {
         (2, &["--max-held", "abc"], &[("TICKETING_MAX_HELD", "5")], &["--max-held"]),
         (2, &[], &[("TICKETING_MAX_HELD", "abc")], &["--max-held", "TICKETING_MAX_HELD", "abc"]),
         (2, &["--admin", "localhost:9225"], &[], &["--admin", "an IP address and a port"]),
+        (2, &[], &[("TICKETING_ADMIN", "127.0.0.1:1,127.0.0.1:2")], &["--admin", "listens on one address"]),
         (2, &["--listen", "0.0.0.0:0"], &[], &["0.0.0.0:0", "--client-secret-file", "--insecure-no-auth"]),
         (2, &["--listen", "[::]:0"], &[], &["[::]:0", "--client-secret-file", "--insecure-no-auth"]),
         (1, &["--client-secret-file", "no-such-file"], &[], &["--client-secret-file no-such-file"]),
