@@ -66,9 +66,16 @@ jobs:
           path: dist/*
           if-no-files-found: error
 
+  # The parts of the manual that take too long for each change.
   manual:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [rust, kotlin, swift, containers, kubernetes, from-source, packages]
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
+    env:
+      PART: ${{ matrix.part }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -78,8 +85,13 @@ jobs:
           rustup toolchain install 1.95 --profile minimal
           rustup default 1.95
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends ruby-ffi
-      - run: tests/manual/from-source.sh
+          sudo apt-get install --yes --no-install-recommends debian-archive-keyring
+      - name: What installs Kubernetes
+        if: matrix.part == 'kubernetes'
+        run: |
+          "$CONDA/bin/conda" create --yes --prefix ~/mamba --override-channels --channel conda-forge micromamba
+          sudo ln -s ~/mamba/bin/micromamba /usr/local/bin
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask manual "$PART"
 
   draft:
     needs: [build, manual]

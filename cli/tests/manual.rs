@@ -129,7 +129,7 @@ fn every_command_of_the_runbook_runs() {
     assert_eq!(ran.matches("journalctl -u ticketing* ").count(), ran.matches("journalctl").count(), "{ran}");
 }
 
-/// Also those that no test can run, for want of Docker or Kubernetes.
+/// Also those that only the long tests run.
 #[test]
 fn every_command_of_every_page_names_flags_and_files_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -292,12 +292,11 @@ fn begin_cluster(as_services: bool) {
     wait_until("a node that is ready", PATIENCE, || {
         workplace.shell(&status).run().stdout.starts_with("ready      yes")
     });
-    for operation in ["finish-upgrade", "transfer", "replace b"] {
-        let block = block(PAGE, &format!("ticketing-server {operation}"));
-        let command = block.lines().find(|line| line.contains(operation)).unwrap();
+    for block in [block(PAGE, "finish-upgrade"), block(PAGE, "transfer"), block(PAGE, "replace b")] {
+        let command = block.lines().find(|line| !line.starts_with('#')).unwrap();
         // At first the nodes may not know enough of each other.
         let is_done = || workplace.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
-        wait_until(operation, PATIENCE, is_done);
+        wait_until(command, PATIENCE, is_done);
     }
     if !as_services {
         // The peer address and the client address of b.

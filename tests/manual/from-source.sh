@@ -3,7 +3,7 @@
 # with an empty home, and takes a lock with the first program of each language.
 #
 # These are release builds: half an hour on two cores the first time. Needs Rust, Python, Node.js, Ruby
-# with ffi, make and pkg-config, and the port 5225. Leaves dist/ and wheels/ in the clone.
+# with ffi, make, cmake and pkg-config, and the port 5225. Leaves dist/ and wheels/ in the clone.
 set -euo pipefail
 pages=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/manual/blocks.sh
@@ -51,6 +51,7 @@ follow docs/sizing.md sizing.py "s/^sudo chrt -r 1 //"
 step Python
 PATH=$work/client/bin:$PATH follow README.md "pip install"
 has_its_turn "$work/client/bin/python" -c "$(block README.md python "our turn")"
+PATH=$work/client/bin:$PATH follow docs/python.md "pip install ./bindings"
 
 step Ruby
 follow docs/languages.md "gem install"
@@ -63,6 +64,11 @@ cd "$work"
 block docs/c.md c "our turn" >program.c
 follow docs/c.md "cc -static"
 has_its_turn ./program
+printf '%s\n' "cmake_minimum_required(VERSION 3.16)" "project(program C)" "add_executable(program program.c)" >CMakeLists.txt
+block docs/c.md cmake find_package >>CMakeLists.txt
+cmake -B build -DCMAKE_PREFIX_PATH="$HOME/.local"
+cmake --build build
+has_its_turn build/program
 
 step Node.js
 echo '{}' >package.json

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result};
 
-use crate::{cargo, fencing, instructions, uniffi, upgrade};
+use crate::{cargo, deploy, fencing, instructions, python, uniffi, upgrade};
 
 /// Such a step.
 #[derive(Clone, Copy)]
@@ -19,6 +19,12 @@ pub(crate) enum Computation {
     EngineFaults,
     /// What the tests of fences are built with.
     Drivers,
+    /// What makes the Debian package.
+    CargoDeb,
+    /// The Python package, installed with what its tests need.
+    Wheel,
+    /// The tests that put mistakes in, built.
+    SeededFaults,
     Bindings,
     /// The server that clusters are upgraded from.
     Released,
@@ -27,13 +33,16 @@ pub(crate) enum Computation {
 }
 
 impl Computation {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 12] = [
         Self::Lints,
         Self::Documentation,
         Self::Simulation,
         Self::Mutants,
         Self::EngineFaults,
         Self::Drivers,
+        Self::CargoDeb,
+        Self::Wheel,
+        Self::SeededFaults,
         Self::Bindings,
         Self::Released,
         Self::Instructions,
@@ -47,6 +56,9 @@ impl Computation {
             Self::Mutants => "mutants",
             Self::EngineFaults => "engine faults",
             Self::Drivers => "database drivers",
+            Self::CargoDeb => "cargo-deb",
+            Self::Wheel => "wheel",
+            Self::SeededFaults => "build with faults",
             Self::Bindings => "bindings",
             Self::Released => "released server",
             Self::Instructions => "instructions",
@@ -65,6 +77,9 @@ impl Computation {
             Self::Mutants => find_mutants(),
             Self::EngineFaults => seeded_faults(&[OF_THE_ENGINE, "--exact"]),
             Self::Drivers => fencing::build(),
+            Self::CargoDeb => deploy::install_cargo_deb(),
+            Self::Wheel => python::install(&python::interpreter()?, python::TESTS).map(drop),
+            Self::SeededFaults => seeded_faults(&["--list"]),
             Self::Bindings => uniffi::compare(),
             Self::Released => upgrade::build(),
             Self::Instructions => instructions::compare(),

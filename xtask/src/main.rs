@@ -17,6 +17,7 @@ mod fencing;
 mod fuzz;
 mod instructions;
 mod languages;
+mod manual;
 mod node;
 mod python;
 mod queue;
@@ -117,6 +118,11 @@ enum Chore {
     Upgrade,
     /// Run the examples in all languages, with what an earlier `cargo xtask test` has built.
     Examples,
+    /// Install and use everything as the manual says (as root on Debian): see CONTRIBUTING.md.
+    Manual {
+        /// All of them, unless some are named.
+        parts: Vec<manual::Part>,
+    },
     /// Run the fuzz targets of the wire protocol (needs cargo-fuzz).
     Fuzz {
         /// Seconds for each target.
@@ -131,6 +137,7 @@ fn main() -> Result<ExitCode> {
         Chore::Test { all, strict } => {
             return Ok(test::run(if all { Extent::All } else { Extent::Test }, strict));
         }
+        Chore::Manual { parts } => return Ok(manual::run(&parts)),
         Chore::Compute { step } => Computation::run(&step)?,
         Chore::Demo { queue: true, .. } => queue::run()?,
         Chore::Demo { sale, .. } => demo::run(&sale)?,

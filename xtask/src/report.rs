@@ -1,5 +1,6 @@
 //! What became of each step.
 
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -81,9 +82,9 @@ impl Report {
         self.steps.push((name, outcome, took));
     }
 
-    /// Prints the table and the last line; whether nothing failed. A skipped
+    /// Prints the table and the last line; the exit code. A skipped
     /// step counts as failed if `strict`.
-    pub(crate) fn finish(&self, strict: bool) -> bool {
+    pub(crate) fn finish(&self, strict: bool) -> ExitCode {
         println!();
         for (name, outcome, took) in &self.steps {
             println!("{name:<20} {:>8.1} s  {}", took.as_secs_f64(), outcome.text());
@@ -96,7 +97,7 @@ impl Report {
         let passed = self.steps.iter().filter(|(_, outcome, _)| matches!(outcome, Outcome::Passed)).count();
         let failed = self.steps.iter().filter(|(_, outcome, _)| failed(outcome)).count();
         println!("\n{passed} passed, {failed} failed");
-        failed == 0
+        if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 

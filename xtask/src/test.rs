@@ -8,8 +8,8 @@ use crate::background::Background;
 use crate::compute::{self, Computation};
 use crate::report::Report;
 use crate::{
-    admin_api, c, cargo, conformance, demo, deploy, docs, examples, fencing, instructions, node, python,
-    status_page, tools, uniffi, upgrade,
+    admin_api, c, cargo, conformance, demo, deploy, docs, examples, fencing, instructions, manual, node,
+    python, status_page, tools, uniffi, upgrade,
 };
 
 /// How much is done. Each does what the one before it does, and more.
@@ -33,7 +33,7 @@ pub(crate) fn run(extent: Extent, strict: bool) -> ExitCode {
     if extent == Extent::Check {
         report.step_with("lints", clippy(), |()| compute::lint());
         report.step("unit tests", unit_tests);
-        return end(&report, strict);
+        return report.finish(strict);
     }
 
     if extent == Extent::All {
@@ -55,11 +55,17 @@ pub(crate) fn run(extent: Extent, strict: bool) -> ExitCode {
         if fencing::interpreter().is_ok() && node::check_tools().is_ok() {
             background.push(Computation::Drivers);
         }
+        if deploy::check_tools().is_ok() {
+            background.push(Computation::CargoDeb);
+        }
+        // These keep Cargo's folder to themselves: about now the step "chaos" runs, and builds nothing.
+        if python::interpreter().is_ok() {
+            background.push(Computation::Wheel);
+        }
+        background.extend([Computation::SeededFaults, Computation::Bindings]);
         if upgrade::find().is_ok() {
             background.push(Computation::Released);
         }
-        // The last one that further steps wait for.
-        background.push(Computation::Bindings);
         background.extend([Computation::Simulation, Computation::Mutants, Computation::EngineFaults]);
         match instructions::check_tools() {
             Ok(()) => background.push(Computation::Instructions),
@@ -77,12 +83,14 @@ pub(crate) fn run(extent: Extent, strict: bool) -> ExitCode {
     } else {
         report.join(background);
     }
-    end(&report, strict)
+    report.finish(strict)
 }
 
 /// What takes long, or needs more than Rust.
 fn further(report: &mut Report, background: Background) {
     report.step("chaos", chaos);
+    // What follows needs what was built up to there.
+    report.wait_for(Computation::Bindings.name(), &background);
     report.step("node faults", compute::node_faults);
     report.step_with("alerts", c::check_tools(&["promtool"]), |()| {
         let mut test = Command::new("promtool");
@@ -97,18 +105,16 @@ fn further(report: &mut Report, background: Background) {
     uniffi::test(report);
     status_page::step(report);
     admin_api::step(report);
-    // What follows needs what was built there.
-    report.wait_for(Computation::Bindings.name(), &background);
+    manual::steps(report);
+    if upgrade::find().is_ok() {
+        report.wait_for(Computation::Released.name(), &background);
+    }
     report.step_with("upgrade", upgrade::find(), |()| upgrade::test());
     fencing::step(report);
     examples::step(report);
     demo::step(report);
     conformance::table(report);
     report.join(background);
-}
-
-fn end(report: &Report, strict: bool) -> ExitCode {
-    if report.finish(strict) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Packages outside of the workspace, which depend on the client in it.
@@ -160,7 +166,7 @@ fn unit_tests() -> Result<()> {
 const CHAOS: &str = "chaos::";
 
 fn tests(extent: Extent) -> Result<()> {
-    let all = ["test", "--workspace", "--all-targets", "--no-fail-fast", "--", "--skip", CHAOS];
+    let all = ["test", "--workspace", "--tests", "--no-fail-fast", "--", "--skip", CHAOS];
     let mut tests = cargo::command(all);
     if extent == Extent::All {
         // A step of its own.

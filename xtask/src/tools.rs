@@ -11,7 +11,7 @@ use crate::cargo;
 use crate::report::Report;
 
 /// What is looked for, the Debian package that has it, and what is not tested without it.
-const TOOLS: [(&str, &str, &str); 25] = [
+const TOOLS: [(&str, &str, &str); 27] = [
     ("ip", "iproute2", "cut networks"),
     ("tc", "iproute2", "slow lines"),
     ("nft", "nftables", "lost packets"),
@@ -37,6 +37,8 @@ const TOOLS: [(&str, &str, &str); 25] = [
     ("lintian", "lintian", DEPLOY),
     ("shellcheck", "shellcheck", DEPLOY),
     ("systemd-analyze", "systemd", DEPLOY),
+    ("systemd-nspawn", "systemd-container", DEPLOY),
+    ("mmdebstrap", "mmdebstrap", DEPLOY),
 ];
 
 const C: &str = "the C library";

@@ -1,0 +1,76 @@
+#!/usr/bin/env bash
+# Makes a new project with the dependencies that the manual names, and runs all its Rust against a real server:
+#
+#   tests/manual/rust.sh FOLDER_OF_COMMANDS
+#
+# The client is that of the last commit. Needs Debian's postgresql.
+set -euo pipefail
+PATH=$(realpath "$1"):$PATH
+pages=$(realpath "$(dirname "$0")/../..")
+# shellcheck source=tests/manual/blocks.sh
+. "$pages/tests/manual/blocks.sh"
+
+work=$(mktemp -d)
+server=
+trap '[ -z "$server" ] || stop; rm -rf "$work"' EXIT
+unset "${!TICKETING_@}"
+ticketing-server --listen 127.0.0.1:0 2>"$work/log" &
+server=$!
+await grep listening "$work/log"
+address=$(sed -n 's/.*listening client=\([0-9.:]*\).*/\1/p' "$work/log")
+
+cargo new --quiet --vcs none "$work/shop"
+cd "$work/shop"
+sed -i '/^\[dependencies\]/d' Cargo.toml
+block docs/rust.md toml "ticketing =" | sed "s|https://[^\"]*|file://$pages|" >>Cargo.toml
+export CARGO_PROFILE_DEV_DEBUG=false
+
+# run [WRAPPER…]: runs the program on standard input.
+run() {
+    sed "s/127.0.0.1:5225/$address/" >src/main.rs
+    "$@" cargo run --quiet
+}
+
+# called_by STATEMENTS: makes a program of the functions on standard input.
+called_by() {
+    cat <<EOF
+#![allow(unused_variables)]
+$(cat)
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let broker = ticketing::TicketBroker::connect(["127.0.0.1:5225"])?;
+    let take = |key| broker.acquire(key, std::time::Duration::ZERO, std::time::Duration::from_secs(60));
+    $1
+    Ok(())
+}
+EOF
+}
+
+step "whole programs"
+block docs/rust.md rust,no_run "tokio::main" | run | grep 'our turn, token [0-9]'
+block docs/rust.md rust,no_run "blocking" | run | grep 'our turn, token [0-9]'
+
+step functions
+block docs/rust.md rust,no_run "fn enter" | called_by '
+    let _held = take("held").await?;
+    assert!(enter(&broker, "held").await?.is_none());
+    assert!(enter(&broker, "free").await?.is_some());' | run
+block docs/rust.md rust,no_run "fn nightly" | called_by '
+    nightly(take("report").await?).await?;
+    take("report").await?.release().await?;' | run | grep -x "done"
+block docs/rust.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{from_token} {to_token}")|' | called_by '
+    move_money(&broker, "b", "a").await?;
+    let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
+
+step "a fence"
+cargo add --quiet ticketing --features fencing-postgres
+cargo add --quiet sqlx@0.9 --no-default-features --features runtime-tokio
+block docs/fencing.md rust,no_run "fn sell" | called_by '
+    let pool = sqlx::PgPool::connect_with(Default::default()).await?;
+    sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await?;
+    sqlx::raw_sql("CREATE TABLE seats AS SELECT 12 AS id, NULL AS buyer").execute(&pool).await?;
+    sell(&pool, &take("seat:12").await?).await?;
+    let buyer: String = sqlx::query_scalar("SELECT buyer FROM seats").fetch_one(&pool).await?;
+    assert_eq!(buyer, "Ada");' | run pg_virtualenv -t
+
+step "all is well"
