@@ -79,7 +79,12 @@ pub use start_error::StartError;
 
 // Aliases, for programs that use them.
 #[doc(hidden)]
+pub use config::{BadSecret as BadToken, ClientSecrets as ClientTokens, PeerConfigError};
+#[doc(hidden)]
 pub use files::ReadFailure as Unread;
 #[cfg(feature = "full")]
 #[doc(hidden)]
 pub use server::StopReason as Why;
+#[cfg(feature = "full")]
+#[doc(hidden)]
+pub use ticketing_admin_client::OPERATOR_HEADER;

@@ -333,7 +333,7 @@ fn tell_start(config: &Config, domain: Option<Domain>) {
             info!(data_dir = %folder.display(), "every grant and release is on disk before it is told");
         }
     }
-    if matches!(config.client_secret, SecretSource::None) && !config.listen.ip().is_loopback() {
+    if matches!(config.client_token, SecretSource::None) && !config.listen.ip().is_loopback() {
         warn!(listen = %config.listen, "other machines are served without a client secret");
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use crate::config::PeerConfigError;
 use crate::credentials::CredentialsError;
 
 /// Why a server does not start.
@@ -10,7 +11,7 @@ use crate::credentials::CredentialsError;
 pub enum StartError {
     /// Certificate or client secrets.
     #[error(transparent)]
-    Credentials(#[from] CredentialsError),
+    Credentials(CredentialsError),
     /// What is kept on disk.
     #[cfg(feature = "full")]
     #[error(transparent)]
@@ -30,9 +31,18 @@ pub enum StartError {
         "--data-dir: the log could be read, but not gone on with within a minute; see the log lines above"
     )]
     NoRecovery,
+    /// The secret or the certificates of the peers.
+    #[error(transparent)]
+    Peer(#[from] PeerConfigError),
     /// No random bytes.
     #[error("the system gives no random bytes: {0}")]
     Random(getrandom::Error),
+}
+
+impl From<CredentialsError> for StartError {
+    fn from(error: CredentialsError) -> Self {
+        if let CredentialsError::Peer(error) = error { Self::Peer(error) } else { Self::Credentials(error) }
+    }
 }
 
 /// What to do about an address that cannot be listened on.

@@ -66,3 +66,7 @@ pub use {
     storage::marker::StateDirError,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
 };
+
+// Older names, for programs that use them.
+#[doc(hidden)]
+pub use types::cluster_state::ClusterState as Standing;

@@ -100,6 +100,12 @@ impl Cluster {
         self.0.state.subscribe()
     }
 
+    /// The older name of [`Self::state`].
+    #[doc(hidden)]
+    pub fn standing(&self) -> watch::Receiver<ClusterState> {
+        self.state()
+    }
+
     /// The applied state. In an epoch it is what its engine begins with, as long
     /// as that has proposed nothing.
     #[must_use]

@@ -211,6 +211,22 @@ fn owe(engines: &[(Option<Epoch>, Engine)], connection: ConnId, key: &[u8]) -> b
     engines.iter().any(|(_, engine)| engine.owes(connection, key))
 }
 
+// Older names, for programs that use them.
+#[doc(hidden)]
+impl Decider {
+    pub const fn office(&self) -> Option<Epoch> {
+        self.epoch()
+    }
+
+    pub fn take_office(&mut self, now: Nanos, epoch: Epoch, engine: Engine) {
+        self.begin_epoch(now, epoch, engine);
+    }
+
+    pub fn leave_office(&mut self, now: Nanos) {
+        self.end_epoch(now);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -117,3 +117,7 @@ pub use replica::{Broken, Progress, Replica};
 pub use table::{BadSnapshot, Buried, Held, Queued, Table, Violation};
 pub use turns::Batch;
 pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Request, SECOND, Seq};
+
+// Older names, for programs that use them.
+#[doc(hidden)]
+pub use {epoch::Epoch as Office, replica::Progress as Place};

@@ -84,6 +84,12 @@ impl Replica {
         self.progress
     }
 
+    /// The older name of [`Self::progress`].
+    #[doc(hidden)]
+    pub const fn place(&self) -> Progress {
+        self.progress()
+    }
+
     /// Walks the whole state, for tests: nothing calls it in production.
     ///
     /// # Errors

@@ -48,6 +48,7 @@ pub struct PeerTls(Arc<RwLock<Ends>>);
 pub(crate) struct Ends {
     pub(crate) listener: Arc<ServerConfig>,
     pub(crate) dialler: Arc<ClientConfig>,
+    files: Arc<PeerTlsFiles>,
     certificates: Arc<PeerCertificates>,
     /// Goes by the CA of all nodes, where one is given.
     verifier: Option<Arc<dyn ClientCertVerifier>>,
@@ -107,6 +108,15 @@ impl PeerTls {
         Ok(Self(Arc::new(RwLock::new(read(files)?))))
     }
 
+    /// Reads the files again, for the connections that come. If one of them is bad, all stay as they are.
+    ///
+    /// # Errors
+    /// As of [`PeerTls::load`].
+    pub fn reload(&self) -> Result<(), PeerTlsError> {
+        self.renew(&Self::load(PeerTlsFiles::clone(&self.current().files))?);
+        Ok(())
+    }
+
     /// Which certificates are in force.
     #[must_use]
     pub fn certificates(&self) -> Arc<PeerCertificates> {
@@ -146,7 +156,7 @@ pub(crate) fn server_name(address: &str) -> Option<ServerName<'static>> {
 }
 
 fn read(files: PeerTlsFiles) -> Result<Ends, PeerTlsError> {
-    let PeerTlsFiles { cert, key, ca } = files;
+    let PeerTlsFiles { cert, key, ca } = files.clone();
     let pair = CertifiedPair::read(&cert, &key).map_err(PairError::from)?;
     let unfit = |source| pair.unfit(source);
     let (chain, private) = pair.parts();
@@ -179,7 +189,13 @@ fn read(files: PeerTlsFiles) -> Result<Ends, PeerTlsError> {
         None => dialler.with_platform_verifier().map_err(PeerTlsError::System)?.with_no_client_auth(),
     };
     dialler.resumption = Resumption::disabled();
-    Ok(Ends { listener: Arc::new(listener), dialler: Arc::new(dialler), certificates, verifier })
+    Ok(Ends {
+        listener: Arc::new(listener),
+        dialler: Arc::new(dialler),
+        files: Arc::new(files),
+        certificates,
+        verifier,
+    })
 }
 
 struct Roots {

@@ -56,6 +56,17 @@ impl ClientSecrets {
         self.forms.iter().all(|secret| !secret.is_empty())
     }
 
+    /// This one, byte for byte.
+    ///
+    /// # Errors
+    /// [`BadSecret::TooShort`] if it could be guessed.
+    pub fn single(secret: Vec<u8>) -> Result<Self, BadSecret> {
+        if secret.len() < MIN_SECRET_BYTES {
+            return Err(BadSecret::TooShort(secret.len()));
+        }
+        Ok(Self { invisible: invisible(&secret), forms: vec![secret.into()] })
+    }
+
     /// Those in a file, one a line. Empty lines and comments do not count.
     ///
     /// # Errors

@@ -40,7 +40,7 @@ pub enum ConfigError {
     Needs(&'static str, &'static str),
     /// The client secret in the environment.
     #[error("{name}: {0}", name = client_secret_variable())]
-    ClientSecret(BadSecret),
+    Token(BadSecret),
     /// The admin pages would be open to other machines.
     #[error(
         "--admin {0} can be reached from other machines, in plain text: use a loopback address, \

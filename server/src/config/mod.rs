@@ -47,6 +47,8 @@ pub use server::{Config, Limits, SecretSource, TlsFiles};
 pub use command::InitSettings as Founding;
 #[doc(hidden)]
 pub use environment::CLIENT_TOKEN_VARIABLE;
+#[doc(hidden)]
+pub use server::SecretSource as TokenSource;
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ pub struct Config {
     /// The server's own address as clients know it; `None`: where they came in.
     pub advertise: Option<String>,
     /// What clients must know.
-    pub client_secret: SecretSource,
+    pub client_token: SecretSource,
     /// With which certificate; `None`: plain TCP.
     pub tls: Option<TlsFiles>,
     /// Where everything is kept; `None`: nowhere.
@@ -121,7 +121,7 @@ impl Config {
         };
 
         let listen = listen.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
-        let client_secret =
+        let client_token =
             client_secret(client_token_file, secrets.client_token, insecure_no_auth == Some(true), listen)?;
         if let Some(admin) = admin
             && !admin.ip().is_loopback()
@@ -140,7 +140,7 @@ impl Config {
                 Some(address) => Some(address),
                 None => advertise.map(advertised).transpose()?,
             },
-            client_secret,
+            client_token,
             tls: match (tls_cert, tls_key) {
                 (Some(cert), Some(key)) => Some(TlsFiles { cert, key }),
                 (Some(_), None) => return Err(ConfigError::Needs("--tls-cert", "--tls-key")),
@@ -185,7 +185,7 @@ fn client_secret(
         (Some(_), None) if no_auth => Err(ConfigError::Both(FILE, "--insecure-no-auth")),
         (Some(path), None) => Ok(SecretSource::File(path)),
         (None, Some(secret)) => match ClientSecrets::parse(&secret) {
-            Err(problem) => Err(ConfigError::ClientSecret(problem)),
+            Err(problem) => Err(ConfigError::Token(problem)),
             Ok(_) if no_auth => Err(ConfigError::Both(client_secret_variable(), "--insecure-no-auth")),
             Ok(secrets) => Ok(SecretSource::Environment(secrets)),
         },

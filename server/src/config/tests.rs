@@ -26,7 +26,7 @@ fn listening(address: &str) -> Options {
 fn nothing_given_is_a_server_for_this_machine() {
     let config = Config::new(Options::default(), secrets(None)).unwrap();
     assert_eq!(config.listen, SocketAddr::from(([127, 0, 0, 1], 5225)));
-    assert!(matches!(config.client_secret, SecretSource::None) && config.tls.is_none());
+    assert!(matches!(config.client_token, SecretSource::None) && config.tls.is_none());
     assert_eq!((config.limits.connections, config.limits.unauthenticated), (10_000, 1_024));
     assert_eq!(config.limits.unread_output, 1 << 20);
     assert_eq!(config.limits.engine, ticketing_engine::Limits::default());

@@ -55,7 +55,7 @@ type ReadFiles = (ForClients, Option<ticketing_peer::Config>);
 pub enum CredentialsError {
     /// The file of client secrets.
     #[error("--client-secret-file {}: {problem}", path.display())]
-    Client {
+    Token {
         /// Its name.
         path: PathBuf,
         /// What is wrong with it.
@@ -157,7 +157,7 @@ impl Files {
     fn of(config: &Config) -> Self {
         let peer = config.cluster.as_ref().map(|membership| membership.peer.clone());
         Self {
-            client: config.client_secret.clone(),
+            client: config.client_token.clone(),
             admin: config.admin_secret_file.clone(),
             tls: config.tls.clone(),
             peer,
@@ -182,7 +182,7 @@ impl Files {
             SecretSource::None => ClientSecrets::none(),
             SecretSource::Environment(secrets) => secrets.clone(),
             SecretSource::File(path) => ClientSecrets::read(path)
-                .map_err(|problem| CredentialsError::Client { path: path.clone(), problem })?,
+                .map_err(|problem| CredentialsError::Token { path: path.clone(), problem })?,
         };
         if peer.as_ref().is_some_and(|peer| secrets.include(&peer.secret)) {
             return Err(CredentialsError::OneSecretForAll);
@@ -213,7 +213,7 @@ impl Files {
     fn check_change(&self, old: &ClientSecrets, new: &ClientSecrets) -> Result<(), CredentialsError> {
         match &self.client {
             SecretSource::File(path) if new.join(old) => {
-                Err(CredentialsError::Client { path: path.clone(), problem: BadSecret::Joined })
+                Err(CredentialsError::Token { path: path.clone(), problem: BadSecret::Joined })
             }
             SecretSource::File(_) | SecretSource::None | SecretSource::Environment(_) => Ok(()),
         }

@@ -29,6 +29,13 @@ pub enum Stage {
     Broken,
 }
 
+// An older name, for programs that use it.
+#[doc(hidden)]
+#[allow(non_upper_case_globals, reason = "it stands for a variant")]
+impl Stage {
+    pub const Over: Self = Self::QuorumLost;
+}
+
 /// The node that leads, as far as this one knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {

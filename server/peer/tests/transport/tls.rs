@@ -275,6 +275,24 @@ async fn certificates_and_their_ca_are_replaced_while_nodes_talk() {
     unreachable(echo(&nodes[0].peer(load(old_files)), "x").await, &["UnknownIssuer"]);
 }
 
+#[tokio::test]
+async fn files_are_read_again_unless_one_is_bad() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let [before, after] = [&old, &new].map(|ca| over(ca.tls("127.0.0.1")));
+    let [files, fresh] = [&old, &new].map(|ca| ca.files("127.0.0.1"));
+    let tls = PeerTls::load(files.clone()).unwrap();
+    let node = Node::start(over(tls.clone())).await;
+
+    fs::copy(fresh.ca.unwrap(), files.ca.unwrap()).unwrap();
+    fs::copy(fresh.cert, files.cert).unwrap();
+    tls.reload().unwrap_err();
+    echo(&node.peer(before), "x").await.unwrap();
+
+    fs::copy(fresh.key, files.key).unwrap();
+    tls.reload().unwrap();
+    echo(&node.peer(after), "x").await.unwrap();
+}
+
 #[test]
 fn each_fault_of_the_files_names_its_file() {
     let ca = Authority::new();
