@@ -532,7 +532,7 @@ components:
           schema: { type: string, minLength: 1 }
           example: "this server is in no cluster\n"
     NotLeading:
-      description: This node does not lead. The answer names the one that does, if it is known.
+      description: This node does not lead, or is cut off from the majority. The answer names the leader, if it is known.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }

@@ -1,5 +1,6 @@
 //! `ticketing status`: whether each server grants locks, and how the members of a cluster keep up.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use comfy_table::{Table, presets};
@@ -66,6 +67,8 @@ struct Cluster {
     role: String,
     #[serde(default)]
     serving: bool,
+    #[serde(default)]
+    term: u64,
     leader: Option<Member>,
     #[serde(default)]
     voters: Vec<Member>,
@@ -164,9 +167,10 @@ fn for_people(answers: &[Answer<Value>]) -> String {
             }
         }
     }
-    let informed =
-        |(cluster, _): &&(Cluster, _)| cluster.voters.iter().any(|member| member.matched.is_some());
-    let cluster = clusters.iter().find(informed).or_else(|| clusters.first());
+    // A leader that was cut off still tells of the others, but in an earlier term.
+    let cluster = clusters.iter().min_by_key(|(cluster, _)| {
+        Reverse((cluster.term, cluster.voters.iter().any(|member| member.matched.is_some())))
+    });
     let mut page = servers.to_string();
     if let Some((cluster, health)) = cluster.filter(|(cluster, _)| cluster.voters.len() > 1) {
         page += &format!("\n\n{}", members(cluster, health));

@@ -119,6 +119,27 @@ impl Cluster {
         self.0.running().map_or(Duration::MAX, |running| running.out_of_touch())
     }
 
+    /// Whether this node leads for sure, so that what was just read here is not stale: a leader that is cut
+    /// off never hears of the next one.
+    ///
+    /// It is sure at once while a majority answers in time. Otherwise this waits for their answer, until they
+    /// have been [out of touch](Self::out_of_touch) for longer than `patience`.
+    pub async fn confirm_leadership(&self, patience: Duration) -> bool {
+        let Some(running) = self.0.running() else { return false };
+        let (lease, begin) = (self.0.config.timing.leader_lease(), Instant::now());
+        loop {
+            let out_of_touch = running.out_of_touch();
+            let leads = running.raft.metrics().borrow_watched().state == ServerState::Leader;
+            if !leads || out_of_touch > patience {
+                return false;
+            }
+            if out_of_touch < lease + begin.elapsed() {
+                return true;
+            }
+            tokio::time::sleep(lease / 10).await;
+        }
+    }
+
     /// Completes when this process must end; [`ClusterState::stage`] and the log say why.
     pub async fn ended(&self) {
         let mut state = self.state();

@@ -11,7 +11,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use ticketing_cluster::MemberStatus;
+use ticketing_cluster::{MemberStatus, Status};
 use ticketing_engine::Waiting;
 use ticketing_protocol::{ClientFrame, Extensions, Key};
 use tokio::time::timeout;
@@ -120,7 +120,7 @@ async fn release(
     let holder = look(&admin, move |now, engine| {
         engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
     });
-    let holder = holder.await.ok().flatten();
+    let holder = holder.await.map_err(|unseen| refusal(&admin, unseen))?;
     match ask_to_release(&admin, legal, token).await {
         Some(b'R') => {
             let (client, client_name) =
@@ -182,11 +182,16 @@ fn overdue() -> Refusal {
 /// Only the node that leads knows who waits.
 fn not_leading(admin: &Admin) -> Refusal {
     let leader = admin.cluster.as_ref().and_then(|cluster| {
-        let leader = cluster.status().leader?;
-        Some((cluster.admin_of(leader.node), leader))
+        let Status { leader, node, .. } = cluster.status();
+        let leader = leader?;
+        Some((node == Some(leader.node), cluster.admin_of(leader.node), leader))
     });
     let told = match leader {
-        Some((address, MemberStatus { slot, client, .. })) => {
+        Some((true, ..)) => {
+            let why = admin.obstacle().unwrap_or("its leadership is changing".into());
+            format!("this server cannot tell who holds what: {why}. Ask the other nodes, or later\n")
+        }
+        Some((false, address, MemberStatus { slot, client, .. })) => {
             let way =
                 address.map(|address| format!(" (on its machine: --admin {address})")).unwrap_or_default();
             format!(

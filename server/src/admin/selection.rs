@@ -224,7 +224,8 @@ pub(crate) async fn look<T: Send + 'static>(
     }));
     let asked = async {
         admin.shared.driver.send(Message::Look(look)).await.ok()?;
-        seen.await.ok()
+        let seen = seen.await.ok()?;
+        Some(if seen.is_some() && admin.is_current().await { seen } else { None })
     };
     match timeout(PATIENCE, asked).await {
         Ok(Some(seen)) => seen.ok_or(Unseen::Elsewhere),

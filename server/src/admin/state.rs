@@ -54,6 +54,14 @@ impl Admin {
         Some(fixed.into())
     }
 
+    /// Whether no other node can have granted what this one does not know of.
+    pub(crate) async fn is_current(&self) -> bool {
+        match self.cluster.as_ref().filter(|_| self.has_peers) {
+            Some(cluster) => cluster.confirm_leadership(OUT_OF_TOUCH).await,
+            None => true,
+        }
+    }
+
     /// The cluster, of which this is the status; `None`: this server is alone.
     pub(crate) fn members(&self, status: Option<Status>) -> Option<Members> {
         let admin_of = |node| self.cluster.as_ref()?.admin_of(node);

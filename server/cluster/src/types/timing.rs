@@ -105,6 +105,11 @@ impl Timing {
         (shortest, 2 * shortest)
     }
 
+    /// A node that has acknowledged a message of its leader votes for nobody else for so long.
+    pub(crate) fn leader_lease(self) -> Duration {
+        self.election().1
+    }
+
     /// A peer that has not answered for this long is not waited for: its connection is
     /// dropped, and the next message tries another one.
     pub(crate) fn patience(self) -> Duration {

@@ -1,9 +1,10 @@
 //! Nodes that do not hear each other. Clients hear all of them.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom as _;
-use ticketing_chaos::{Cluster, Cut, Host, Load};
+use ticketing_chaos::{Cluster, Cut, Host, Load, Proxy};
 
 use super::{
     PATIENCE, heard, is_definite, judge, judge_all, load, long, note, rounds, same_state, undisturbed,
@@ -42,6 +43,50 @@ fn a_leader_that_nobody_hears() {
 #[test]
 fn a_leader_that_hears_nobody() {
     one_way(false);
+}
+
+/// It has the locks of the moment when it was cut off, and still takes itself for the leader.
+#[test]
+fn operators_are_not_told_what_a_leader_without_a_majority_believes() {
+    let Some(cluster) = Cluster::builder().patient().start_in_lab() else { return };
+    let tunnel = |host| SocketAddr::new(cluster.network().ip(host), 9225);
+    let open =
+        |host| Proxy::start(tunnel(host), cluster.server(host).admin_addr(), &cluster.network().place(host));
+    let _tunnels = cluster.hosts().map(open).collect::<Vec<_>>();
+    let ask = |hosts: &[Host], args: &[&str]| {
+        let admins = hosts.iter().map(|&host| tunnel(host).to_string()).collect::<Vec<_>>();
+        cluster.ticketing(&[args, &["--human", "--admin", &admins.join(",")]].concat())
+    };
+
+    let old = cluster.wait_leader();
+    let former = cluster.session(old).take("former", 1, 60);
+    let others = cluster.hosts().filter(|&host| host != old).collect::<Vec<_>>();
+    cluster.network().cut(&Cut::isolate(old, &others));
+    let mut session = cluster.session(cluster.wait_leader_but(old));
+    let token = session.take("payroll", 2, 60).to_string();
+    session.give_back("former", former);
+
+    let all = [&[old], &others[..]].concat();
+    let told = |args: &[&str]| {
+        let (is_done, said) = ask(&all, args);
+        assert!(is_done, "{args:?}: {said}");
+        said
+    };
+    assert!(told(&["show", "payroll"]).contains(&token));
+    for list in [told(&["ls"]), told(&["top", "--count", "1", "--interval", "0.1"])] {
+        assert!(list.contains("payroll") && !list.contains("former"), "{list}");
+    }
+    let status = told(&["status"]);
+    let leads = status.lines().find(|line| line.contains("leads")).unwrap();
+    assert!(!leads.contains(&cluster.address(old).to_string()), "{status}");
+
+    let force = ["release", "payroll", "--force", "--reason", "a test"];
+    let with_token = [&force[..], &["--token", &token]].concat();
+    for args in [&["ls"][..], &["show", "payroll"], &force, &with_token] {
+        let (is_done, said) = ask(&[old], args);
+        assert!(!is_done && said.contains("cut off from the majority"), "{args:?}: {said}");
+    }
+    assert!(told(&with_token).contains("it is free now"));
 }
 
 /// One follower does not hear the leader and is heard by all: it unseats nobody.
