@@ -22,6 +22,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// The worst is kept of each span of this length, of so many spans.
 const SPAN: Duration = Duration::from_secs(3);
 const SPANS: usize = 10;
+const WINDOW: Duration = Duration::from_secs(SPAN.as_secs() * SPANS as u64);
 
 /// How many milliseconds longer than at its best a member may be silent. The leader asks every tenth of a
 /// second, so a healthy one shows 100 and a little, however far away it is; with this, an answer was
@@ -36,10 +37,10 @@ const LATE_SPANS: usize = SPANS / 2;
 /// busy takes a tenth more.
 pub(crate) const SLOW_MS: u64 = 700;
 
-/// In so many spans, once each: it is slow, whatever it does in between.
+/// In so many spans, once each: it is slow, whatever it does in between. So is one that was gone as often.
 const SLOW_SPANS: usize = 2;
 
-/// After so many it counts as gone. What was before says nothing of how it does when it is back.
+/// After so many it counts as gone. How it answered before says nothing of how it does when it is back.
 pub(crate) const SILENT_MS: u64 = 3000;
 
 /// A member that lacks so many entries of the log is behind, whatever is on its way to it.
@@ -65,7 +66,7 @@ struct Span {
     quickest_ms: u64,
     silence_ms: u64,
     behind: u64,
-    /// It counted as gone: that is told, but does not make it slow.
+    /// It counted as gone, until this span began. Once is a restart, which does not make it slow.
     is_gone: bool,
 }
 
@@ -95,7 +96,9 @@ impl Lateness {
             let spans = members.entry(node).or_default();
             let is_gone = heard_ms_ago >= SILENT_MS;
             if is_gone {
-                spans.clear();
+                // Of this absence the latest look is kept, and of earlier ones their last.
+                let earlier = Duration::from_millis(heard_ms_ago)..WINDOW;
+                spans.retain(|span| span.is_gone && earlier.contains(&(now - span.begin)));
             }
             match spans.back_mut().filter(|span| !span.is_gone && now - span.begin < SPAN) {
                 Some(span) => {
@@ -128,7 +131,8 @@ impl Lateness {
             silence_ms: spans.iter().map(|span| span.silence_ms).max()?,
             behind: spans.iter().map(|span| span.behind).max()?,
             is_slow: count(&|span| span.silence_ms >= usual + LATE_MS) >= LATE_SPANS
-                || count(&|span| span.silence_ms >= SLOW_MS) >= SLOW_SPANS,
+                || count(&|span| span.silence_ms >= SLOW_MS) >= SLOW_SPANS
+                || spans.iter().filter(|span| span.is_gone).count() >= SLOW_SPANS,
             is_behind: count(&|span| span.behind >= BEHIND) >= LATE_SPANS,
         })
     }
@@ -187,6 +191,18 @@ mod tests {
         let lateness = Lateness::default();
         look(&lateness, Instant::now(), 0..25_000, |at| if at % 10_000 < 1000 { at % 10_000 } else { 0 });
         assert!(lateness.worst(2).unwrap().is_slow);
+    }
+
+    #[test]
+    fn stalls_of_any_length_are_slow_when_they_come_again() {
+        for stall in [1000, 2900, 3100, 8000, 20_000] {
+            let (lateness, begin, round) = (Lateness::default(), Instant::now(), stall + 5000);
+            let silence = |at| if at % round < stall { at % round } else { at % 100 };
+            look(&lateness, begin, 0..2 * round, silence);
+            assert!(lateness.worst(2).unwrap().is_slow, "{stall}");
+            look(&lateness, begin, 2 * round..2 * round + 30_000, |at| at % 100);
+            assert!(!lateness.worst(2).unwrap().is_slow, "{stall}: that is over");
+        }
     }
 
     #[test]
