@@ -79,6 +79,21 @@ fn the_status_is_json() {
 }
 
 #[test]
+fn the_charts_show_what_was_before_the_page_was_opened() {
+    let server = Server::builder().admin().start();
+    let mut raw = Raw::open(server.addr());
+    let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+    wait_until("three seconds of locks", PATIENCE, || {
+        raw.take_turn("key");
+        json(&server.admin_get("/status").1)["uptime_seconds"].as_u64().unwrap() >= 3
+    });
+    let (_, event) = server.admin_get("/events");
+    let charts = &json(event.split_once("data: ").unwrap().1)["charts"];
+    let granted = charts["rates"][0]["line"].as_array().unwrap();
+    assert!(granted.iter().any(|rate| rate.as_f64().unwrap() > 0.0), "{charts}");
+}
+
+#[test]
 fn they_are_off_unless_asked_for() {
     let server = Server::start(&[]);
     assert!(!server.log().contains("admin="), "{}", server.log());

@@ -1,22 +1,28 @@
-//! What happened in the last minutes: counters, looked at once a second while somebody watches.
+//! What happened in the last minutes: counters, read once a second. Whoever opens the page comes
+//! because of what was before, so they are also read while nobody watches.
 
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
-use ticketing_cluster::{HistogramSnapshot, Status};
+use ticketing_cluster::{Cluster, HistogramSnapshot, Status};
 use ticketing_protocol::Reason;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+use crate::admin::state::Admin;
 use crate::driver::Report;
 use crate::shared::Shared;
 
 /// How far the charts go back.
 const WINDOW: Duration = Duration::from_secs(300);
 
+/// Between two readings.
+const INTERVAL: Duration = Duration::from_secs(1);
+
 /// Counters that only grow, at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Totals {
+struct Totals {
     at: Instant,
     /// What happened, in words, and how often.
     happened: [(&'static str, u64); 3],
@@ -44,7 +50,7 @@ const fn describe(reason: Reason) -> &'static str {
 
 impl Totals {
     /// `status`: that of the log, if there is one.
-    pub(crate) fn of(shared: &Shared, report: &Report, status: Option<&Status>) -> Self {
+    fn of(shared: &Shared, report: &Report, status: Option<&Status>) -> Self {
         let (engine, timings, counters) = (&report.engine, &report.timings, &shared.counters);
         let took = [
             Some(("Grant of a free lock", timings.grant)),
@@ -114,21 +120,35 @@ pub(crate) struct Refused {
 }
 
 /// The counters of the last minutes, the oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct History(VecDeque<Totals>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History(Arc<Mutex<VecDeque<Totals>>>);
 
 impl History {
-    pub(crate) fn add(&mut self, totals: Totals) {
-        let begin = totals.at.checked_sub(WINDOW);
-        while self.0.front().is_some_and(|oldest| Some(oldest.at) < begin) {
-            self.0.pop_front();
+    /// Reads them as long as the server lives.
+    pub(crate) async fn follow(self, admin: Admin) {
+        loop {
+            let status = admin.cluster.as_ref().map(Cluster::status);
+            self.add(Totals::of(&admin.shared, &admin.report(), status.as_ref()));
+            sleep(INTERVAL).await;
         }
-        self.0.push_back(totals);
+    }
+
+    fn add(&self, totals: Totals) {
+        let (mut readings, begin) = (self.readings(), totals.at.checked_sub(WINDOW));
+        while readings.front().is_some_and(|oldest| Some(oldest.at) < begin) {
+            readings.pop_front();
+        }
+        readings.push_back(totals);
+    }
+
+    fn readings(&self) -> MutexGuard<'_, VecDeque<Totals>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn charts(&self) -> Charts {
-        let Some((first, last)) = self.0.front().zip(self.0.back()) else { return Charts::default() };
-        let pairs = || self.0.iter().zip(self.0.iter().skip(1));
+        let readings = self.readings();
+        let Some((first, last)) = readings.front().zip(readings.back()) else { return Charts::default() };
+        let pairs = || readings.iter().zip(readings.iter().skip(1));
         let rate = |(at, (what, _)): (usize, &(&'static str, u64))| {
             let line = pairs().map(|(before, after)| {
                 let seconds = (after.at - before.at).as_secs_f64().max(0.001);
@@ -144,7 +164,7 @@ impl History {
             Times { what, half: millis(&all, 0.5), most: millis(&all, 0.99), line: line.collect() }
         };
         Charts {
-            ago: self.0.iter().map(|totals| rounded((last.at - totals.at).as_secs_f64())).collect(),
+            ago: readings.iter().map(|totals| rounded((last.at - totals.at).as_secs_f64())).collect(),
             rates: last.happened.iter().enumerate().map(rate).collect(),
             times: last.took.iter().enumerate().map(times).collect(),
         }
@@ -152,7 +172,8 @@ impl History {
 
     /// What was refused at all.
     pub(crate) fn refusals(&self) -> Vec<Refused> {
-        let Some((first, last)) = self.0.front().zip(self.0.back()) else { return Vec::new() };
+        let readings = self.readings();
+        let Some((first, last)) = readings.front().zip(readings.back()) else { return Vec::new() };
         let refusals = first.refused.iter().zip(&last.refused);
         let refusals = refusals.map(|((_, before), (what, total))| Refused {
             what,
@@ -192,14 +213,14 @@ mod tests {
 
     #[test]
     fn rates_are_means_over_the_time_between_two_looks() {
-        let (mut history, start) = (History::default(), Instant::now());
+        let (history, start) = (History::default(), Instant::now());
         assert_eq!(history.charts(), Charts::default());
         history.add(totals(start, 0, 1000));
         assert_eq!(history.charts().ago, [0.0]);
         assert_eq!(lines(&history.charts()), [[0.0; 0]; 3]);
 
         history.add(totals(start, 2000, 1100));
-        // Nobody watched for a minute.
+        // The server was held up for a minute.
         history.add(totals(start, 62_000, 1700));
         let charts = history.charts();
         assert_eq!(charts.ago, [62.0, 60.0, 0.0]);
@@ -211,13 +232,13 @@ mod tests {
 
     #[test]
     fn times_are_told_for_each_second_and_for_all() {
-        let (mut history, start, commits) = (History::default(), Instant::now(), Histogram::default());
-        let mut look = |second: u64| {
+        let (history, start, commits) = (History::default(), Instant::now(), Histogram::default());
+        let look = |second: u64| {
             let took = vec![("commit", commits.snapshot())];
             history.add(Totals { took, ..totals(start, 1000 * second, 0) });
             history.charts().times.pop().unwrap()
         };
-        // What was before anybody watched is no part of it.
+        // What was before the first reading is no part of it.
         commits.observe(Duration::from_secs(100));
         let none = Times { what: "commit", half: None, most: None, line: Vec::new() };
         assert_eq!(look(0), none);
@@ -238,15 +259,15 @@ mod tests {
 
     #[test]
     fn only_the_last_minutes_are_kept() {
-        let (mut history, start) = (History::default(), Instant::now());
+        let (history, start) = (History::default(), Instant::now());
         (0..1000).for_each(|second| history.add(totals(start, 1000 * second, 0)));
-        assert_eq!(history.0.len(), 301);
+        assert_eq!(history.readings().len(), 301);
         assert_eq!(history.charts().ago[0], 300.0);
     }
 
     #[test]
     fn refusals_are_told_with_what_is_new() {
-        let (mut history, start) = (History::default(), Instant::now());
+        let (history, start) = (History::default(), Instant::now());
         history.add(totals(start, 0, 0));
         history.add(totals(start, 1000, 500));
         assert_eq!(history.refusals(), [Refused { what: "busy", recent: 5, total: 12 }]);

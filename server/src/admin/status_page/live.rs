@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::admin::selection::{Selection, Sort, survey};
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Elections;
-use crate::admin::status_page::history::{History, Totals};
+use crate::admin::status_page::history::History;
 use crate::admin::status_page::snapshot::{Locks, Snapshot};
 
 /// Between two looks.
@@ -31,6 +31,7 @@ const VIEWERS: usize = 32;
 pub(crate) struct Live {
     admin: Admin,
     elections: Elections,
+    history: History,
     viewers: Semaphore,
     last: Mutex<Option<Event>>,
     /// Whoever has it looks; the others wait for what comes of it.
@@ -50,23 +51,18 @@ pub(crate) struct Event {
 #[derive(Debug)]
 struct Looking {
     number: u64,
-    history: History,
     locks: Locks,
     /// When the locks may be looked at again.
     locks_due: Instant,
 }
 
 impl Live {
-    pub(crate) fn new(admin: Admin, elections: Elections) -> Self {
-        let looking = Looking {
-            number: 0,
-            history: History::default(),
-            locks: Locks::default(),
-            locks_due: Instant::now(),
-        };
+    pub(crate) fn new(admin: Admin, elections: Elections, history: History) -> Self {
+        let looking = Looking { number: 0, locks: Locks::default(), locks_due: Instant::now() };
         Self {
             admin,
             elections,
+            history,
             viewers: Semaphore::new(VIEWERS),
             last: Mutex::default(),
             looking: AsyncMutex::new(looking),
@@ -111,9 +107,8 @@ impl Live {
         }
         let (admin, report) = (&self.admin, self.admin.report());
         let status = admin.cluster.as_ref().map(Cluster::status);
-        looking.history.add(Totals::of(&admin.shared, &report, status.as_ref()));
         let (locks, elections) = (looking.locks.clone(), self.elections.last());
-        let snapshot = Snapshot::of(admin, &report, status, &looking.history, locks, elections);
+        let snapshot = Snapshot::of(admin, &report, status, &self.history, locks, elections);
         looking.number += 1;
         Event { number: looking.number, at: Instant::now(), text: event(looking.number, &snapshot).into() }
     }
@@ -195,7 +190,7 @@ mod tests {
             lateness: Lateness::default(),
             forced: ForcedReleases::default(),
         };
-        (Live::new(admin, Elections::default()), looks)
+        (Live::new(admin, Elections::default(), History::default()), looks)
     }
 
     #[tokio::test(start_paused = true)]

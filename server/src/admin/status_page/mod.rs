@@ -20,18 +20,21 @@ use axum::routing::get;
 use crate::admin::caller::Caller;
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Elections;
+use crate::admin::status_page::history::History;
 use crate::admin::status_page::live::Live;
 
 /// Told to one page too many, which then asks less often.
 const TOO_MANY: &str = "retry: 5000\nevent: full\ndata: \n\n";
 
-/// The routes of the page. From here on elections are noted.
+/// The routes of the page. From here on elections and counters are noted.
 pub(crate) fn router(admin: &Admin) -> Router<Admin> {
     let elections = Elections::default();
     if let Some(cluster) = admin.cluster.as_ref().filter(|_| admin.has_peers) {
         tokio::spawn(elections.clone().follow(cluster.clone()));
     }
-    let live = Live::new(admin.clone(), elections);
+    let history = History::default();
+    tokio::spawn(history.clone().follow(admin.clone()));
+    let live = Live::new(admin.clone(), elections, history);
     Router::new().route("/", get(page)).route("/events", get(events)).with_state(Arc::new(live))
 }
 
