@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{
     ArgGroup, ArgMatches, Args, CommandFactory as _, Error, FromArgMatches as _, Parser, Subcommand,
@@ -39,10 +40,23 @@ impl Cli {
         cli.connection.servers_by_default = found.value_source("servers") == Some(ValueSource::DefaultValue);
         let mut command = Self::command();
         command.build();
+        if cli.command.asks_admin_address() && names_servers_alone(found) {
+            return Err(command.error(ErrorKind::MissingRequiredArgument, NO_ADMIN_ADDRESS));
+        }
         cli.connection.unread = unread(&command, found, std::env::vars_os());
         Ok(cli)
     }
 }
+
+/// The default admin address may be that of another server than the one that was named.
+fn names_servers_alone(found: &ArgMatches) -> bool {
+    let admin = found.subcommand().and_then(|(_, found)| found.value_source("addresses"));
+    found.value_source("servers") == Some(ValueSource::CommandLine)
+        && admin == Some(ValueSource::DefaultValue)
+}
+
+const NO_ADMIN_ADDRESS: &str = "this command asks the admin address of a server, which --server does not name: \
+                                give it with --admin, or leave --server out for 127.0.0.1:9225";
 
 const MAIN_EXAMPLES: &str = "\
 Examples:
@@ -146,6 +160,21 @@ pub(crate) enum Command {
     Bench(Bench),
     Completions(Completions),
     Man(Man),
+}
+
+impl Command {
+    const fn asks_admin_address(&self) -> bool {
+        match self {
+            Self::Release(release) => release.force,
+            Self::Ls(_) | Self::Show(_) | Self::ForcedReleases(_) | Self::Status(_) | Self::Top(_) => true,
+            Self::Lock(_)
+            | Self::Acquire(_)
+            | Self::Ping(_)
+            | Self::Bench(_)
+            | Self::Completions(_)
+            | Self::Man(_) => false,
+        }
+    }
 }
 
 /// How long to wait for a lock, and how long to hold it.

@@ -91,7 +91,7 @@ async fn conclude(ending: Result<Ending, Failure>, held: Held, is_kept: bool) ->
             let advice = if is_kept {
                 "it was not renewed in time, an operator has released it, or the time of --keep or the server's --max-hold was over"
             } else {
-                "ask for a longer --lease, or --keep it"
+                "ask for a longer --lease, or have it renewed with --keep DURATION"
             };
             let what = format!("the lease of {names} was about to end before the command, which was ended");
             Failure::new(Exit::Lost, format!("{what}; {advice}"))

@@ -521,6 +521,21 @@ fn options_of_the_connection_may_stand_anywhere() {
 }
 
 #[test]
+fn who_names_a_server_is_not_told_of_another_one() {
+    let server = Server::builder().admin().start();
+    let (addr, admin) = (server.addr().to_string(), server.admin_addr().to_string());
+    let force = ["release", "k", "--force", "--reason", "a test"];
+    for args in [&["ls"][..], &["show", "k"], &["status"], &["top"], &["forced-releases"], &force] {
+        for line in [[&["--server", &addr], args].concat(), [args, &["--server", &addr]].concat()] {
+            let run = bare().run_with(line).expect(64);
+            assert!(run.stderr.contains("give it with --admin"), "{run:?}");
+        }
+    }
+    bare().run_with(["--server", &addr, "ls", "--admin", &admin]).expect(0);
+    bare().env("TICKETING_ADMIN", &admin).run_with(["--server", &addr, "ls"]).expect(0);
+}
+
+#[test]
 fn a_variable_with_several_admin_addresses_is_for_both_programs() {
     let server = Server::builder().admin().start();
     let admin = server.admin_addr().to_string();
