@@ -196,9 +196,12 @@ impl Plan {
             page += &format!("  node {name}  clients {client}  admin 127.0.0.1:{admin}  process {pid}\n");
         }
         let clients = self.slots.iter().map(|(_, slot)| slot.client.as_str()).collect::<Vec<_>>().join(",");
+        let admins = self.slots.iter().map(|(index, _)| format!("127.0.0.1:{}", self.admin(index)));
+        let admins = admins.collect::<Vec<_>>().join(",");
         page += &format!(
             "\nlogs in {}\n\nTake a lock:    ticketing --server {clients} lock demo -- echo mine\n\
-             Look at it:     ticketing-server status --admin 127.0.0.1:{admin}\n\
+             Look at it:     ticketing status --admin {admins}\n\
+             Who holds what: ticketing ls --admin {admins}\n\
              In a browser:   http://127.0.0.1:{admin}/\n\
              Break it:       {KILL} any of the processes, and look again\n\
              End it:         Ctrl-C\n",
