@@ -2,6 +2,7 @@
 //! are looked at without a delay for those who want one.
 
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -9,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use ticketing_engine::{ConnId, Engine, HeldKey, Nanos};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::caller::Refusal;
 use crate::admin::state::Admin;
@@ -21,9 +22,13 @@ const LONGEST_PAGE: usize = 1000;
 /// Locks that are looked at while everybody else waits: a tenth of a millisecond.
 const STEP: u32 = 4096;
 
-/// Then it is their turn for a while: who looks at a million locks again and again takes a tenth of the
-/// time of the thread that grants them, at most.
+/// Then it is their turn for a while.
 const PAUSE: Duration = Duration::from_millis(1);
+
+/// A look at all locks takes a fifth of the time of the thread that grants them, while it lasts. If that
+/// thread was in use, the next look waits so many times as long: no loop of requests can keep that up.
+const REST: u32 = 4;
+const LONGEST_REST: Duration = Duration::from_secs(2);
 
 /// How long the task that owns the locks may take.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -240,17 +245,27 @@ pub(crate) async fn survey<T: Send + 'static>(
     see: fn(&mut T, Nanos, &HeldKey<'_>),
 ) -> Result<T, Unseen> {
     // Whoever asks for many pages at once gets one after the other.
-    let _turn = admin.surveys.acquire().await;
+    let turn = Arc::clone(&admin.surveys).acquire_owned().await;
+    let granted = || admin.published.read().engine.granted;
+    let (begin, before, mut has_paused) = (Instant::now(), granted(), false);
     let mut next = Some(0);
     while let Some(from) = next {
         if from > 0 {
             sleep(PAUSE).await;
+            has_paused = true;
         }
         (seen, next) = look(admin, move |now, engine| {
             let next = engine.held_keys(now, from, STEP, |held| see(&mut seen, now, &held));
             (seen, next)
         })
         .await?;
+    }
+    if has_paused && granted() != before {
+        let rest = sleep(LONGEST_REST.min(begin.elapsed() * REST));
+        tokio::spawn(async move {
+            rest.await;
+            drop(turn);
+        });
     }
     Ok(seen)
 }

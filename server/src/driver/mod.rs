@@ -75,7 +75,7 @@ impl Published {
         Report { timings: self.timings.snapshot(), ..report }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Report)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Report)) {
         change(&mut self.report.lock().unwrap_or_else(PoisonError::into_inner));
     }
 }

@@ -217,6 +217,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn looks_at_many_locks_take_a_rest_only_while_locks_are_granted() {
+        let keys = (0..9000).map(|number: u32| (&*number.to_string().leak(), 1));
+        let (live, _) = live(keys.collect::<Vec<_>>().leak());
+        let took = async || {
+            let begin = Instant::now();
+            live.locks().await;
+            begin.elapsed()
+        };
+        let idle = took().await;
+        assert!(!idle.is_zero() && took().await == idle);
+
+        let published = live.admin.published.clone();
+        tokio::spawn(async move {
+            loop {
+                published.update(|report| report.engine.granted += 1);
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        });
+        assert_eq!([took().await, took().await], [idle, 5 * idle]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn those_who_come_after_too_many_are_told_so() {
         let (live, _) = live(&[]);
         let seen = live.next(None).await.unwrap().number;
