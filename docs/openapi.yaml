@@ -538,7 +538,7 @@ components:
           schema: { type: string, minLength: 1 }
           example: "this node does not lead: ask the admin address of node a, which clients reach at 10.0.0.1:5225 (on its machine: --admin 127.0.0.1:9225)\n"
     Overdue:
-      description: The server did not answer within 5 seconds, or it is ending.
+      description: The server did not answer within 5 seconds, or it is ending. A release may count all the same.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }

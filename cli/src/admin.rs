@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use serde::Deserialize;
 use ticketing_admin_client::{AdminError, AdminSecret, reach, request};
+use tokio::task::JoinSet;
 
 use crate::args::AdminAddresses;
 use crate::exit::Exit;
@@ -66,10 +67,13 @@ impl AdminAddresses {
     pub(crate) async fn ask_leader(&self, method: &str, path: &str) -> Result<(SocketAddr, String), Failure> {
         let secret = self.secret()?;
         let mut problem = None;
-        for &address in &self.addresses {
-            if self.addresses.len() > 1
-                && let Err(error) = reach(address).await
-            {
+        // In the order in which they turn out to be there: one that hangs holds nobody up.
+        let is_alone = self.addresses.len() == 1;
+        let seek = |&address| async move { (address, if is_alone { Ok(()) } else { reach(address).await }) };
+        let mut sought = self.addresses.iter().map(seek).collect::<JoinSet<_>>();
+        while let Some(found) = sought.join_next().await {
+            let (address, there) = found.map_err(|error| Failure::system("a task", error))?;
+            if let Err(error) = there {
                 problem = problem.or(Some(error));
                 continue;
             }

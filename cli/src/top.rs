@@ -58,7 +58,10 @@ pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
                     }
                 }
                 // Whoever watches wants to see how an election ends.
-                Err(failure) if before.is_some() => output::note(failure.message()),
+                Err(failure) if before.is_some() && left != Some(1) => {
+                    output::note(failure.message());
+                    left = left.map(|left| left - 1);
+                }
                 Err(failure) => return Err(failure),
             }
             if left != Some(0) {

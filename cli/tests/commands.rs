@@ -564,6 +564,22 @@ fn a_server_that_hangs_holds_up_nobody_who_can_ask_another_one() {
         let run = bare().env("TICKETING_ADMIN", &admins).run_with([command]).expect(0);
         assert!(run.took < Duration::from_secs(8), "{command}: {run:?}");
     }
+    // Waiting for it before each look would take half a minute.
+    let top = bare().env("TICKETING_ADMIN", &admins).run_with(["top", "--count", "9", "--interval", "0.1"]);
+    assert!(top.code == 0 && top.took < Duration::from_secs(15), "{top:?}");
+}
+
+#[test]
+fn a_counted_top_ends_when_its_server_has_gone() {
+    let server = Server::builder().admin().start();
+    let folder = tempfile::tempdir().unwrap();
+    let looks = folder.path().join("looks");
+    let script =
+        format!("$TICKETING top --count 50 --interval 0.1 --admin {} >{looks:?}", server.admin_addr());
+    let top = shell(&server, &script).start();
+    wait_until("a look", PATIENCE, || fs::metadata(&looks).is_ok_and(|file| file.len() > 0));
+    server.signal(Signal::KILL);
+    top.finish().expect(104);
 }
 
 #[test]

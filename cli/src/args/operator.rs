@@ -132,7 +132,7 @@ pub(crate) struct Top {
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
 
-    /// End after so many looks, and not only when interrupted.
+    /// End after so many looks, and not only when interrupted; with an error if the last one fails.
     #[arg(long, value_name = "N")]
     pub(crate) count: Option<u32>,
 

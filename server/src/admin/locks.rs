@@ -121,12 +121,12 @@ async fn release(
         engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
     });
     let holder = holder.await.map_err(|unseen| refusal(&admin, unseen))?;
+    let (client, client_name) =
+        holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
+    let (holder, name) = (client.as_deref(), client_name.as_deref());
+    let by = caller.describe(&headers);
     match ask_to_release(&admin, legal, token).await {
         Some(b'R') => {
-            let (client, client_name) =
-                holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
-            let (holder, name) = (client.as_deref(), client_name.as_deref());
-            let by = caller.describe(&headers);
             warn!(key, token, holder, name, reason, by, "an operator has released a lock");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());
@@ -135,7 +135,15 @@ async fn release(
         }
         Some(b'N') => Err((StatusCode::NOT_FOUND, format!("{key:?} is not held, or not under that token\n"))),
         Some(_) => Err(not_leading(&admin)),
-        None => Err(overdue()),
+        // It may be in the log, and count later: the audit trail must not lack it then.
+        None => {
+            warn!(key, token, holder, name, reason, by, "an operator has released a lock, or tried to");
+            let told = format!(
+                "it is not known whether {key:?} was released: the log has not confirmed it. Ask again with \
+                 the token {token}, which frees no later holder\n"
+            );
+            Err((StatusCode::SERVICE_UNAVAILABLE, told))
+        }
     }
 }
 
@@ -149,7 +157,8 @@ async fn forced_releases(
     Ok(Json(json!({ "forced_releases": admin.forced.last() })))
 }
 
-/// Releases a lock as its client would, on a connection that is none. Returns the kind of the answer.
+/// Releases a lock as its client would, on a connection that is none. Returns the kind of the answer;
+/// `None`: there was none, and the release may count or not.
 async fn ask_to_release(admin: &Admin, key: Key<'_>, token: u64) -> Option<u8> {
     let shared = &admin.shared;
     let mailbox = Arc::new(Mailbox::new(shared.next_conn(), Extensions::NONE));
@@ -165,7 +174,7 @@ async fn ask_to_release(admin: &Admin, key: Key<'_>, token: u64) -> Option<u8> {
     let is_answered = timeout(PATIENCE, answered).await.is_ok();
     // Without a driver the server is ending.
     let _ = shared.driver.send(Message::Closed(mailbox.id)).await;
-    is_answered.then(|| answer.first().copied().unwrap_or_default())
+    answer.first().copied().filter(|_| is_answered)
 }
 
 fn refusal(admin: &Admin, unseen: Unseen) -> Refusal {

@@ -358,13 +358,13 @@ impl Cluster {
         let addresses: Vec<String> = self.addresses().iter().map(SocketAddr::to_string).collect();
         let (servers, cycles) = (addresses.join(","), cycles.to_string());
         let args = ["--server", &servers, "--json", "bench", "contended", "--cycles", &cycles];
-        self.ticketing(&args)
+        self.ticketing(self.client(), &args)
     }
 
-    /// Runs the command line where the clients are; whether it succeeded, and what it said.
+    /// Runs the command line on a host; whether it succeeded, and what it said.
     #[must_use]
-    pub fn ticketing(&self, args: &[&str]) -> (bool, String) {
-        self.run_program(self.client(), binary("ticketing-cli", "ticketing"), args)
+    pub fn ticketing(&self, host: Host, args: &[&str]) -> (bool, String) {
+        self.run_program(host, binary("ticketing-cli", "ticketing"), args)
     }
 
     fn run_program(&self, host: Host, program: PathBuf, args: &[&str]) -> (bool, String) {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom as _;
+use rustix::process::Signal;
 use ticketing_chaos::{Cluster, Cut, Host, Load, Proxy};
 
 use super::{
@@ -55,7 +56,7 @@ fn operators_are_not_told_what_a_leader_without_a_majority_believes() {
     let _tunnels = cluster.hosts().map(open).collect::<Vec<_>>();
     let ask = |hosts: &[Host], args: &[&str]| {
         let admins = hosts.iter().map(|&host| tunnel(host).to_string()).collect::<Vec<_>>();
-        cluster.ticketing(&[args, &["--human", "--admin", &admins.join(",")]].concat())
+        cluster.ticketing(cluster.client(), &[args, &["--human", "--admin", &admins.join(",")]].concat())
     };
 
     let old = cluster.wait_leader();
@@ -87,6 +88,28 @@ fn operators_are_not_told_what_a_leader_without_a_majority_believes() {
         assert!(!is_done && said.contains("cut off from the majority"), "{args:?}: {said}");
     }
     assert!(told(&with_token).contains("it is free now"));
+}
+
+#[test]
+fn a_forced_release_that_nobody_confirms_is_called_unknown_and_is_logged() {
+    undisturbed(|| {
+        let cluster = Cluster::builder().patient().start();
+        let leader = cluster.wait_leader();
+        let token = cluster.session(leader).take("payroll", 1, 60).to_string();
+        let admin = cluster.admin(leader);
+        let force =
+            ["release", "payroll", "--force", "--token", &token, "--reason", "db3", "--admin", &admin];
+        let others = cluster.hosts().filter(|&host| host != leader);
+        others.for_each(|host| cluster.server(host).signal(Signal::STOP));
+        let (is_done, said) = cluster.ticketing(leader, &force);
+        // On a slow machine the leader misses its majority before it is asked.
+        if said.contains("cut off") {
+            return None;
+        }
+        assert!(!is_done && said.contains("not known whether") && said.contains(&token), "{said}");
+        cluster.server(leader).wait_log("or tried to");
+        Some(())
+    });
 }
 
 /// One follower does not hear the leader and is heard by all: it unseats nobody.
