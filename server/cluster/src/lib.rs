@@ -50,6 +50,7 @@ mod types;
 
 pub use types::cluster_state::{ClusterState, Leader, NodeId, Stage};
 pub use types::config::{Config, LOG_MEMORY};
+pub use types::degradation::Degradation;
 pub use types::histogram::{Histogram, HistogramSnapshot};
 pub use types::readers::Readers;
 pub use types::slots::{BadSlots, MAX_ADDRESS_BYTES, Slot, Slots, is_address, is_name};

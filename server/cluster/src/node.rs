@@ -26,6 +26,7 @@ use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::config::Config;
+use crate::types::degradation::Degradation;
 use crate::types::raft::{Member, NodeId};
 use crate::types::slots::Slot;
 
@@ -119,27 +120,6 @@ impl Cluster {
         self.0.running().map_or(Duration::MAX, |running| running.out_of_touch())
     }
 
-    /// Whether this node leads for sure, so that what was just read here is not stale: a leader that is cut
-    /// off never hears of the next one.
-    ///
-    /// It is sure at once while a majority answers in time. Otherwise this waits for their answer, until they
-    /// have been [out of touch](Self::out_of_touch) for longer than `patience`.
-    pub async fn confirm_leadership(&self, patience: Duration) -> bool {
-        let Some(running) = self.0.running() else { return false };
-        let (lease, begin) = (self.0.config.timing.leader_lease(), Instant::now());
-        loop {
-            let out_of_touch = running.out_of_touch();
-            let leads = running.raft.metrics().borrow_watched().state == ServerState::Leader;
-            if !leads || out_of_touch > patience {
-                return false;
-            }
-            if out_of_touch < lease + begin.elapsed() {
-                return true;
-            }
-            tokio::time::sleep(lease / 10).await;
-        }
-    }
-
     /// Completes when this process must end; [`ClusterState::stage`] and the log say why.
     pub async fn ended(&self) {
         let mut state = self.state();
@@ -174,6 +154,13 @@ impl Inner {
             change(state);
             *state != before
         });
+    }
+
+    /// Starts or stops reporting a degradation. Returns whether that is a change, so that the caller logs it once.
+    pub(crate) fn set_degraded(&self, degradation: Degradation, is_present: bool) -> bool {
+        self.state.send_if_modified(|state| {
+            if is_present { state.degraded.insert(degradation) } else { state.degraded.remove(&degradation) }
+        })
     }
 
     pub(crate) fn stage(&self) -> Stage {
@@ -251,35 +238,5 @@ impl Running {
             Some(acknowledged) => acknowledged.elapsed(),
             None => heard,
         }
-    }
-
-    /// Of the [heirs](Self::heirs) the one that has been a member for longest: clients may not yet have
-    /// found their way to one that has just come.
-    pub(crate) fn best_heir(&self) -> Option<NodeId> {
-        self.heirs().into_iter().min()
-    }
-
-    /// The voters that are heard of and have the log, but for what is on its way.
-    pub(crate) fn heirs(&self) -> Vec<NodeId> {
-        self.known_heirs().unwrap_or_default()
-    }
-
-    /// `None`: this node does not lead, or has heard of nobody yet.
-    fn known_heirs(&self) -> Option<Vec<NodeId>> {
-        const ON_ITS_WAY: u64 = 64;
-        // Longer behind the others, it may have died.
-        const SILENCE: Duration = Duration::from_millis(250);
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref()?;
-        let heard = |id: NodeId| Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed());
-        let has = |id: NodeId| Some(replication.get(&id)?.as_ref()?.index);
-        let voters = metrics.membership_config.membership().voter_ids().filter(|&id| id != self.node);
-        let voters = voters.filter_map(|id| Some((id, heard(id)?))).collect::<Vec<_>>();
-        let latest = voters.iter().map(|(_, ago)| *ago).min()?;
-        let heirs = voters.iter().filter(|(_, ago)| *ago <= latest + SILENCE).map(|(id, _)| *id);
-        let heirs = heirs.filter_map(|id| Some((id, has(id)?))).collect::<Vec<_>>();
-        let most = heirs.iter().map(|(_, index)| *index).max()?;
-        Some(heirs.into_iter().filter(|(_, index)| index + ON_ITS_WAY >= most).map(|(id, _)| id).collect())
     }
 }

@@ -74,8 +74,7 @@ impl DataDir {
     pub(crate) fn begin(&self, identity: &Identity, config: &Config) -> Result<Opened, DataDirError> {
         let ended = identity.form.as_ref().map_or(0, |form| form.instead_of);
         if ended != 0 && self.node().exists() {
-            let aside = self.folder.join(format!("ended-{}", ClusterId(ended.to_be_bytes())));
-            self.rename(&self.node(), &aside)?;
+            let aside = self.set_aside(&format!("ended-{}", ClusterId(ended.to_be_bytes())))?;
             info!(path = %aside.display(), "the data of the ended identity is kept there; it can be deleted");
         }
         let new = self.new_node();
@@ -85,6 +84,14 @@ impl DataDir {
         sync(&new).map_err(DataDirError::io(&new, "sync"))?;
         self.rename(&new, &self.node())?;
         self.open(config)
+    }
+
+    /// Moves the node's files to the subdirectory `name` and returns its path. The data directory then
+    /// holds no node. The log must be closed.
+    pub(crate) fn set_aside(&self, name: &str) -> Result<PathBuf, DataDirError> {
+        let aside = self.folder.join(name);
+        self.rename(&self.node(), &aside)?;
+        Ok(aside)
     }
 
     /// Forgets a node that has promised nothing to anybody.

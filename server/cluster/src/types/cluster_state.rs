@@ -1,10 +1,12 @@
 //! Where this process stands in its cluster, as the rest of the server sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use ticketing_engine::Epoch;
 use ticketing_peer::ClusterId;
+
+use crate::types::degradation::Degradation;
 
 /// Number of a node. It belongs to one process and is never used again: a process
 /// that comes back without its memory comes back under another one.
@@ -77,6 +79,10 @@ pub struct ClusterState {
     pub releases: BTreeMap<NodeId, String>,
     /// The admin address of each other node that has told it.
     pub admins: BTreeMap<NodeId, SocketAddr>,
+    /// The ways in which this node is degraded at the moment.
+    pub degraded: BTreeSet<Degradation>,
+    /// How many log regressions this process has detected, in its own log or in a follower's.
+    pub log_regressions: u64,
 }
 
 impl ClusterState {

@@ -4,6 +4,7 @@
 pub(crate) mod calls;
 pub(crate) mod cluster_state;
 pub(crate) mod config;
+pub(crate) mod degradation;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
 pub(crate) mod lease_age;

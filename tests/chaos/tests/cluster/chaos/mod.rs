@@ -2,6 +2,8 @@
 //!
 //! `TICKETING_CHAOS_ROUNDS` makes tests that repeat a fault repeat it so often; see the README.
 
+mod admin;
+mod alerts;
 mod client;
 mod clock;
 mod crowds;
@@ -9,14 +11,17 @@ mod dev;
 mod disks;
 mod distance;
 mod durable;
+mod exhaustion;
 mod handover;
 mod inputs;
 mod isolated;
 mod leader;
 mod leases;
+mod maintenance;
 mod matrix;
 mod partitions;
 mod queues;
+mod recovery;
 mod replacements;
 mod rotation;
 mod routes;

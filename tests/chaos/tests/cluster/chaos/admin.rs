@@ -1,0 +1,1 @@
+//! Admin mutations and reads under faults.

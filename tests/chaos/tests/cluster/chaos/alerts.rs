@@ -1,0 +1,1 @@
+//! Each shipped alert, against the failure that it names.

@@ -1,0 +1,1 @@
+//! Clients that use up descriptors or memory.

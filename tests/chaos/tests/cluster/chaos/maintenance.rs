@@ -1,0 +1,1 @@
+//! Planned operations cause no client errors.

@@ -1,0 +1,1 @@
+//! Nodes restored from old copies, and disaster recovery.
