@@ -68,6 +68,8 @@ pub(crate) enum ConnectionError {
     Overdue,
     #[error("it says that {0} leads")]
     Elsewhere(Box<str>, #[source] NoWay),
+    #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
+    NoLeader,
     #[error("nobody names that server any more")]
     Retired,
     #[error("the broker was closed")]
@@ -163,6 +165,7 @@ impl ConnectionError {
             | Self::Stuck
             | Self::Overdue
             | Self::Elsewhere(..)
+            | Self::NoLeader
             | Self::Retired
             | Self::Stopped
             | Self::RuntimeGone => None,

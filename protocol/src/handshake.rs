@@ -26,6 +26,12 @@ const WORD: &str = "TICKETING/1";
 /// The fields of a server that shows operators who its clients are.
 const WANTS_INTRODUCTIONS: &str = ";names=1;own=1";
 
+/// The field of a cluster node that wants its leader notices acknowledged.
+const WANTS_ACKS: &str = ";ack=1";
+
+/// A client acknowledges an `L` frame by cancelling owner 0 on this key, which changes nothing.
+pub const ACK_KEY: &str = "L";
+
 /// Length of the base64url text of a SHA-256 digest.
 const DIGEST_CHARS: usize = 43;
 
@@ -114,6 +120,7 @@ impl<'a> Greeting<'a> {
 
     /// The same, of a server that speaks these extensions, whatever [`extension`](Self::extension)
     /// says, that names its [run](run()) if it serves alone, and that wants an [`Introduction`] or not.
+    /// A cluster node that wants one also [wants acknowledgements](wants_acks).
     pub fn encode_offering(
         &self,
         extensions: Extensions,
@@ -134,6 +141,10 @@ impl<'a> Greeting<'a> {
         line += extensions.fields();
         if wants_introductions {
             line += WANTS_INTRODUCTIONS;
+            // Only a cluster transfers leadership, and only extension 2 carries waiters across.
+            if self.node.is_some() && run.is_none() && extensions.has(Extensions::PLACES) {
+                line += WANTS_ACKS;
+            }
         }
         if let Some(address) = self.own_address {
             let room = MAX_GREETING_BYTES.saturating_sub(line.len() + ";self=".len() + 1 + self.nonce.len());
@@ -214,6 +225,20 @@ pub fn offered(greeting: &[u8]) -> Extensions {
 #[must_use]
 pub fn run(greeting: &[u8]) -> Option<u32> {
     fields(greeting).find_map(|field| field.strip_prefix(b"run=")).and_then(hexadecimal)
+}
+
+/// Whether a greeting, without its LF, asks the client to acknowledge each `L` frame. Such a server
+/// announces a leadership transfer in advance, and sends an `L` as soon as it becomes the leader.
+///
+/// ```
+/// use ticketing_protocol::handshake::wants_acks;
+/// assert!(wants_acks(b"TICKETING/1;node=3;ext=1;ext=2;ack=1 aB3dEf_g"));
+/// assert!(!wants_acks(b"TICKETING/1;node=3;ext=1;ext=2 aB3dEf_g"));
+/// assert!(!wants_acks(b"TICKETING/1;node=3;ack=1 aB3dEf_g"), "it requires extension 2");
+/// ```
+#[must_use]
+pub fn wants_acks(greeting: &[u8]) -> bool {
+    offered(greeting).has(Extensions::PLACES) && fields(greeting).any(|field| field == b"ack=1")
 }
 
 fn hexadecimal(value: &[u8]) -> Option<u32> {

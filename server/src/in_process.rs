@@ -123,6 +123,7 @@ fn serve(
         status: shared.status.clone(),
         last_epoch: None,
         places: PlaceWriter::default(),
+        handover: shared.handover(),
         // Nobody tells of them.
         expired: mpsc::channel(1).0,
         interceptor: (),

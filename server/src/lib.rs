@@ -55,6 +55,7 @@ mod engine;
 #[cfg(feature = "full")]
 mod expired_leases;
 mod files;
+mod handover;
 mod in_process;
 #[cfg(feature = "full")]
 mod mode;

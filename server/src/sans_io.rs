@@ -55,6 +55,7 @@ impl Core {
             status: shared.status.clone(),
             last_epoch: None,
             places: PlaceWriter::default(),
+            handover: shared.handover(),
             expired: mpsc::channel(1).0,
             interceptor,
         };

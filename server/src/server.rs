@@ -120,6 +120,7 @@ impl Server {
             status: shared.status.clone(),
             last_epoch: None,
             places: PlaceWriter::default(),
+            handover: shared.handover(),
             expired,
             interceptor: (),
         };

@@ -14,6 +14,7 @@ use crate::clock::Clock;
 use crate::config::{Config, Limits};
 use crate::counters::Counters;
 use crate::credentials::Credentials;
+use crate::handover::{Handover, Senders};
 use crate::phase::Phase;
 use crate::status::Status;
 
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) offered: Extensions,
     /// Tells a server that serves alone from every other one.
     pub(crate) run: Option<u32>,
+    pub(crate) senders: Senders,
 }
 
 /// What its settings allow a server to speak.
@@ -76,8 +78,14 @@ impl Shared {
             refusals: RefusalLog::default(),
             offered: offered(config),
             run,
+            senders: Senders::default(),
         };
         (shared, inbox)
+    }
+
+    /// The driver's part of leadership transfers.
+    pub(crate) fn handover(&self) -> Handover {
+        Handover::new(self.senders.clone())
     }
 
     /// A number that no connection had before.

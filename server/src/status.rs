@@ -21,6 +21,8 @@ pub(crate) struct Status {
 pub(crate) enum Leader {
     /// This server.
     Local,
+    /// This server, which is transferring leadership to the node at `host:port`.
+    Leaving(Arc<str>),
     /// Another one, at `host:port`.
     Remote(Arc<str>),
     Unknown,
@@ -30,7 +32,7 @@ impl Leader {
     /// As a frame names it to a client that knows this server as `own`.
     pub(crate) fn address<'a>(&'a self, own: &'a str) -> &'a str {
         match self {
-            Self::Local => own,
+            Self::Local | Self::Leaving(_) => own,
             Self::Remote(address) => address,
             Self::Unknown => "",
         }

@@ -93,6 +93,9 @@ impl<S: Socket> Driver<S> {
     ) -> Result<Option<Self>, ConnectionError> {
         let now = shared.now();
         let mut session = Session::new(now, handle.greeted.extensions);
+        if handle.greeted.wants_acks {
+            session.acknowledge_notices();
+        }
         session.read(now, first)?;
         let Some(leadership) = shared.directory.opened(&handle, session.take_notice()) else {
             return Ok(None);

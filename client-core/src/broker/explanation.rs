@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::connection::Connection;
-use super::leader::{has_address, leads, votes};
+use super::leader::{awaits_election, has_address, leads, votes};
 use crate::connection_error::{At, ConnectionError, NoWay};
 use crate::error_kind::ErrorKind;
 
@@ -23,7 +23,11 @@ pub(super) fn explanation(
 ) -> Option<Arc<At<ConnectionError>>> {
     let mend = || connections.iter().find(|connection| configuration(connection).is_some());
     let mend = || mend().and_then(|connection| connection.error.clone());
-    elsewhere(connections, only_configured).or_else(mend).or_else(|| last.cloned())
+    let election = || {
+        let address = Arc::clone(&connections.iter().find(|connection| awaits_election(connection))?.address);
+        Some(Arc::new(At { address, what: ConnectionError::NoLeader }))
+    };
+    elsewhere(connections, only_configured).or_else(election).or_else(mend).or_else(|| last.cloned())
 }
 
 /// Sessions are open, and name a leader with which there is none.

@@ -88,7 +88,9 @@ async fn drain(shared: &Shared) {
 /// will in a moment, and take the releases.
 fn is_between_leaders(shared: &Shared) -> bool {
     let route = shared.directory.route();
-    let elsewhere = |error: &Arc<At<ConnectionError>>| matches!(error.what, ConnectionError::Elsewhere(..));
+    let elsewhere = |error: &Arc<At<ConnectionError>>| {
+        matches!(error.what, ConnectionError::Elsewhere(..) | ConnectionError::NoLeader)
+    };
     route.pick(0).is_none() && route.error.as_ref().is_some_and(elsewhere)
 }
 

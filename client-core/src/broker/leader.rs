@@ -71,6 +71,17 @@ pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Opti
     Some(named == name(connection) && leader(connections) == Some(named))
 }
 
+/// Whether the server of an open session knows no leader, and will send a notice when it does. Until then
+/// it would reject an acquire with `Busy`, which the client must not retry.
+pub(super) fn awaits_election(connection: &Connection) -> bool {
+    let names_nobody = |(notice, _): &(LeaderNotice, u64)| {
+        let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
+        named.is_empty()
+    };
+    connection.handle.as_ref().is_some_and(|handle| handle.greeted.wants_acks)
+        && connection.notice.as_ref().is_some_and(names_nobody)
+}
+
 /// What the notices of all are for one session.
 pub(super) fn leadership(connections: &[Connection], connection: &Connection) -> Leadership {
     if leads(connections, connection) == Some(false) {
@@ -86,13 +97,14 @@ pub(super) fn leadership(connections: &[Connection], connection: &Connection) ->
 /// The sessions that requests go to, and whether they are known to lead.
 ///
 /// First those with the leader. Then the one that was named last, then all of
-/// which nothing is known.
+/// which nothing is known, except those that [await an election](awaits_election).
 pub(super) fn candidates(
     connections: &[Connection],
     last_named: Option<&str>,
 ) -> (Vec<Arc<SessionHandle>>, bool) {
     let with = |wanted: Option<bool>, is_fit: &dyn Fn(&Connection) -> bool| {
         let fit = connections.iter().filter(|one| is_fit(one) && leads(connections, one) == wanted);
+        let fit = fit.filter(|one| !awaits_election(one));
         fit.filter_map(|connection| connection.handle.clone()).collect::<Vec<_>>()
     };
     let leading = with(Some(true), &|_| true);

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use ticketing_inputs::invisible;
 use ticketing_protocol::Extensions;
-use ticketing_protocol::handshake::{Domain, Greeting, Introduction, encode_response_wanting, offered, run};
+use ticketing_protocol::handshake::{
+    Domain, Greeting, Introduction, encode_response_wanting, offered, run, wants_acks,
+};
 use ticketing_protocol::limits::{FIRST_FRAME_PATIENCE, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -25,6 +27,8 @@ pub(crate) struct Greeted {
     pub(crate) own_address: Option<Box<str>>,
     /// Those that both ends speak.
     pub(crate) extensions: Extensions,
+    /// It wants each leader notice acknowledged, and sends one as soon as it becomes the leader.
+    pub(crate) wants_acks: bool,
 }
 
 /// Proves the secret to the server. Gives back what the server said of itself,
@@ -53,6 +57,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         own_address: greeting.own_address.map(Into::into),
         run: run(line),
         extensions: offered(line),
+        wants_acks: wants_acks(line),
     };
     if let Some(expected) = expected
         && greeted.domain != Some(expected)

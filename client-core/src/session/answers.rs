@@ -5,6 +5,7 @@ use ticketing_protocol::{ServerFrame, ServerMessage};
 use super::book::Book;
 use super::leadership::{LeaderNotice, TurnedAway};
 use super::ledger::{Cut, Sent, State};
+use super::outbox::Entry;
 use super::request::{Bond, Fate, Kind, Reply, Request, Why};
 use crate::connection_error::ConnectionError;
 
@@ -77,6 +78,9 @@ impl<R: Reply> Book<R> {
             }
             ServerFrame::Leader { address } => {
                 self.notice = Some(LeaderNotice::Leader(address.into()));
+                if self.acknowledges {
+                    self.outbox.push(Entry::Ack);
+                }
                 Ok(())
             }
             ServerFrame::Error { reason } => Err(ConnectionError::refused(reason)),

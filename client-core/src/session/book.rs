@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ticketing_protocol::handshake::ACK_KEY;
 use ticketing_protocol::{ClientFrame, Key};
 use ticketing_timers::Timers;
 
@@ -35,6 +36,8 @@ pub(super) struct Book<R> {
     pub(super) closing: bool,
     /// The last notice that nobody has taken yet.
     pub(super) notice: Option<LeaderNotice>,
+    /// Whether each `L` is acknowledged.
+    pub(super) acknowledges: bool,
     /// Whether the last frame of this read was a `B`.
     pub(super) after_busy: bool,
     pub(super) turned_away: TurnedAway,
@@ -45,13 +48,19 @@ pub(super) fn encode<R>(ledger: &Ledger<R>, entry: Entry, now: u64, out: &mut Ve
     let (index, serial) = match entry {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => (index, serial),
         Entry::KeepAlive => return out.push(b'\n'),
+        Entry::Ack => {
+            if let Ok(key) = Key::new(ACK_KEY) {
+                ClientFrame::Cancel { owner: 0, key }.encode(out);
+            }
+            return;
+        }
     };
     let Some(slot) = ledger.get(index).filter(|slot| slot.serial == serial) else { return };
     // The key was checked where it came in.
     let Ok(key) = Key::new(&slot.request.key) else { return };
     match (entry, slot.request.bond()) {
         (Entry::Cancel { .. }, Bond::Owner(owner)) => ClientFrame::Cancel { owner, key }.encode(out),
-        (Entry::Cancel { .. } | Entry::KeepAlive, _) => {}
+        (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack, _) => {}
         (Entry::Request { .. }, _) => slot.request.message(key, now).encode(out),
     }
 }
@@ -80,7 +89,7 @@ impl<R: Reply> Book<R> {
                 let slot = self.ledger.get(index).filter(|slot| slot.is_acquire())?;
                 Some((place, Arc::clone(&slot.request.key)))
             }
-            Entry::Request { .. } | Entry::Cancel { .. } | Entry::KeepAlive => None,
+            Entry::Request { .. } | Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack => None,
         })
     }
 
@@ -211,6 +220,6 @@ fn is_live<R>(ledger: &Ledger<R>, entry: Entry) -> bool {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => {
             ledger.get(index).is_some_and(|slot| slot.serial == serial)
         }
-        Entry::KeepAlive => true,
+        Entry::KeepAlive | Entry::Ack => true,
     }
 }

@@ -52,10 +52,17 @@ impl<R: Reply> Session<R> {
             offered_at: now,
             closing: false,
             notice: None,
+            acknowledges: false,
             after_busy: false,
             turned_away: TurnedAway::default(),
         };
         Self { decoder: Decoder::with(extensions), book }
+    }
+
+    /// Acknowledges each `L` from now on. The caller must [`learn`](Self::learn) from a notice before it
+    /// transmits again: the acknowledgement guarantees that no acquire follows one that names another leader.
+    pub(crate) const fn acknowledge_notices(&mut self) {
+        self.book.acknowledges = true;
     }
 
     /// Takes a request in. Nothing is sent before [`Session::transmit`].

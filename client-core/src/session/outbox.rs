@@ -23,6 +23,8 @@ pub(super) enum Entry {
     Cancel { index: usize, serial: u64 },
     /// An empty frame.
     KeepAlive,
+    /// The acknowledgement of a leader notice.
+    Ack,
 }
 
 #[derive(Debug, Default)]

@@ -27,6 +27,7 @@ use crate::types::calls::{Form, Hello};
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::config::Config;
 use crate::types::degradation::Degradation;
+use crate::types::handover::Handover;
 use crate::types::raft::{Member, NodeId};
 use crate::types::slots::Slot;
 
@@ -69,8 +70,7 @@ pub(crate) struct Running {
     pub(crate) form: Option<Form>,
     /// The epoch that was abandoned because a batch of it was refused.
     pub(crate) abandoned: watch::Sender<Option<Epoch>>,
-    /// Whether another node is about to lead in place of this one.
-    pub(crate) gives_way: watch::Sender<bool>,
+    pub(crate) handover: Handover,
     /// Until when which slot may go to a new process although the old one lives.
     pub(crate) takeover: Mutex<Option<(u8, Instant)>>,
     /// Somebody asked for a slot.

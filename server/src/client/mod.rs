@@ -32,6 +32,7 @@ pub(crate) mod input;
 pub(crate) mod listener;
 pub(crate) mod liveness;
 pub(crate) mod mailbox;
+pub(crate) mod notices;
 pub(crate) mod output;
 pub(crate) mod refusals;
 pub(crate) mod requests;

@@ -13,22 +13,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use ticketing_protocol::handshake::Domain;
+use ticketing_protocol::Reason;
 use ticketing_protocol::limits::PENDING_KEEP_ALIVE;
-use ticketing_protocol::{Reason, ServerFrame};
 use tokio::io::ReadBuf;
-use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use crate::client::closing::{Ending, LINGER, lingering_close};
 use crate::client::input::Input;
 use crate::client::liveness::Liveness;
 use crate::client::mailbox::{Mailbox, Message, State};
+use crate::client::notices::{Change, Notices};
 use crate::client::output::{Output, Transport};
 use crate::client::requests::Owed;
 use crate::client::scratch::SCRATCH;
 use crate::shared::Shared;
-use crate::status::{Leader, Status};
 
 /// How long a client may leave too much output unread before it is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +40,7 @@ pub(crate) struct Session<S> {
     stream: S,
     mailbox: Arc<Mailbox>,
     shared: Arc<Shared>,
-    announced: Announced,
+    notices: Notices,
     input: Input,
     output: Output,
     paused: Paused,
@@ -52,16 +50,6 @@ pub(crate) struct Session<S> {
     liveness: Liveness,
     stage: Stage,
     alarm: Option<Pin<Box<Sleep>>>,
-}
-
-/// What the client was told about this server.
-struct Announced {
-    changes: watch::Receiver<Status>,
-    /// The fencing domain of the greeting.
-    domain: Option<Domain>,
-    leader: Leader,
-    /// The address at which the client knows this server.
-    own_address: Box<str>,
 }
 
 /// Why the client is not read on for now.
@@ -111,16 +99,15 @@ impl<S: Transport> Session<S> {
     /// A session that begins now, of a client that knows this server as
     /// `own_address`: its first frame tells who leads.
     pub(crate) fn new(stream: S, mailbox: Arc<Mailbox>, shared: Arc<Shared>, own_address: String) -> Self {
-        let mut changes = shared.status.subscribe();
-        let Status { domain, leader, .. } = changes.borrow_and_update().clone();
+        let notices = Notices::new(&shared, mailbox.extensions(), own_address);
         let mut output = Output::default();
-        output.say(ServerFrame::Leader { address: leader.address(&own_address) });
+        output.say(notices.frame());
         Self {
             stream,
             input: Input::new(mailbox.extensions()),
             mailbox,
             shared,
-            announced: Announced { changes, domain, leader, own_address: own_address.into() },
+            notices,
             output,
             paused: Paused::default(),
             quiet_since: Instant::now(),
@@ -138,7 +125,7 @@ impl<S: Transport> Session<S> {
         let mut stopping = pin!(stopping);
         let ending = loop {
             let step = {
-                let mut changes = self.announced.changes.clone();
+                let mut changes = self.notices.changes.clone();
                 let mut changed = pin!(changes.changed());
                 poll_fn(|cx| match self.poll(cx, stopping.as_mut()) {
                     Poll::Pending => changed.as_mut().poll(cx).map(|_| Step::Announce),
@@ -159,20 +146,19 @@ impl<S: Transport> Session<S> {
 
     /// Tells the client what has changed.
     fn announce(&mut self) {
-        let Announced { changes, domain, leader, own_address } = &mut self.announced;
-        let now = changes.borrow_and_update().clone();
-        if now.domain != *domain {
-            return self.drain(Ending::Because(Reason::NotActive));
-        }
-        if now.leader != *leader {
-            *leader = now.leader;
-            self.output.say(ServerFrame::Leader { address: leader.address(own_address) });
+        match self.notices.update(&self.shared, Instant::now()) {
+            Change::None => {}
+            Change::Leader => self.output.say(self.notices.frame()),
+            Change::Domain => self.drain(Ending::Because(Reason::NotActive)),
         }
     }
 
     /// Gives what was read to the driver; false: there is no driver any more.
     async fn hand_over(&mut self) -> bool {
         let requests = mem::take(&mut self.input.requests);
+        if self.notices.take_acks(&requests) {
+            return true;
+        }
         self.shared.counters.requests.add(requests.len() as u64);
         let before = self.mailbox.hand_over(requests.owed());
         if before == Owed::default() {
@@ -317,6 +303,11 @@ impl<S: Transport> Session<S> {
             {
                 return Poll::Ready(Step::Finish(ending));
             }
+            if !state.busy
+                && let Some(deadline) = self.notices.release_sender(now)
+            {
+                due(deadline);
+            }
             if let Some(since) = self.paused.output_since
                 && due(since.max(self.quiet_since) + STALL_TIMEOUT)
             {
@@ -363,6 +354,7 @@ impl<S: Transport> Session<S> {
 
     /// Tells the driver, lets the last bytes leave, and gives back what never left.
     async fn finish(&mut self, ending: Ending) {
+        self.notices.stop_sending();
         self.mailbox.close(self.output.frames());
         if self.mailbox.keeper().is_none() {
             // Without a driver the server itself is ending.

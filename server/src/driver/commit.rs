@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::driver::timings::Timings;
+use crate::handover::Backlog;
 
 /// Batches that wait for a majority at a time. While they do, what arrives gathers
 /// for the next one: fewer and larger batches are worth more than many in flight.
@@ -43,6 +44,9 @@ pub trait Log: Debug + Send + Sync + 'static {
 
     /// See [`Cluster::abandon_epoch`].
     fn abandon_epoch(&self, epoch: Epoch);
+
+    /// See [`Cluster::drained`].
+    fn drained(&self) {}
 }
 
 #[cfg(feature = "full")]
@@ -67,6 +71,10 @@ impl Log for Cluster {
 
     fn abandon_epoch(&self, epoch: Epoch) {
         self.abandon_epoch(epoch);
+    }
+
+    fn drained(&self) {
+        self.drained();
     }
 }
 
@@ -155,6 +163,12 @@ impl<L: Log> Proposals<L> {
     /// Whether another batch may be proposed.
     pub(crate) fn has_room(&self) -> bool {
         self.in_flight.len() < IN_FLIGHT
+    }
+
+    /// The batches in flight, plus one for what may have been decided since the window filled.
+    pub(crate) fn backlog(&self) -> Option<Backlog> {
+        let (&(_, oldest, _), &(_, newest, _)) = self.in_flight.front().zip(self.in_flight.back())?;
+        Some(Backlog { oldest, newest: newest + Seq::from(!self.has_room()) })
     }
 
     pub(crate) async fn propose(&mut self, epoch: Epoch, batch: &Batch, timings: &Arc<Timings>) {

@@ -30,6 +30,7 @@ use crate::driver::grants::Grants;
 use crate::driver::interceptor::Interceptor;
 use crate::driver::leadership::Leadership;
 use crate::driver::timings::{Timings, TimingsSnapshot};
+use crate::handover::Handover;
 use crate::status::{Leader, Status};
 
 /// Requests after which a turn ends, so that the first answers do not wait for the last request.
@@ -44,6 +45,9 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// Between two looks at who waits: each place is in the log after two of them.
 const PLACES_PAUSE: Nanos = 50_000_000;
+
+/// Between two checks whether clients have stopped sending, during a leadership transfer.
+const HANDOVER_POLL: Duration = Duration::from_millis(1);
 
 /// What the driver last said about itself.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,6 +99,7 @@ pub(crate) struct Driver<L, I> {
     /// The last leadership epoch of this node, and in which cluster.
     pub(crate) last_epoch: Option<(ClusterId, Epoch)>,
     pub(crate) places: PlaceWriter,
+    pub(crate) handover: Handover,
     /// To whoever logs them, if there is time for that.
     pub(crate) expired: mpsc::Sender<ExpiredLease>,
     pub(crate) interceptor: I,
@@ -170,6 +175,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             Some(deadline) => until_due.min(deadline.saturating_duration_since(Instant::now())),
             None => until_due,
         };
+        let until_due = if self.handover.awaits_clients() { until_due.min(HANDOVER_POLL) } else { until_due };
         if until_due.is_zero() {
             // Sessions get to write between two turns; what they bring stands behind what waits already.
             yield_now().await;
@@ -210,6 +216,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 self.handle(now, Input::Renewals(state.reads_places()));
                 (self.places.may_write, self.places.at_once) = (state.reads_places(), state.gives_way);
                 self.publish_status(&state);
+                self.handover.set_active(state.gives_way);
                 let leader = state.leader.as_ref().map(|leader| leader.node);
                 self.published.update(|report| report.leadership.saw(now, leader));
             }
@@ -244,7 +251,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         let is_active = state.stage == Stage::Member && !state.in_grace;
         let domain = state.identity.filter(|_| is_active).map(|identity| Domain(identity.0));
         let leader = match &state.leader {
-            _ if self.decider.epoch().is_some() => Leader::Local,
+            _ if self.decider.epoch().is_some() => match &state.successor {
+                Some(successor) => Leader::Leaving(successor.client.as_str().into()),
+                None => Leader::Local,
+            },
             Some(leader) if state.node != Some(leader.node) => Leader::Remote(leader.client.as_str().into()),
             // A leader whose epoch has not begun yet.
             Some(_) | None => Leader::Unknown,
@@ -266,6 +276,11 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         self.decide(now, work);
         self.commit_decisions(now, work).await;
         self.give_answers(now, work);
+        if let Commit::Log(proposals) = &self.commit
+            && self.handover.advance(proposals.backlog())
+        {
+            proposals.log.drained();
+        }
         for lease in self.decider.take_expired() {
             // The metric counts all of them.
             let _ = self.expired.try_send(lease);
@@ -405,7 +420,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             _ if self.decider.epoch().is_some() => None,
             // It has just lost its leadership and does not know to whom.
             Leader::Local | Leader::Unknown => Some(""),
-            Leader::Remote(address) => Some(&**address),
+            Leader::Remote(address) | Leader::Leaving(address) => Some(&**address),
         };
         // Answers of one connection come in a row more often than not.
         let (mut open, mut keeper): (Option<(ConnId, Answers<'_>)>, _) = (None, None);

@@ -78,6 +78,7 @@ fn driver(clock: Clock) -> (mpsc::Sender<Message>, Driver<Cluster, Checked>) {
         }),
         last_epoch: None,
         places: PlaceWriter::default(),
+        handover: Handover::default(),
         expired: mpsc::channel(1).0,
         interceptor: Checked,
     };

@@ -17,6 +17,7 @@ use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::network::Network;
 use crate::transport::peers::Peers;
 use crate::types::cluster_state::{ClusterState, Stage};
+use crate::types::handover::Handover;
 
 /// Becomes a node. What must not be forgotten of that is on disk before it takes part.
 pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Result<Arc<Running>, String> {
@@ -70,7 +71,7 @@ pub(crate) async fn start_node(
         peers,
         form,
         abandoned: watch::Sender::new(None),
-        gives_way: watch::Sender::new(false),
+        handover: Handover::default(),
         takeover: Mutex::new(None),
         replacement_admitted: Notify::new(),
         superseded,

@@ -8,14 +8,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::node::{Cluster, Inner, Running};
 use crate::types::raft::NodeId;
-
-/// So long the engine has to write to the log who waits, before another node leads.
-const TO_WRITE_PLACES: Duration = Duration::from_millis(100);
 
 /// Between two looks at the other nodes.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -45,35 +41,6 @@ impl Cluster {
 }
 
 impl Running {
-    pub(crate) fn leads(&self) -> bool {
-        self.raft.server_metrics().borrow_watched().current_leader == Some(self.node)
-    }
-
-    /// Hands leadership to whom `heir` names, as soon as it names one. Returns when this node does not
-    /// lead, or the time is over.
-    pub(crate) async fn hand_over(&self, time: Duration, heir: impl Fn() -> Option<NodeId>) {
-        let deadline = Instant::now() + time;
-        if self.leads() {
-            self.give_way().await;
-        }
-        while self.leads() && Instant::now() < deadline {
-            if let Some(heir) = heir() {
-                // It may refuse, because it is not there yet: then it is asked again.
-                let _ = self.raft.trigger().transfer_leader(heir).await;
-            }
-            let asked_again = Instant::now() + Duration::from_millis(50);
-            while self.leads() && Instant::now() < asked_again.min(deadline) {
-                sleep(Duration::from_millis(2)).await;
-            }
-        }
-    }
-
-    /// Has everybody's place written to the log, so that nobody loses it to the next leader.
-    pub(crate) async fn give_way(&self) {
-        self.gives_way.send_replace(true);
-        sleep(TO_WRITE_PLACES).await;
-    }
-
     /// Whether too few other nodes with a vote answer. A process that is only on its way back has
     /// none yet, and one that was just started may not even answer.
     async fn is_needed(&self, inner: &Inner) -> bool {

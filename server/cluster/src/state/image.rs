@@ -5,7 +5,7 @@ use openraft::type_config::alias::SnapshotOf;
 use serde::{Deserialize, Serialize};
 use ticketing_engine::{BadSnapshot, Broken, Effect, Epoch, Nanos, Progress, Replica, Table};
 
-use crate::state::registry::Registry;
+use crate::state::registry::{Registry, UnsupportedLevel};
 use crate::types::calls::{decode, encode};
 use crate::types::raft::{Applied, Command, Types};
 
@@ -21,8 +21,11 @@ pub(crate) struct Image {
 /// A snapshot, with what it is of.
 pub(crate) type FullSnapshot = SnapshotOf<Types, Image>;
 
-/// Version of a snapshot as bytes, its first one.
-const VERSION: u8 = 1;
+/// The first byte of a snapshot that earlier releases can read. It has no feature level.
+const WITHOUT_LEVEL: u8 = 1;
+
+/// The first byte of a snapshot whose second byte is the feature level.
+const VERSION: u8 = 2;
 
 /// What stands before the table.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,13 +42,24 @@ pub(crate) enum BadImage {
     #[error("the snapshot is cut short")]
     Short,
     #[error(
-        "the snapshot has version {0}, and this server reads only {VERSION}: it was written by a newer one"
+        "the snapshot has version {0}, and this server reads at most {VERSION}: it was written by a newer one"
     )]
     Version(u8),
     #[error("the snapshot's first part is damaged: {0}")]
     Head(String),
     #[error(transparent)]
     Table(#[from] BadSnapshot),
+    #[error(transparent)]
+    Level(#[from] UnsupportedLevel),
+}
+
+/// Why a log entry cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BadEntry {
+    #[error(transparent)]
+    Batch(#[from] Broken),
+    #[error(transparent)]
+    Level(#[from] UnsupportedLevel),
 }
 
 impl Image {
@@ -54,7 +68,10 @@ impl Image {
         let Progress { epoch, batches, first_token } = self.replica.progress();
         let epoch = epoch.map(|epoch| (epoch.term, epoch.run));
         let head = encode(&Head { registry: self.registry.clone(), epoch, batches, first_token });
-        let mut bytes = vec![VERSION];
+        let mut bytes = match self.registry.level() {
+            0 => vec![WITHOUT_LEVEL],
+            level => vec![VERSION, level],
+        };
         // A handful of replacements.
         bytes.extend(u32::try_from(head.len()).unwrap_or(u32::MAX).to_le_bytes());
         bytes.extend(head);
@@ -71,14 +88,17 @@ impl Image {
 
     /// From bytes that arrived at `now`.
     pub(crate) fn read(now: Nanos, hash_seed: [u64; 2], bytes: &[u8]) -> Result<Self, BadImage> {
-        let (&version, bytes) = bytes.split_first().ok_or(BadImage::Short)?;
-        if version != VERSION {
-            return Err(BadImage::Version(version));
-        }
+        let (level, bytes) = match bytes {
+            [WITHOUT_LEVEL, rest @ ..] => (0, rest),
+            [VERSION, level, rest @ ..] => (*level, rest),
+            [] | [VERSION] => return Err(BadImage::Short),
+            [version, ..] => return Err(BadImage::Version(*version)),
+        };
         let (head_len, bytes) = bytes.split_first_chunk().ok_or(BadImage::Short)?;
         let head_len = u32::from_le_bytes(*head_len) as usize;
         let (head, table) = bytes.split_at_checked(head_len).ok_or(BadImage::Short)?;
-        let Head { registry, epoch, batches, first_token } = decode(head).map_err(BadImage::Head)?;
+        let Head { mut registry, epoch, batches, first_token } = decode(head).map_err(BadImage::Head)?;
+        registry.raise_level(level)?;
         let epoch = epoch.map(|(term, run)| Epoch { term, run });
         let table = Table::read(now, hash_seed, table)?;
         let replica = Replica::restore(table, Progress { epoch, batches, first_token });
@@ -88,7 +108,12 @@ impl Image {
 
 impl Image {
     /// Does what an entry of the log says, as of `now`.
-    pub(crate) fn apply(&mut self, now: Nanos, entry_term: u64, command: Command) -> Result<Applied, Broken> {
+    pub(crate) fn apply(
+        &mut self,
+        now: Nanos,
+        entry_term: u64,
+        command: Command,
+    ) -> Result<Applied, BadEntry> {
         let done = match command {
             Command::Epoch { term, run, first_token } => {
                 self.replica.begin(entry_term, Epoch { term, run }, first_token)
@@ -101,6 +126,10 @@ impl Image {
             }
             Command::Admit { incarnation, member } => {
                 return Ok(Applied::Admitted(self.registry.admit(incarnation, member)));
+            }
+            Command::Level { level } => {
+                self.registry.raise_level(level)?;
+                true
             }
         };
         Ok(if done { Applied::Done } else { Applied::Skipped })
@@ -136,6 +165,27 @@ mod tests {
         assert_eq!(read.replica.progress(), image.replica.progress());
         assert_eq!(read.replica.table().hash(), image.replica.table().hash());
         assert_eq!(read.replica.table().get(b"k").unwrap().since, 97 * SECOND);
+    }
+
+    #[test]
+    fn the_feature_level_never_falls_and_survives_a_snapshot() {
+        let mut image = image();
+        assert_eq!(image.write(0)[0], 1, "earlier releases read a snapshot without a level");
+        for level in [3, 2, 0] {
+            image.apply(0, 4, Command::Level { level }).unwrap();
+            let restored = Image::read(0, [0; 2], &image.write(0)).unwrap();
+            assert_eq!(restored.registry.level(), 3);
+            assert_eq!(restored.registry, image.registry);
+        }
+    }
+
+    #[test]
+    fn a_level_of_a_newer_release_is_rejected() {
+        let mut image = image();
+        let error = image.apply(0, 4, Command::Level { level: 200 }).unwrap_err();
+        assert!(error.to_string().contains("upgrade this node"), "{error}");
+        let snapshot = [&[VERSION, 200], &image.write(0)[1..]].concat();
+        assert_eq!(Image::read(0, [0; 2], &snapshot).unwrap_err(), UnsupportedLevel(200).into());
     }
 
     #[test]

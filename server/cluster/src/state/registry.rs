@@ -1,17 +1,26 @@
-//! Which node was last given which of the slots, and the node ids that were
-//! given out. It is part of the replicated state.
+//! The replicated facts about the cluster itself: the latest node of each member, the node IDs issued so
+//! far, and the feature level.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::raft::{FIRST_LATER_ID, Member, NodeId};
+use crate::types::readers::Readers;
 
-/// The replacements and the next node id.
+/// A feature level that only a newer release supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the cluster is at feature level {0}, but this release supports at most {max}: upgrade this node", max = Readers::ALL)]
+pub(crate) struct UnsupportedLevel(pub(crate) u8);
+
+/// The replacements, the next node ID and the feature level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Registry {
     next_id: NodeId,
     replacements: BTreeMap<u8, Replacement>,
+    /// 0 until the log has set one. A snapshot stores it separately, so that its version 1 stays unchanged.
+    #[serde(skip)]
+    level: u8,
 }
 
 /// Who was the last to be given a slot.
@@ -24,11 +33,25 @@ pub(crate) struct Replacement {
 
 impl Default for Registry {
     fn default() -> Self {
-        Self { next_id: FIRST_LATER_ID, replacements: BTreeMap::new() }
+        Self { next_id: FIRST_LATER_ID, replacements: BTreeMap::new(), level: 0 }
     }
 }
 
 impl Registry {
+    /// The feature level that the log has set; 0: none.
+    pub(crate) const fn level(&self) -> u8 {
+        self.level
+    }
+
+    /// Raises the feature level. It never falls.
+    pub(crate) fn raise_level(&mut self, level: u8) -> Result<(), UnsupportedLevel> {
+        if level > Readers::ALL {
+            return Err(UnsupportedLevel(level));
+        }
+        self.level = self.level.max(level);
+        Ok(())
+    }
+
     /// Gives a process a slot and a node id; the same one if it has asked before.
     pub(crate) fn admit(&mut self, incarnation: u128, member: Member) -> NodeId {
         if let Some(replacement) = self.replacements.get(&member.slot)

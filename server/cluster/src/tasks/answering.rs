@@ -102,6 +102,7 @@ impl Handler for Conversation {
             | kind::JOIN
             | kind::REPLACE
             | kind::RECORDS
+            | kind::RAISE_LEVEL
             | kind::HAND_OVER => {
                 tokio::spawn(attend(Arc::clone(&self.inner), call));
             }
@@ -259,6 +260,7 @@ async fn answer(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
         kind::BEGIN => inner.begin_to_serve().await?,
         kind::REPLACE => inner.allow_takeover(decode(&call.body)?)?,
         kind::HAND_OVER => inner.hand_over_to(decode(&call.body)?).await?,
+        kind::RAISE_LEVEL => inner.raise_level().await?,
         kind::RECORDS => {
             return Ok(encode(&match inner.running() {
                 Some(running) => running.records(&call.body).await,

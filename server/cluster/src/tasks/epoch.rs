@@ -58,20 +58,21 @@ impl Running {
 pub(crate) async fn hold(inner: Arc<Inner>, running: Arc<Running>) {
     let mut metrics = running.raft.server_metrics();
     let mut abandoned = running.abandoned.subscribe();
-    let mut gives_way = running.gives_way.subscribe();
+    let mut successors = running.handover.successor.subscribe();
     loop {
+        // Read first: a transfer is withdrawn after it has succeeded, and must not look aborted.
+        let successor = *successors.borrow_and_update();
         let Observed { leads_in, leader, has_begun, votes } = running.observe();
         let given_up = *abandoned.borrow_and_update();
-        if leads_in.is_none() {
-            running.gives_way.send_if_modified(std::mem::take);
-        }
-        let is_giving_way = *gives_way.borrow_and_update();
+        let successor = successor.filter(|_| leads_in.is_some());
+        let successor =
+            successor.and_then(|node| Some(Leader { node, client: running.member(node)?.client }));
         inner.update_state(|state| {
             if has_begun && state.stage == Stage::Forming {
                 state.stage = Stage::Member;
             }
             state.leader = leader;
-            state.gives_way = is_giving_way;
+            (state.gives_way, state.successor) = (successor.is_some(), successor);
             state.votes = votes;
             state.in_grace = running.grace_left((inner.config.clock)()).is_some();
             if state.epoch.map(|epoch| epoch.term) != leads_in || state.epoch == given_up {
@@ -99,7 +100,7 @@ pub(crate) async fn hold(inner: Arc<Inner>, running: Arc<Running>) {
                     return;
                 }
             }
-            changed = gives_way.changed() => {
+            changed = successors.changed() => {
                 if changed.is_err() {
                     return;
                 }
@@ -127,7 +128,12 @@ async fn begin(inner: &Inner, running: &Running, term: u64) {
     } else {
         return;
     }
-    inner.update_state(|state| (state.epoch, state.in_grace) = (Some(epoch), false));
+    // The epoch's entry is applied, and with it every earlier change of the level.
+    let level = running.replicated_level();
+    inner.update_state(|state| {
+        (state.epoch, state.in_grace) = (Some(epoch), false);
+        state.records = state.records.max(level);
+    });
 }
 
 /// Whether this epoch has begun.

@@ -7,6 +7,7 @@ pub(crate) mod dead_leader;
 pub(crate) mod distance;
 pub(crate) mod epoch;
 pub(crate) mod grace;
+mod handover;
 mod proposal;
 pub(crate) mod quorum;
 mod reads;

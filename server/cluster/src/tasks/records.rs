@@ -1,5 +1,9 @@
-//! Finds out which records may be written: a new kind of them only when every node can read it, so that
-//! nodes of two releases are one cluster, and no operator wants to go back to the release before.
+//! Maintains the cluster's feature level, which decides the kinds of log records that may be written.
+//!
+//! The level is replicated state and never falls. The leader raises it once every member supports the new
+//! one: automatically in a new cluster, otherwise on `finish-upgrade`, because that ends rollback. Until the
+//! log has set a level, the cluster may contain earlier releases, and their gossiped flag applies (see
+//! [`Readers`]).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,137 +15,267 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use serde::de::DeserializeOwned;
 use ticketing_peer::{CallError, Peer};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use crate::node::{Cluster, Inner, Running};
+use crate::state::registry::Registry;
 use crate::storage::store::Write;
 use crate::types::calls::{decode, encode, kind};
-use crate::types::raft::{Member, NodeId};
+use crate::types::cluster_state::Stage;
+use crate::types::degradation::Degradation;
+use crate::types::raft::{Command, Member, NodeId};
 use crate::types::readers::Readers;
 
 /// The version of this build.
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// Between two looks, as long as a node lacks some.
+/// Between two polls of the members while an upgrade is unfinished.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two looks when all are the same: a node may be replaced by one of an earlier release.
-const QUIET_INTERVAL: Duration = Duration::from_secs(10);
+/// Between two polls otherwise: a member may restart with another release or admin address.
+const QUIET_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a member may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps what all nodes can read, and what may be written, in the cluster state, until it is dropped. On
-/// the way it learns the release and the admin address of each.
-///
-/// One that does not answer is taken at its last word. Should it come back with an earlier release, it
-/// stops at the first record that it cannot read, and says so.
-pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut readers = Readers::default();
-    readers.heard(running.node, Readers::ALL);
-    let mut releases = BTreeMap::from([(running.node, RELEASE.to_owned())]);
-    let mut admins = BTreeMap::new();
-    let mut is_told = false;
-    loop {
-        let members = members(&running);
-        let asked = members.iter().filter(|(node, _)| *node != running.node).map(|(node, member)| {
+/// A node that has just started may not know the level yet. That is not reported for this long.
+const STARTUP: Duration = Duration::from_secs(3);
+
+/// What the members have reported about themselves.
+#[derive(Default)]
+struct Reports {
+    levels: Readers,
+    /// A member has reported an earlier release at some point.
+    has_seen_older: bool,
+    releases: BTreeMap<NodeId, String>,
+    admins: BTreeMap<NodeId, SocketAddr>,
+}
+
+impl Reports {
+    /// Polls the members. The last report of an unreachable one stands.
+    async fn refresh(&mut self, inner: &Inner, running: &Running, members: &[(NodeId, Member)]) {
+        let others = members.iter().filter(|(node, _)| *node != running.node);
+        let polls = others.map(|(node, member)| async move {
             let peer = inner.anonymous_peers.anybody_at(&member.peer);
-            let running = &running;
-            async move {
-                let records = ask(running, &peer).await?;
-                let admin = detail::<Option<SocketAddr>>(&peer, kind::ADMIN).await.flatten();
-                Some((*node, records, detail(&peer, kind::RELEASE).await, admin))
-            }
+            let level = running.level_of(&peer).await?;
+            let admin = detail::<Option<SocketAddr>>(&peer, kind::ADMIN).await.flatten();
+            Some((*node, level, detail(&peer, kind::RELEASE).await, admin))
         });
-        for (node, (records, is_upgraded), release, admin) in join_all(asked).await.into_iter().flatten() {
-            readers.heard(node, records);
+        for (node, level, release, admin) in join_all(polls).await.into_iter().flatten() {
+            self.levels.heard(node, level);
+            self.has_seen_older |= level < Readers::ALL;
             match release {
-                Some(release) => releases.insert(node, release),
-                None => releases.remove(&node),
+                Some(release) => self.releases.insert(node, release),
+                None => self.releases.remove(&node),
             };
             match admin {
-                Some(admin) => admins.insert(node, admin),
-                None => admins.remove(&node),
+                Some(admin) => self.admins.insert(node, admin),
+                None => self.admins.remove(&node),
             };
-            if is_upgraded {
-                running.upgraded().await;
+        }
+        let is_member = |node: &NodeId| members.iter().any(|(member, _)| member == node);
+        self.releases.retain(|node, _| *node == running.node || is_member(node));
+        self.admins.retain(|node, _| is_member(node));
+    }
+
+    /// Publishes the levels and the reports in the cluster state.
+    fn publish(&self, inner: &Inner, running: &Running, members: &[(NodeId, Member)]) {
+        // The flag proves that every member supported renewals, so one that is down does not disable them.
+        // Founders set it without that proof, but all of them are up and can be polled.
+        let is_proven = running.is_upgraded() && !running.is_founding();
+        let assumed = if is_proven { Readers::RENEWALS } else { Readers::FIRST };
+        inner.update_state(|state| {
+            // Read under the lock of the state, so that a stale level never overwrites a newer one.
+            let level = running.replicated_level();
+            state.readable = self.levels.readable_assuming(nodes(members), assumed.max(level));
+            state.records = Readers::writable(state.readable, running.is_upgraded()).max(level);
+            state.releases.clone_from(&self.releases);
+            state.admins.clone_from(&self.admins);
+        });
+    }
+}
+
+/// Keeps the feature level, and the release and admin address of each member, in the cluster state. Runs
+/// until it is dropped.
+pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
+    let mut reports = Reports::default();
+    reports.levels.heard(running.node, Readers::ALL);
+    reports.releases.insert(running.node, RELEASE.to_owned());
+    if inner.config.slots.len() == 1 {
+        // A standalone server never logs a level, so that the previous release can still open its data.
+        return inner.update_state(|state| {
+            (state.readable, state.records) = (Readers::ALL, Readers::ALL);
+            state.releases = reports.releases;
+        });
+    }
+    let (started, mut has_suggested) = (Instant::now(), false);
+    let mut raft_changes = running.raft.server_metrics();
+    // The first poll may have to wait for a member that is down.
+    reports.publish(&inner, &running, &members(&running));
+    loop {
+        let members = members(&running);
+        reports.refresh(&inner, &running, &members).await;
+        let is_new = running.is_founding() && !reports.has_seen_older;
+        if is_new && reports.levels.readable(nodes(&members)) >= Readers::ALL {
+            // Only the leader succeeds, and it tries again after the next poll.
+            running.log_level().await;
+        }
+        reports.publish(&inner, &running, &members);
+
+        let (readable, level) = {
+            let state = inner.state.borrow();
+            (state.readable, state.records)
+        };
+        if inner.stage() == Stage::Member && started.elapsed() > STARTUP {
+            report_degradation(&inner, readable, level);
+            if level < readable && !std::mem::replace(&mut has_suggested, true) {
+                info!(
+                    level,
+                    supported = readable,
+                    "every member supports a higher feature level: `ticketing-server finish-upgrade` enables it \
+                     and ends rollback"
+                );
             }
         }
-        // A server alone has nobody to ask, and no membership when it begins.
-        let is_alone = inner.config.slots.len() == 1;
-        let all = members.iter().map(|(node, _)| *node);
-        let readable = if is_alone { Readers::ALL } else { readers.readable(all) };
-        let records = Readers::writable(readable, is_alone || running.is_upgraded());
-        let is_member = |node: &NodeId| members.iter().any(|(member, _)| member == node);
-        releases.retain(|node, _| *node == running.node || is_member(node));
-        admins.retain(|node, _| is_member(node));
-        inner.update_state(|state| {
-            (state.readable, state.records) = (readable, records);
-            state.releases.clone_from(&releases);
-            state.admins.clone_from(&admins);
-        });
-        if readable == Readers::ALL && records < Readers::ALL && !std::mem::replace(&mut is_told, true) {
-            info!(
-                "every node runs a release that can renew leases and keep queues; `ticketing-server finish-upgrade` \
-                 lets them, and ends the way back to the release before"
-            );
+        let is_settled = level == Readers::ALL && readable == level;
+        // A new leader or membership is worth a poll at once.
+        let pause = if is_settled { QUIET_INTERVAL } else { INTERVAL };
+        if let Ok(Err(_stopped)) = timeout(pause, raft_changes.changed()).await {
+            return;
         }
-        sleep(if records < Readers::ALL { INTERVAL } else { QUIET_INTERVAL }).await;
+    }
+}
+
+fn report_degradation(inner: &Inner, readable: u8, level: u8) {
+    let problem = if readable < level {
+        Some("a member does not support the cluster's feature level and cannot replicate: upgrade it")
+    } else if level >= Readers::RENEWALS {
+        None
+    } else {
+        Some(
+            "renewals and replicated queues are disabled: upgrade every member, then run `ticketing-server \
+             finish-upgrade`",
+        )
+    };
+    if inner.set_degraded(Degradation::FeaturesDisabled, problem.is_some()) {
+        match problem {
+            Some(problem) => warn!(level, supported = readable, "{problem}"),
+            None => info!(level, "renewals and replicated queues are enabled on every member"),
+        }
     }
 }
 
 impl Cluster {
-    /// Lets the nodes write what the release before this one cannot read: an operator does not want to go
-    /// back to it. When this returns, a majority knows, so that it is not forgotten with this node; the
-    /// others hear of it within seconds.
+    /// Raises the cluster's feature level to the highest that this release supports, which ends rollback to
+    /// an earlier release. Any node forwards this to the leader. On success, a quorum has committed the level.
     ///
     /// # Errors
-    /// In words: there is nothing to finish, a node runs an earlier release, or too few have answered.
+    /// A message for the operator: a member runs an earlier release or is unreachable, or there is no quorum.
     pub async fn finish_upgrade(&self) -> Result<(), String> {
         let running = self.0.running().ok_or("this process is in no cluster")?;
-        if self.0.state.borrow().readable < Readers::ALL {
-            return Err("not every node runs this release: upgrade all of them first (a node that has just \
-                        come counts after a second)"
-                .to_owned());
+        if self.0.config.slots.len() == 1 || running.replicated_level() >= Readers::ALL {
+            return Ok(());
         }
-        running.upgraded().await;
-        let members = members(&running);
-        let told = members.iter().map(async |(node, member)| {
-            let peer = self.0.anonymous_peers.anybody_at(&member.peer);
-            *node == running.node || ask(&running, &peer).await.is_some_and(|(_, is_upgraded)| is_upgraded)
-        });
-        let told = join_all(told).await.into_iter().filter(|&knows| knows).count();
-        if told <= members.len() / 2 {
-            let all = members.len();
-            return Err(format!(
-                "only {told} of {all} nodes know of it yet: say it again when more of them answer"
-            ));
+        // The leader checks this too, but one of an earlier release could not name the member.
+        running.check_members(&self.0).await?;
+        self.0.ask_leader(kind::RAISE_LEVEL, Vec::new(), async || self.0.raise_level().await).await
+    }
+}
+
+impl Inner {
+    /// The leader's part of [`Cluster::finish_upgrade`].
+    pub(crate) async fn raise_level(&self) -> Result<(), String> {
+        let running = self.running().ok_or("this process is in no cluster")?;
+        running.check_members(self).await?;
+        if !running.log_level().await {
+            return Err("a quorum has not confirmed the new feature level: run the command again".to_owned());
         }
+        self.update_state(|state| (state.readable, state.records) = (Readers::ALL, Readers::ALL));
         Ok(())
     }
 }
 
 impl Running {
-    pub(crate) fn is_upgraded(&self) -> bool {
-        self.is_upgraded.load(Ordering::Relaxed)
+    /// The feature level that the applied log has set; 0: none.
+    pub(crate) fn replicated_level(&self) -> u8 {
+        self.state_machine.registry(Registry::level)
     }
 
-    /// What this node answers to [`kind::RECORDS`], once it has taken in what the question says.
-    pub(crate) async fn records(&self, question: &[u8]) -> (u8, bool) {
-        if decode(question) == Ok(self.identity.0) {
-            self.upgraded().await;
+    /// Why the process at this address must not join: it could not read the log.
+    pub(crate) async fn objection_to(&self, inner: &Inner, member: &Member) -> Option<String> {
+        let supported = self.level_of(&inner.anonymous_peers.anybody_at(&member.peer)).await?;
+        let level = inner.state.borrow().records.max(self.replicated_level());
+        (supported < level).then(|| {
+            format!(
+                "the cluster is at feature level {level}, but this node supports at most {supported}: upgrade it"
+            )
+        })
+    }
+
+    /// The response to [`kind::RECORDS`].
+    pub(crate) async fn records(&self, request: &[u8]) -> (u8, bool) {
+        if decode(request) == Ok(self.identity.0) {
+            self.set_upgraded().await;
         }
         (Readers::ALL, self.is_upgraded())
     }
 
-    /// No node goes back to an earlier release.
-    async fn upgraded(&self) {
+    /// Whether this process took part in `init`. Only then is the grace known: it is not stored.
+    fn is_founding(&self) -> bool {
+        self.form.as_ref().is_some_and(|form| form.restart_grace_secs.is_some())
+    }
+
+    /// Commits the highest level, if this node is the leader. Returns whether that level is in force.
+    async fn log_level(&self) -> bool {
+        let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
+        self.replicated_level() >= Readers::ALL
+            || self.leads() && self.write(term, Command::Level { level: Readers::ALL }).await
+    }
+
+    /// Checks that every voter and learner supports the highest level now. An earlier report is not enough:
+    /// the member may be down for a rollback.
+    async fn check_members(&self, inner: &Inner) -> Result<(), String> {
+        let members = members(self);
+        let others = members.iter().filter(|(node, _)| *node != self.node);
+        let checks = others.map(|(_, member)| async move {
+            let name = inner.config.slots.get(member.slot).map_or("?", |slot| slot.name.as_str());
+            match self.level_of(&inner.anonymous_peers.anybody_at(&member.peer)).await {
+                Some(level) if level >= Readers::ALL => Ok(()),
+                Some(_) => Err(format!("not every node runs this release: upgrade {name} first")),
+                None => Err(format!(
+                    "cannot check the release of {name}, which is unreachable: start or replace it"
+                )),
+            }
+        });
+        join_all(checks).await.into_iter().collect()
+    }
+
+    /// The highest level that a peer supports; `None`: it does not respond. Also exchanges the gossiped flag.
+    async fn level_of(&self, peer: &Peer) -> Option<u8> {
+        let request = if self.is_upgraded() { encode(&self.identity.0) } else { Vec::new() };
+        let (level, is_upgraded) = match peer.call(kind::RECORDS, request, Instant::now() + TIMEOUT).await {
+            Ok(response) => decode(&response).ok()?,
+            // The first release does not know this call.
+            Err(CallError::Failed(_)) => (Readers::FIRST, false),
+            Err(_) => return None,
+        };
+        if is_upgraded {
+            self.set_upgraded().await;
+        }
+        Some(level)
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Ordering::Relaxed)
+    }
+
+    async fn set_upgraded(&self) {
         if !self.is_upgraded.swap(true, Ordering::Relaxed)
             && let Err(error) = self.log.write(Write::Upgraded).await
         {
-            // After a restart it hears of it again.
-            warn!(%error, "that the upgrade is finished could not be written down");
+            // After a restart, the other members gossip it again.
+            warn!(%error, "cannot store that the upgrade is finished");
         }
     }
 }
@@ -154,18 +288,11 @@ fn members(running: &Running) -> Vec<(NodeId, Member)> {
     nodes.map(|(node, member)| (*node, member.clone())).collect()
 }
 
-/// What it can read, and whether its upgrade is finished. `None`: it does not answer.
-async fn ask(running: &Running, peer: &Peer) -> Option<(u8, bool)> {
-    let known = if running.is_upgraded() { encode(&running.identity.0) } else { Vec::new() };
-    match peer.call(kind::RECORDS, known, Instant::now() + PATIENCE).await {
-        Ok(answer) => decode(&answer).ok(),
-        // It does not know the question.
-        Err(CallError::Failed(_)) => Some((Readers::FIRST, false)),
-        Err(_) => None,
-    }
+fn nodes(members: &[(NodeId, Member)]) -> impl Iterator<Item = NodeId> {
+    members.iter().map(|(node, _)| *node)
 }
 
-/// Something that it tells of itself. `None`: it does not answer, or does not know the question.
-async fn detail<T: DeserializeOwned>(peer: &Peer, question: u8) -> Option<T> {
-    decode(&peer.call(question, Vec::new(), Instant::now() + PATIENCE).await.ok()?).ok()
+/// A fact about a peer. `None`: it does not respond, or does not know the call.
+async fn detail<T: DeserializeOwned>(peer: &Peer, kind: u8) -> Option<T> {
+    decode(&peer.call(kind, Vec::new(), Instant::now() + TIMEOUT).await.ok()?).ok()
 }

@@ -98,6 +98,9 @@ impl Running {
                 "node {node} fills this place and was alive within the last second"
             ));
         }
+        if let Some(why) = self.objection_to(inner, &join.member).await {
+            return Joined::NotNow(why);
+        }
         let (told, outcome) = oneshot::channel();
         let report = Report::to(move |result| {
             let _ = told.send(result);
@@ -192,9 +195,7 @@ impl Running {
             // Whoever leads next gives the slot away.
             if let Some(heir) = self.best_heir() {
                 info!(name, heir, "this node is replaced, and hands leadership over before");
-                self.give_way().await;
-                // If the heir is not there yet, it is asked again.
-                let _ = self.raft.trigger().transfer_leader(heir).await;
+                self.hand_over(Duration::from_secs(3), || self.best_heir()).await;
             }
             return false;
         }

@@ -98,7 +98,6 @@ impl Inner {
         info!(node, "an operator moves the leadership");
         running.hand_over(TIME, heir).await;
         if running.leads() {
-            running.gives_way.send_replace(false);
             return Err(format!("no other node has begun to lead within {} s", TIME.as_secs()));
         }
         Ok(())

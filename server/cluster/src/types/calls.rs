@@ -30,6 +30,8 @@ pub(crate) mod kind {
     pub(crate) const RELEASE: u8 = 10;
     /// Where do operators reach you? An address, or nothing. To anybody.
     pub(crate) const ADMIN: u8 = 11;
+    /// Raise the feature level to the highest that this release supports. To the leader.
+    pub(crate) const RAISE_LEVEL: u8 = 32;
     /// Entries of the log.
     pub(crate) const APPEND: u8 = 16;
     /// Will you vote for me?

@@ -68,13 +68,14 @@ pub struct ClusterState {
     /// Set while this node may decide: everything that earlier leaders have left
     /// is applied here.
     pub epoch: Option<Epoch>,
-    /// What every node of the cluster can read in the log: 1 from the first release on, 2 with places
-    /// and renewals.
+    /// The highest feature level that every member supports; see [`Readers`](crate::Readers).
     pub readable: u8,
-    /// What may be written there: the same, but 1 as long as an operator may want to go back.
+    /// The feature level in force. It stays below `readable` until an operator finishes an upgrade.
     pub records: u8,
-    /// It leads, and is about to let another node lead.
+    /// This node is the leader and is transferring leadership to `successor`.
     pub gives_way: bool,
+    /// The target of that transfer.
+    pub successor: Option<Leader>,
     /// The release of each node that has told it.
     pub releases: BTreeMap<NodeId, String>,
     /// The admin address of each other node that has told it.

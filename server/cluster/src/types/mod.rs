@@ -5,6 +5,8 @@ pub(crate) mod calls;
 pub(crate) mod cluster_state;
 pub(crate) mod config;
 pub(crate) mod degradation;
+#[cfg(feature = "raft")]
+pub(crate) mod handover;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
 pub(crate) mod lease_age;

@@ -48,6 +48,8 @@ pub(crate) enum Command {
     Epoch { term: u64, run: u64, first_token: u64 },
     /// The process that calls itself `incarnation` gets a node id and this slot.
     Admit { incarnation: u128, member: Member },
+    /// The feature level is at least this from now on. Releases below level 3 cannot decode it.
+    Level { level: u8 },
 }
 
 /// What applying a command came to.
@@ -67,7 +69,7 @@ impl Command {
         size_of::<Self>()
             + match self {
                 Self::Batch { record, .. } => record.len(),
-                Self::Epoch { .. } => 0,
+                Self::Epoch { .. } | Self::Level { .. } => 0,
                 Self::Admit { member, .. } => member.peer.len() + member.client.len(),
             }
     }
@@ -81,6 +83,7 @@ impl fmt::Display for Command {
             }
             Self::Epoch { term, run, .. } => write!(f, "epoch {term}.{run} begins"),
             Self::Admit { member, .. } => write!(f, "a node is admitted to slot {}", member.slot),
+            Self::Level { level } => write!(f, "feature level {level}"),
         }
     }
 }
@@ -144,7 +147,7 @@ pub(crate) fn term(entry: &Entry) -> u64 {
 pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
     match &entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(*proposed_at),
-        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. })
+        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. } | Command::Level { .. })
         | EntryPayload::Membership(_)
         | EntryPayload::Blank => None,
     }
@@ -154,7 +157,7 @@ pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
 pub(crate) const fn proposed_at_mut(entry: &mut Entry) -> Option<&mut ProposedAt> {
     match &mut entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(proposed_at),
-        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. })
+        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. } | Command::Level { .. })
         | EntryPayload::Membership(_)
         | EntryPayload::Blank => None,
     }

@@ -1,39 +1,49 @@
-//! Which records the nodes of a cluster can read, and which may be written because of that.
+//! Feature levels: which log records the members of a cluster support, and which may be written.
 
 use std::collections::BTreeMap;
 
 use crate::types::cluster_state::NodeId;
 
-/// The records that each node of a cluster has said it can read, as one of them has heard.
+/// The highest feature level that each member has reported.
 ///
-/// A number stands for all that were known when it was the latest: 1 for those of the first release,
-/// [`Readers::ALL`] for those of this one.
+/// | Level | Adds | Enabled by |
+/// |---|---|---|
+/// | 1 | grants, releases and expiries | |
+/// | 2 | renewals and replicated queues | a flag that the members gossip and store |
+/// | 3 | the level itself is replicated | a log entry |
 #[derive(Clone, Debug, Default)]
 pub struct Readers(BTreeMap<NodeId, u8>);
 
 impl Readers {
-    /// Those that this build reads.
-    pub const ALL: u8 = 2;
-
-    /// Those of a node that was never heard of.
+    /// The highest level that this build supports.
+    pub const ALL: u8 = 3;
+    /// The level of renewals and replicated queues.
+    pub const RENEWALS: u8 = 2;
+    /// The level of the first release, which does not report one.
     pub const FIRST: u8 = 1;
 
-    /// A node has said what it can read. One that says no more is taken at its last word.
+    /// Records a member's report. It stands until the member reports again.
     pub fn heard(&mut self, node: NodeId, records: u8) {
         self.0.insert(node, records);
     }
 
-    /// What each of these nodes can read.
+    /// The level that all these members are known to support.
     #[must_use]
     pub fn readable(&self, nodes: impl IntoIterator<Item = NodeId>) -> u8 {
-        let of = |node| self.0.get(&node).copied().unwrap_or(Self::FIRST);
-        nodes.into_iter().map(of).min().unwrap_or(Self::FIRST)
+        self.readable_assuming(nodes, Self::FIRST)
     }
 
-    /// What may be written where all can read that much: no more than a node of the first release can
-    /// read, as long as an operator may want to go back to it.
+    /// The level that all these members support, if those that have not reported support `assumed`.
+    #[must_use]
+    pub fn readable_assuming(&self, nodes: impl IntoIterator<Item = NodeId>, assumed: u8) -> u8 {
+        let of = |node| self.0.get(&node).copied().unwrap_or(assumed);
+        nodes.into_iter().map(of).min().unwrap_or(assumed)
+    }
+
+    /// The level in force in a cluster whose log has set none. `is_upgraded` is the gossiped flag: without
+    /// it, an operator may still roll back to the first release.
     #[must_use]
     pub const fn writable(readable: u8, is_upgraded: bool) -> u8 {
-        if is_upgraded { readable } else { Self::FIRST }
+        if is_upgraded && readable >= Self::RENEWALS { Self::RENEWALS } else { Self::FIRST }
     }
 }

@@ -1,7 +1,8 @@
 mod breaking;
+mod transfers;
 
 use ticketing_engine::{Answer, ConnId, Request};
-use ticketing_protocol::Extension;
+use ticketing_protocol::{Extension, Extensions, ServerFrame};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -13,6 +14,7 @@ use crate::client::mailbox::UndeliveredGrant;
 use crate::client::requests::Requests;
 use crate::client::scratch::READ_BYTES;
 use crate::config::Limits;
+use crate::status::Leader;
 use crate::testing::{acquire, answer, config, key, release, request, shared_with};
 
 /// A session, with the test in the place of both the client and the driver.
@@ -33,7 +35,7 @@ impl Bench {
     }
 
     /// `room`: bytes that fit between the session and the client.
-    fn with(room: usize, extension: Extension, change: impl Fn(&mut Limits)) -> Self {
+    fn with(room: usize, extension: impl Into<Extensions>, change: impl Fn(&mut Limits)) -> Self {
         let config = config();
         let mut limits = config.limits;
         change(&mut limits);

@@ -17,6 +17,7 @@ mod inputs;
 mod isolated;
 mod leader;
 mod leases;
+mod levels;
 mod maintenance;
 mod matrix;
 mod partitions;
