@@ -20,7 +20,11 @@ info:
     everything, from everywhere. Without it the answer is 401, but for `/healthz` and `/readyz`.
 
     **Changes** need the header `ticketing-operator`, which a page of another site cannot make a
-    browser send.
+    browser send. A change runs to completion even if the caller disconnects, and the server logs its
+    start and its outcome. At most 256 changes run at a time; more are rejected with 503.
+
+    **Reads of locks** are linearizable: the leader responds only after a quorum has committed everything
+    that the read saw. In a list this holds for each lock, but the list is not an atomic snapshot.
 
     **Numbers** that need 64 bits (tokens and owners) are text, because many JSON readers round them.
 
@@ -73,7 +77,7 @@ paths:
               schema: { type: string, const: "ready\n" }
               example: "ready\n"
         "503":
-          description: Nobody grants locks, or this node has no vote yet. The answer says why.
+          description: Nobody grants locks, this node has no vote yet, or its disk is stalled. The answer says why.
           content:
             text/plain:
               schema: { type: string, pattern: "^not ready: " }
@@ -95,6 +99,8 @@ paths:
                 mode: cluster
                 ready: true
                 obstacle: null
+                degraded: []
+                log_regressions: 0
                 warnings: [The certificate of --tls-cert ends in 6 days]
                 uptime_seconds: 86400
                 domain: 19651f479546140ec1b48bff0ff7e75f
@@ -383,6 +389,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
+        "503": { $ref: "#/components/responses/Overloaded" }
 
   /transfer:
     post:
@@ -411,6 +418,7 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
+        "503": { $ref: "#/components/responses/Overloaded" }
 
   /finish-upgrade:
     post:
@@ -425,6 +433,7 @@ paths:
           description: A majority knows of it. The body is empty.
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
+        "503": { $ref: "#/components/responses/Overloaded" }
 
   /:
     get:
@@ -531,8 +540,14 @@ components:
         text/plain:
           schema: { type: string, minLength: 1 }
           example: "this server is in no cluster\n"
+    Overloaded:
+      description: Too many changes are in flight. This one was not started.
+      content:
+        text/plain:
+          schema: { type: string, minLength: 1 }
+          example: "too many admin operations are in flight; this one was not started, retry later\n"
     NotLeading:
-      description: This node does not lead, or is cut off from the majority. The answer names the leader, if it is known.
+      description: This node is not the leader, or cannot commit. The answer names the leader, if it is known.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
@@ -608,6 +623,8 @@ components:
         - mode
         - ready
         - obstacle
+        - degraded
+        - log_regressions
         - warnings
         - uptime_seconds
         - domain
@@ -624,6 +641,16 @@ components:
         mode: { type: string, enum: [single, cluster] }
         ready: { type: boolean, description: What `/readyz` answers }
         obstacle: { type: [string, "null"], description: What keeps it from being ready }
+        degraded:
+          description: |
+            The ways in which this server is degraded: `disk_stalled`, `log_regression`, `quorum_lost` or
+            `features_disabled`. Later releases may add more. Each also has a line in `warnings`
+          type: array
+          items: { type: string }
+        log_regressions:
+          description: Log regressions that this process has detected, in its own log or in a follower's
+          type: integer
+          minimum: 0
         warnings: { $ref: "#/components/schemas/Warnings" }
         uptime_seconds: { type: integer, minimum: 0 }
         domain:
@@ -770,7 +797,8 @@ components:
         health:
           description: |
             By the last half minute. `behind`: it lacks many entries of the log. `slow`: it answers late
-            again and again. `silent`: it does not answer. `unknown`: this node does not lead
+            again and again. `silent`: it does not answer. `unknown`: only the leader knows the health of
+            other members
           type: string
           enum: [leads, well, behind, slow, silent, unknown]
         heard_ms_ago: { type: [integer, "null"], minimum: 0 }

@@ -17,6 +17,11 @@ tests:
       - { series: 'ticketing_role{job="ticketing",instance="a",role="blank"}', values: 0x60 }
       - { series: 'ticketing_member_silence_seconds{job="ticketing",instance="a",member="b"}', values: 29x60 }
       - { series: 'ticketing_member_lag_entries{job="ticketing",instance="a",member="b"}', values: 9999x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="disk_stalled"}', values: 0x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="log_regression"}', values: 0x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="quorum_lost"}', values: 0x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="features_disabled"}', values: 0x60 }
+      - { series: 'ticketing_log_regressions_total{job="ticketing",instance="a"}', values: 1x60 }
       # An upgrade of three nodes.
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0x20 1x5 2x5 3x30 }
       - { series: 'process_start_time_seconds{job="ticketing",instance="a"}', values: 1x40 2x10 3x10 }
@@ -66,6 +71,17 @@ tests:
           - labels: 'ALERTS{alertname="TicketingNoLeader",alertstate="firing",job="ticketing",severity="critical"}'
             value: 1
 
+  - name: a leader without a quorum
+    interval: 1m
+    input_series:
+      - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1 0 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="quorum_lost"}', values: 0 1 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="TicketingQuorumLost"}', value: 1 }
+
   - name: no server answers
     interval: 1m
     input_series:
@@ -84,6 +100,10 @@ tests:
       - { series: 'up{job="ticketing",instance="a"}', values: 1x60 }
       - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1x60 }
       - { series: 'ticketing_role{job="ticketing",instance="c",role="blank"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="disk_stalled"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="log_regression"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="quorum_lost"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="features_disabled"}', values: 1x60 }
       - { series: 'ticketing_member_silence_seconds{job="ticketing",instance="a",member="b"}', values: 0+60x60 }
       - { series: 'ticketing_member_lag_entries{job="ticketing",instance="a",member="b"}', values: 0+1000x60 }
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0+1x60 }
@@ -133,3 +153,7 @@ tests:
           - { labels: '{alertname="TicketingAcceptFailures"}', value: 1 }
           - { labels: '{alertname="TicketingCertificateEnds"}', value: 1 }
           - { labels: '{alertname="TicketingWrongSecret"}', value: 1 }
+          - { labels: '{alertname="TicketingNodeIsolated"}', value: 1 }
+          - { labels: '{alertname="TicketingDiskStalled"}', value: 1 }
+          - { labels: '{alertname="TicketingLogRegression"}', value: 1 }
+          - { labels: '{alertname="TicketingFeaturesDisabled"}', value: 1 }

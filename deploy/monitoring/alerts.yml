@@ -168,3 +168,59 @@ groups:
           summary: A client has a wrong secret
           description: "{{ $value | humanize }} connections in 10 minutes did not prove that they know the secret."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingwrongsecret
+
+  # Servers report these conditions only after they have lasted for seconds, so the rules need no `for`.
+  - name: ticketing-degraded
+    interval: 2s
+    rules:
+      - alert: TicketingQuorumLost
+        expr: |
+          max by (job) (ticketing_degraded{reason="quorum_lost"}) == 1
+          unless on (job) ticketing_leading == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster has lost its quorum
+          description: No node of {{ $labels.job }} can reach a quorum, so no locks are granted.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingquorumlost
+
+      - alert: TicketingNodeIsolated
+        expr: |
+          ticketing_degraded{reason="quorum_lost"} == 1
+          and on (job) ticketing_leading == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: A node is cut off from its cluster
+          description: "{{ $labels.instance }} cannot reach the leader. The other nodes grant locks."
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnodeisolated
+
+      - alert: TicketingDiskStalled
+        expr: ticketing_degraded{reason="disk_stalled"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk is stalled
+          description: A disk write on {{ $labels.instance }} has not completed for several seconds.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdiskstalled
+
+      - alert: TicketingLogRegression
+        # The member can rejoin between two scrapes, so the counter is checked too.
+        expr: |
+          max by (job, instance) (ticketing_degraded{reason="log_regression"}) == 1
+          or max by (job, instance) (increase(ticketing_log_regressions_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A member has lost acknowledged log entries
+          description: "{{ $labels.instance }} has detected a log regression, in its own log or in that of a follower."
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglogregression
+
+      - alert: TicketingFeaturesDisabled
+        expr: ticketing_degraded{reason="features_disabled"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: Renewals and replicated queues are disabled or at risk
+          description: "{{ $labels.instance }} reports that the features are off, or that a member does not support them."
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingfeaturesdisabled

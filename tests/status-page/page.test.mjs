@@ -102,6 +102,8 @@ test('the status page', { skip }, async (t) => {
     // Of what ends soon elsewhere it does not know.
     await page.locator('#others', { hasText: 'ticketing status --admin' }).waitFor();
     await elsewhere.page.locator('#headline', { hasText: `does not lead: ${leader.slot} does` }).waitFor();
+    await elsewhere.page.locator('#notice[data-state=well]').waitFor();
+    await elsewhere.page.locator('#members tr', { hasText: '(this one)' }).locator('[data-state=well]').waitFor();
     await elsewhere.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot}, .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
     assert.equal(await elsewhere.page.locator('#advice a').getAttribute('href'), `${leader.admin}/`);
     for (const part of ['#locks', '#skip']) assert.ok(await elsewhere.page.locator(part).isHidden(), part);

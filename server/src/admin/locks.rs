@@ -1,9 +1,6 @@
 //! Who holds a key, who waits for it, and how to free it, for an operator on this machine.
 
-use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::Poll;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -13,23 +10,18 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use ticketing_cluster::{MemberStatus, Status};
 use ticketing_engine::Waiting;
-use ticketing_protocol::{ClientFrame, Extensions, Key};
-use tokio::time::timeout;
+use ticketing_protocol::Key;
 use tracing::warn;
 
 use crate::admin::caller::{Caller, Refusal, check_change};
+use crate::admin::commit::{self, Outcome};
 use crate::admin::forced_releases::ForcedRelease;
 use crate::admin::moment::unix_millis;
-use crate::admin::selection::{Rank, Seen, Selection, Unseen, Wanted, look, seconds, survey};
+use crate::admin::selection::{Rank, Seen, Selection, Unseen, Wanted, look, peek, seconds, survey};
 use crate::admin::state::Admin;
-use crate::client::mailbox::{Mailbox, Message};
-use crate::client::requests::Requests;
 
 /// Of so many who wait for a key something is told.
 const LONGEST_QUEUE: usize = 1000;
-
-/// How long the task that owns the locks may take.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// More is no reason.
 const LONGEST_REASON: usize = 500;
@@ -117,7 +109,8 @@ async fn release(
     }
     let legal = Key::new(&key).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
     let wanted = key.clone();
-    let holder = look(&admin, move |now, engine| {
+    // Only for the audit log: the release itself goes through the replicated log.
+    let holder = peek(&admin, move |now, engine| {
         engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
     });
     let holder = holder.await.map_err(|unseen| refusal(&admin, unseen))?;
@@ -125,18 +118,20 @@ async fn release(
         holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
     let (holder, name) = (client.as_deref(), client_name.as_deref());
     let by = caller.describe(&headers);
-    match ask_to_release(&admin, legal, token).await {
-        Some(b'R') => {
+    match commit::release(&admin, legal, token).await {
+        Outcome::Released => {
             warn!(key, token, holder, name, reason, by, "an operator has released a lock");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());
             admin.forced.note(ForcedRelease { at_ms, key, token, client, client_name, reason, by });
             Ok(String::new())
         }
-        Some(b'N') => Err((StatusCode::NOT_FOUND, format!("{key:?} is not held, or not under that token\n"))),
-        Some(_) => Err(not_leading(&admin)),
+        Outcome::NotHeld => {
+            Err((StatusCode::NOT_FOUND, format!("{key:?} is not held, or not under that token\n")))
+        }
+        Outcome::NotLeader => Err(not_leading(&admin)),
         // It may be in the log, and count later: the audit trail must not lack it then.
-        None => {
+        Outcome::Unknown => {
             warn!(key, token, holder, name, reason, by, "an operator has released a lock, or tried to");
             let told = format!(
                 "it is not known whether {key:?} was released: the log has not confirmed it. Ask again with \
@@ -155,26 +150,6 @@ async fn forced_releases(
 ) -> Result<Json<Value>, Refusal> {
     caller.check(&headers)?;
     Ok(Json(json!({ "forced_releases": admin.forced.last() })))
-}
-
-/// Releases a lock as its client would, on a connection that is none. Returns the kind of the answer;
-/// `None`: there was none, and the release may count or not.
-async fn ask_to_release(admin: &Admin, key: Key<'_>, token: u64) -> Option<u8> {
-    let shared = &admin.shared;
-    let mailbox = Arc::new(Mailbox::new(shared.next_conn(), Extensions::NONE));
-    let mut requests = Requests::default();
-    requests.push(ClientFrame::Release { token, key }.into(), shared.clock.now());
-    mailbox.hand_over(requests.owed());
-    shared.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.ok()?;
-    let mut answer = Vec::new();
-    let answered = poll_fn(|cx| {
-        let state = mailbox.take(&mut answer, cx.waker());
-        if answer.is_empty() && state.ending.is_none() { Poll::Pending } else { Poll::Ready(()) }
-    });
-    let is_answered = timeout(PATIENCE, answered).await.is_ok();
-    // Without a driver the server is ending.
-    let _ = shared.driver.send(Message::Closed(mailbox.id)).await;
-    answer.first().copied().filter(|_| is_answered)
 }
 
 fn refusal(admin: &Admin, unseen: Unseen) -> Refusal {

@@ -54,12 +54,14 @@ pub(crate) enum Health {
 }
 
 impl Members {
+    /// `is_ready`: whether this node passes its readiness check.
     pub(crate) fn of(
         status: Status,
+        is_ready: bool,
         lateness: &Lateness,
         admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
     ) -> Self {
-        let Status { applied, leader, serving, .. } = status;
+        let Status { applied, leader, serving, node: own, .. } = status;
         let leading = leader.as_ref().map(|leader| leader.node);
         let member = |votes: bool| {
             move |member: MemberStatus| {
@@ -73,6 +75,7 @@ impl Members {
                 let lately = worst.unwrap_or_default();
                 let health = match (heard_ms_ago, behind) {
                     _ if is_leader => Health::Leads,
+                    _ if own == Some(node) && is_ready => Health::Well,
                     // Whom the leader has never heard.
                     (None, _) if serving => Health::Silent,
                     (None, _) => Health::Unknown,
@@ -137,7 +140,7 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let members = Members::of(status, &Lateness::default(), &|_| None);
+        let members = Members::of(status, true, &Lateness::default(), &|_| None);
         assert_eq!(
             health(&members),
             [Health::Well, Health::Leads, Health::Slow, Health::Behind, Health::Silent]
@@ -147,8 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn others_know_who_leads_and_no_more() {
+    fn a_follower_knows_the_leader_and_its_own_health() {
         let status = Status {
+            node: Some(1),
             slot: "a".into(),
             leader: Some(member(2, None, None)),
             // From when it led itself.
@@ -160,9 +164,8 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        assert_eq!(
-            health(&Members::of(status, &Lateness::default(), &|_| None)),
-            [Health::Unknown, Health::Leads, Health::Unknown]
-        );
+        let seen = |is_ready| health(&Members::of(status.clone(), is_ready, &Lateness::default(), &|_| None));
+        assert_eq!(seen(true), [Health::Well, Health::Leads, Health::Unknown]);
+        assert_eq!(seen(false), [Health::Unknown, Health::Leads, Health::Unknown]);
     }
 }

@@ -9,18 +9,23 @@ use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use ticketing_cluster::{HistogramSnapshot, Status};
+use ticketing_cluster::{Cluster, Degradation, HistogramSnapshot, Status};
 use ticketing_protocol::Reason;
 
+use crate::admin::state::Admin;
 use crate::driver::Report;
 use crate::shared::Shared;
 
 /// The page, as of now.
-pub(crate) fn render(shared: &Shared, report: &Report, cluster: Option<&Status>) -> String {
+pub(crate) fn render(admin: &Admin) -> String {
+    let (shared, report) = (&*admin.shared, &admin.report());
+    let status = admin.cluster.as_ref().map(Cluster::status);
+    let cluster = status.as_ref();
     let recorder = PrometheusBuilder::new().build_recorder();
     let handle = recorder.handle();
     with_local_recorder(&recorder, || {
         build();
+        health(admin, report);
         connections(shared);
         certificates(shared);
         locks(shared, report);
@@ -57,6 +62,21 @@ fn build() {
     let name = "ticketing_build_info";
     describe_gauge!(name, "1, beside the version of this server.");
     gauge!(name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+}
+
+fn health(admin: &Admin, report: &Report) {
+    let is_leading = report.is_leader && admin.can_commit();
+    now("ticketing_leading", "1 while this server is the leader and can commit, else 0.", is_leading.into());
+    let (name, degraded) = ("ticketing_degraded", admin.degraded());
+    describe_gauge!(name, "1 while this server is degraded for this reason, else 0.");
+    for reason in Degradation::ALL {
+        gauge!(name, "reason" => reason.name()).set(u8::from(degraded.contains(reason)));
+    }
+    total(
+        "ticketing_log_regressions_total",
+        "Log regressions that this process has detected, in its own log or in a follower's.",
+        admin.log_regressions(),
+    );
 }
 
 fn histograms(page: &mut String, report: &Report, cluster: Option<&Status>) -> fmt::Result {
@@ -177,7 +197,6 @@ fn certificates(shared: &Shared) {
 
 fn locks(shared: &Shared, report: &Report) {
     let (engine, limits) = (&report.engine, &shared.limits.engine);
-    now("ticketing_leading", "1 while this server decides who gets a lock, else 0.", report.is_leader.into());
     now("ticketing_held_locks", "Locks that are held.", engine.held);
     now("ticketing_held_locks_max", "Limit of locks held at one time.", limits.held.into());
     now("ticketing_waiters", "Acquires that wait.", engine.waiters);

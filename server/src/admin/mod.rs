@@ -1,7 +1,9 @@
 //! What an operator sees: health, status and metrics, over HTTP.
 
+mod audit;
 pub(crate) mod caller;
 mod certificates;
+mod commit;
 pub(crate) mod forced_releases;
 pub(crate) mod lateness;
 mod limits;

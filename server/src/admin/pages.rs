@@ -12,6 +12,7 @@ use ticketing_cluster::Cluster;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
+use crate::admin::audit::{MutationLimit, audit};
 use crate::admin::caller::Caller;
 use crate::admin::certificates::certificates;
 use crate::admin::limits::limits as limits_of;
@@ -32,6 +33,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
         .merge(status_page::router(&admin))
         .merge(operations::router())
         .merge(locks::router())
+        .route_layer(from_fn_with_state(MutationLimit::default(), audit))
         .route_layer(from_fn_with_state(admin.clone(), authenticate));
     let pages = Router::new()
         .route("/healthz", get(healthz))
@@ -63,12 +65,15 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let certificates = certificates(shared);
     // Nobody looks at all locks for this, so it is not known how many wait for one of them.
     let nearly_reached = limits_of(&admin, &report, 0);
+    let degraded = admin.degraded();
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "mode": if admin.has_peers { "cluster" } else { "single" },
         "ready": admin.obstacle().is_none(),
         "obstacle": admin.obstacle(),
-        "warnings": warnings(members.as_ref(), &nearly_reached, &certificates),
+        "degraded": degraded.iter().map(|degradation| degradation.name()).collect::<Vec<_>>(),
+        "log_regressions": admin.log_regressions(),
+        "warnings": warnings(&degraded, members.as_ref(), &nearly_reached, &certificates),
         "uptime_seconds": admin.started.elapsed().as_secs(),
         "domain": domain.map(|domain| domain.to_string()),
         "cluster": cluster,
@@ -95,10 +100,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
 
 async fn metrics_page(State(admin): State<Admin>) -> impl IntoResponse {
     // Not on a thread that serves clients.
-    let page = spawn_blocking(move || {
-        let status = admin.cluster.as_ref().map(Cluster::status);
-        metrics::render(&admin.shared, &admin.report(), status.as_ref())
-    });
+    let page = spawn_blocking(move || metrics::render(&admin));
     match page.await {
         Ok(page) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),

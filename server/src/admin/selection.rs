@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::admin::caller::Refusal;
+use crate::admin::commit::barrier;
 use crate::admin::state::Admin;
 use crate::client::mailbox::{Look, Message};
 
@@ -217,11 +218,39 @@ impl Selection {
     }
 }
 
-/// Looks at the engine that decides, between two of its turns.
+/// Reads the leader's engine linearizably.
 pub(crate) async fn look<T: Send + 'static>(
     admin: &Admin,
     see: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
 ) -> Result<T, Unseen> {
+    confirmed(admin, peek(admin, see)).await
+}
+
+/// Returns the result of `read` once a barrier behind it has committed in the same epoch.
+///
+/// That proves that no other leader had committed anything before the read, and that everything it saw is
+/// committed. A leadership check alone would not prove the latter: the engine runs ahead of the log.
+async fn confirmed<T>(admin: &Admin, read: impl Future<Output = Result<T, Unseen>>) -> Result<T, Unseen> {
+    let epoch = admin.epoch();
+    let seen = read.await?;
+    if admin.cluster.is_none() {
+        return Ok(seen);
+    }
+    let is_committed = barrier(admin).await;
+    if admin.epoch() != epoch || (!is_committed && !admin.can_commit()) {
+        return Err(Unseen::Elsewhere);
+    }
+    if is_committed { Ok(seen) } else { Err(Unseen::Overdue) }
+}
+
+/// Reads the leader's engine between two batches. The result may be stale or uncommitted.
+pub(crate) async fn peek<T: Send + 'static>(
+    admin: &Admin,
+    see: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
+) -> Result<T, Unseen> {
+    if !admin.can_commit() {
+        return Err(Unseen::Elsewhere);
+    }
     let (told, seen) = oneshot::channel();
     let look = Look(Box::new(move |now, engine| {
         // Whoever asked may have gone.
@@ -229,8 +258,7 @@ pub(crate) async fn look<T: Send + 'static>(
     }));
     let asked = async {
         admin.shared.driver.send(Message::Look(look)).await.ok()?;
-        let seen = seen.await.ok()?;
-        Some(if seen.is_some() && admin.is_current().await { seen } else { None })
+        seen.await.ok()
     };
     match timeout(PATIENCE, asked).await {
         Ok(Some(seen)) => seen.ok_or(Unseen::Elsewhere),
@@ -239,7 +267,16 @@ pub(crate) async fn look<T: Send + 'static>(
 }
 
 /// Shows all locks that are held, a few at a time: whoever wants one does not wait for that.
+/// Each lock is read linearizably; the whole is not an atomic snapshot.
 pub(crate) async fn survey<T: Send + 'static>(
+    admin: &Admin,
+    seen: T,
+    see: fn(&mut T, Nanos, &HeldKey<'_>),
+) -> Result<T, Unseen> {
+    confirmed(admin, scan(admin, seen, see)).await
+}
+
+async fn scan<T: Send + 'static>(
     admin: &Admin,
     mut seen: T,
     see: fn(&mut T, Nanos, &HeldKey<'_>),
@@ -254,7 +291,7 @@ pub(crate) async fn survey<T: Send + 'static>(
             sleep(PAUSE).await;
             has_paused = true;
         }
-        (seen, next) = look(admin, move |now, engine| {
+        (seen, next) = peek(admin, move |now, engine| {
             let next = engine.held_keys(now, from, STEP, |held| see(&mut seen, now, &held));
             (seen, next)
         })

@@ -1,11 +1,12 @@
 //! What the admin pages tell about, and whether this server grants locks.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_cluster::{AppliedLocks, Cluster, Stage, Status};
-use ticketing_engine::ConnId;
+use ticketing_cluster::{AppliedLocks, Cluster, Degradation, Stage, Status};
+use ticketing_engine::{ConnId, Epoch};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -54,18 +55,36 @@ impl Admin {
         Some(fixed.into())
     }
 
-    /// Whether no other node can have granted what this one does not know of.
-    pub(crate) async fn is_current(&self) -> bool {
-        match self.cluster.as_ref().filter(|_| self.has_peers) {
-            Some(cluster) => cluster.confirm_leadership(OUT_OF_TOUCH).await,
-            None => true,
-        }
+    /// The ways in which this server is degraded. Empty for a standalone server without a data directory.
+    pub(crate) fn degraded(&self) -> BTreeSet<Degradation> {
+        self.cluster.as_ref().map(|cluster| cluster.state().borrow().degraded.clone()).unwrap_or_default()
+    }
+
+    /// How many log regressions this process has detected.
+    pub(crate) fn log_regressions(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.state().borrow().log_regressions)
+    }
+
+    /// The epoch in which this node is the leader, if it has a log.
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        self.cluster.as_ref()?.state().borrow().epoch
+    }
+
+    /// Whether a commit can succeed as far as this node knows. Raft lets a leader keep its role without a
+    /// quorum, so the role alone does not show this.
+    pub(crate) fn can_commit(&self) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| {
+            // A leader with peers commits through their disks.
+            let lacks_disk = !self.has_peers && self.degraded().contains(&Degradation::DiskStalled);
+            !lacks_disk && cluster.out_of_touch() <= OUT_OF_TOUCH
+        })
     }
 
     /// The cluster, of which this is the status; `None`: this server is alone.
     pub(crate) fn members(&self, status: Option<Status>) -> Option<Members> {
         let admin_of = |node| self.cluster.as_ref()?.admin_of(node);
-        status.filter(|_| self.has_peers).map(|status| Members::of(status, &self.lateness, &admin_of))
+        let status = status.filter(|_| self.has_peers)?;
+        Some(Members::of(status, self.obstacle().is_none(), &self.lateness, &admin_of))
     }
 
     /// Address and name of the client of an acquire, as far as they are known.
@@ -106,6 +125,7 @@ fn obstacle_in_cluster(cluster: &Cluster, decides: bool) -> Option<Cow<'static, 
         Stage::QuorumLost => "the cluster has ended: the memory of a majority of its nodes is lost",
         Stage::Superseded => "another process has taken this node's place",
         Stage::Broken => "failed",
+        Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
         Stage::Member if cluster.out_of_touch() > OUT_OF_TOUCH => "cut off from the majority",
         Stage::Member if state.leader.is_none() => "no leader is known",
         Stage::Member if grace.is_some() => return grace.map(in_grace),

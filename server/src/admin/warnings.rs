@@ -1,5 +1,9 @@
 //! What may soon keep locks from being granted, in words for operators.
 
+use std::collections::BTreeSet;
+
+use ticketing_cluster::Degradation;
+
 use crate::admin::certificates::Certificate;
 use crate::admin::limits::Limit;
 use crate::admin::members::{Health, Members};
@@ -7,6 +11,7 @@ use crate::admin::members::{Health, Members};
 /// The most urgent first. Whoever listens to the status page hears each change of them, so there is no number
 /// in them that changes from one second to the next.
 pub(crate) fn warnings(
+    degraded: &BTreeSet<Degradation>,
     members: Option<&Members>,
     limits: &[Limit],
     certificates: &[Certificate],
@@ -33,7 +38,8 @@ pub(crate) fn warnings(
         let near = if limit.is_reached() { "at" } else { "near" };
         format!("{}: {near} the limit of --{}", limit.what, limit.setting)
     });
-    members.chain(certificates).chain(limits).collect()
+    let degraded = degraded.iter().map(|degradation| degradation.description().to_owned());
+    degraded.chain(members).chain(certificates).chain(limits).collect()
 }
 
 #[cfg(test)]
@@ -45,6 +51,7 @@ mod tests {
         let certificate = |days_left| Certificate { setting: "tls-cert", ends_ms: 0, days_left };
         let limit = |used| Limit { what: "Locks held", used, max: 10, setting: "max-held" };
         let told = warnings(
+            &BTreeSet::from([Degradation::DiskStalled]),
             None,
             &[limit(10), limit(8), limit(7)],
             &[Some(-3), Some(0), Some(6), None].map(certificate),
@@ -52,6 +59,7 @@ mod tests {
         assert_eq!(
             told,
             [
+                Degradation::DiskStalled.description(),
                 "The certificate of --tls-cert has ended",
                 "The certificate of --tls-cert ends within a day",
                 "The certificate of --tls-cert ends in 6 days",

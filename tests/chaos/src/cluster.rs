@@ -84,6 +84,9 @@ pub struct Member {
 struct Page {
     cluster: Option<Status>,
     waiters: Waiters,
+    /// Earlier releases do not report it.
+    #[serde(default)]
+    degraded: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -474,6 +477,24 @@ impl Cluster {
     #[must_use]
     pub fn lost_grants(&self) -> u64 {
         self.nodes.iter().map(Node::lost_grants).sum()
+    }
+
+    /// The HTTP status and body of an admin page of a node; `None`: it does not respond.
+    #[must_use]
+    pub fn admin_get(&self, host: Host, path: &str) -> Option<(u16, String)> {
+        self.nodes[host.0].admin(path)
+    }
+
+    /// The degradations that a node reports; empty if it does not respond.
+    #[must_use]
+    pub fn degraded(&self, host: Host) -> Vec<String> {
+        self.page(host).map(|page| page.degraded).unwrap_or_default()
+    }
+
+    /// Waits until a node reports this degradation.
+    #[track_caller]
+    pub fn wait_degraded(&self, host: Host, reason: &str) {
+        wait_until(reason, PATIENCE, || self.degraded(host).iter().any(|reported| reported == reason));
     }
 
     fn page(&self, host: Host) -> Option<Page> {

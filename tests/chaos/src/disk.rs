@@ -1,6 +1,8 @@
 //! Disks that are slow: every fsync of a process is held up by strace, which tampers with
 //! system calls and leaves all others alone.
 
+pub(crate) mod faulty;
+
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;

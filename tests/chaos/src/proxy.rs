@@ -3,11 +3,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rand::RngExt as _;
+use ticketing_test_support::{PATIENCE, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -57,6 +58,9 @@ struct Shared {
     /// Counts up whenever all connections must end.
     cuts: watch::Sender<u64>,
     refuses: watch::Sender<bool>,
+    /// Whether it should listen, and whether it does.
+    should_listen: watch::Sender<bool>,
+    listens: AtomicBool,
 }
 
 impl Link {
@@ -96,7 +100,9 @@ impl Proxy {
             is_free: Mutex::new(Instant::now()),
         };
         let (cuts, refuses) = (watch::Sender::default(), watch::Sender::default());
-        let shared = Arc::new(Shared { target, there: link(), back: link(), cuts, refuses });
+        let (should_listen, listens) = (watch::Sender::new(true), AtomicBool::new(true));
+        let shared =
+            Arc::new(Shared { target, there: link(), back: link(), cuts, refuses, should_listen, listens });
         let (running, stop) = oneshot::channel();
         let (ready, addr) = std::sync::mpsc::channel();
         let (place, served) = (place.clone(), Arc::clone(&shared));
@@ -111,7 +117,7 @@ impl Proxy {
                 };
                 let told = ready.send(listener.local_addr());
                 tokio::select! {
-                    () = accept(listener, served) => {}
+                    () = listen_on_demand(listener, served) => {}
                     _ = stop => {}
                 }
                 told
@@ -167,10 +173,33 @@ impl Proxy {
         self.shared.refuses.send_replace(refuses);
     }
 
+    /// Closes the listening socket, so that the system refuses connections, or opens it again.
+    pub fn listen(&self, listens: bool) {
+        self.shared.should_listen.send_replace(listens);
+        wait_until("the proxy's listener", PATIENCE, || {
+            self.shared.listens.load(Ordering::Relaxed) == listens
+        });
+    }
+
     /// How many bytes of a direction have been passed on.
     #[must_use]
     pub fn passed(&self, way: Way) -> u64 {
         self.shared.link(way).passed.load(Ordering::Relaxed)
+    }
+}
+
+async fn listen_on_demand(mut listener: TcpListener, shared: Arc<Shared>) {
+    let addr = listener.local_addr().expect("a bound listener");
+    let mut should_listen = shared.should_listen.subscribe();
+    loop {
+        tokio::select! {
+            () = accept(listener, Arc::clone(&shared)) => {}
+            _ = should_listen.wait_for(|should| !should) => {}
+        }
+        shared.listens.store(false, Ordering::Relaxed);
+        drop(should_listen.wait_for(|should| *should).await);
+        listener = TcpListener::bind(addr).await.expect("the same address");
+        shared.listens.store(true, Ordering::Relaxed);
     }
 }
 

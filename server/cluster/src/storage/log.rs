@@ -11,6 +11,7 @@ use tokio::task::spawn_blocking;
 
 use crate::storage::entries::Entries;
 use crate::storage::store::{Kept, Write};
+pub(crate) use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
 use crate::storage::writer::{Done, Writer};
 use crate::types::histogram::HistogramSnapshot;
 use crate::types::raft::{Entry, LogId, Types, Vote};
@@ -21,6 +22,7 @@ pub(crate) struct Log {
     state: Arc<Mutex<State>>,
     /// `None`: the log is gone when the process ends.
     disk: Option<Arc<Writer>>,
+    io: PendingIo,
 }
 
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ struct State {
     entries: Entries,
     vote: Option<Vote>,
     committed: Option<LogId>,
+    /// The term of the last vote that was passed to `save_vote`, durable or not.
+    latest_term: u64,
 }
 
 impl Log {
@@ -38,8 +42,8 @@ impl Log {
             entries.truncate(entries.len().saturating_sub(4));
             committed = None;
         }
-        let state = State { entries: Entries::after(purged, entries), vote, committed };
-        Self { state: Arc::new(Mutex::new(state)), disk: Some(disk) }
+        let state = State { entries: Entries::after(purged, entries), vote, committed, latest_term: 0 };
+        Self { state: Arc::new(Mutex::new(state)), io: disk.io(), disk: Some(disk) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -74,6 +78,17 @@ impl Log {
     /// See [`Writer::sync_times`]; `None`: it is in memory alone.
     pub(crate) fn sync_times(&self) -> Option<HistogramSnapshot> {
         self.disk.as_ref().map(|disk| disk.sync_times())
+    }
+
+    /// The disk operations of this node that are in flight.
+    pub(crate) const fn io(&self) -> &PendingIo {
+        &self.io
+    }
+
+    /// The latest term that this process has started to save; 0 if none. It is ahead of the Raft metrics
+    /// while the Raft core waits for the disk.
+    pub(crate) fn latest_term(&self) -> u64 {
+        self.lock().latest_term
     }
 
     /// Whether the node outlives its process.
@@ -120,6 +135,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.lock().latest_term = vote.leader_id.term;
         self.write(Write::Vote(*vote)).await?;
         self.lock().vote = Some(*vote);
         Ok(())

@@ -3,6 +3,9 @@
 //!
 //! With each goes how long the node has lived. Where leases may run and nothing is written, that
 //! is noted every second nevertheless: after a loss of power they go on from there.
+//! An idle node writes it every few seconds, so that a stalled disk is detected without traffic.
+
+pub(super) mod pending_io;
 
 use std::fmt;
 use std::io;
@@ -13,9 +16,10 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use tokio::sync::{Notify, oneshot};
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::storage::store::{Store, Write};
+use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
 use crate::types::histogram::{Histogram, HistogramSnapshot};
 use crate::types::raft::{LogId, Types, weight};
 
@@ -24,6 +28,12 @@ const MOST_WAITING_BYTES: usize = 64 << 20;
 
 /// Between two looks at the clock that are noted although nothing else is to be written.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time between two writes that only probe the disk, when no lease can be running.
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Time between two checks whether the thread has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// So long after the last entry a lease may still run.
 const LONGEST_LEASE: Duration = Duration::from_secs(250);
@@ -60,6 +70,7 @@ struct Queue {
     room: Notify,
     /// How long the disk took, each time.
     syncs: Histogram,
+    io: PendingIo,
 }
 
 #[derive(Default)]
@@ -89,6 +100,7 @@ impl Writer {
             wake: Condvar::new(),
             room: Notify::new(),
             syncs: Histogram::default(),
+            io: PendingIo::default(),
         };
         let queue = Arc::new(queue);
         let name = thread::Builder::new().name("log-writer".to_owned());
@@ -129,6 +141,11 @@ impl Writer {
         self.queue.syncs.snapshot()
     }
 
+    /// The disk operations in flight.
+    pub(super) fn io(&self) -> PendingIo {
+        self.queue.io.clone()
+    }
+
     /// An entry that is committed. It is written with whatever comes next.
     pub(crate) fn note_committed(&self, committed: LogId) {
         self.queue.lock().committed = Some(committed);
@@ -136,8 +153,7 @@ impl Writer {
 
     /// Returns when all that was asked for is written and the database is closed, whoever asked first.
     pub(crate) fn close(&self) {
-        self.queue.lock().is_closed = true;
-        self.queue.wake.notify_one();
+        self.queue.close();
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if thread.take().is_some_and(|thread| thread.join().is_err()) {
             error!("the thread that writes the log has panicked");
@@ -146,7 +162,17 @@ impl Writer {
 }
 
 impl Drop for Writer {
+    /// Closes the log, but abandons a thread that hangs on the disk: this can run on the thread that exits
+    /// the process. Everything that was acknowledged is already durable.
     fn drop(&mut self) {
+        self.queue.close();
+        let thread = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
+        while thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
+            if self.queue.io.overdue().is_some() {
+                return warn!("the log was not closed because the disk is stalled");
+            }
+            thread::sleep(EXIT_POLL_INTERVAL);
+        }
         self.close();
     }
 }
@@ -155,6 +181,11 @@ impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         // What is behind it is whole at every moment.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn close(&self) {
+        self.lock().is_closed = true;
+        self.wake.notify_one();
     }
 
     fn is_full(&self) -> bool {
@@ -183,11 +214,8 @@ impl Queue {
     fn take(&self, leases_run_until: Instant) -> Option<Waiting> {
         let mut waiting = self.lock();
         while waiting.writes.is_empty() && !waiting.is_closed {
-            if Instant::now() >= leases_run_until {
-                waiting = self.wake.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            }
-            let woken = self.wake.wait_timeout(waiting, CLOCK_INTERVAL);
+            let interval = if Instant::now() < leases_run_until { CLOCK_INTERVAL } else { PROBE_INTERVAL };
+            let woken = self.wake.wait_timeout(waiting, interval);
             let (guard, time) = woken.unwrap_or_else(PoisonError::into_inner);
             waiting = guard;
             if time.timed_out() {
@@ -212,7 +240,10 @@ impl Queue {
                 leases_run_until = Instant::now() + LONGEST_LEASE;
             }
             // A write that is never answered would hang the node.
-            let commit = || store.commit(&writes, committed);
+            let commit = || {
+                let _pending = self.io.track("log write", STALL_TIMEOUT);
+                store.commit(&writes, committed)
+            };
             let result = panic::catch_unwind(AssertUnwindSafe(commit));
             match result.unwrap_or_else(|_| Err(io::Error::other("the database has panicked"))) {
                 Ok(took) => {
@@ -222,6 +253,7 @@ impl Queue {
                 Err(problem) => return self.fail(&problem, dones),
             }
         }
+        let _pending = self.io.track("log close", STALL_TIMEOUT);
         store.close();
     }
 

@@ -1,8 +1,11 @@
-//! A leader whose process has ended need not be missed: the system closes its connections, and refuses
-//! new ones. So a follower asks there, and stands for election at once.
+//! Fast failover. When the leader's process exits, its system closes its connections and refuses new ones.
+//! A follower that observes both starts an election without waiting for the election timeout.
 //!
-//! A node helps to replace a leader only after it has seen that itself. One that cannot reach a leader that
-//! lives finds nobody who would vote for it, and a leader that is only slow keeps its connections.
+//! A refused connection does not prove an exit: a proxy that restarts causes the same. So the follower
+//! first looks for evidence to the contrary. If it is still wrong, the cost is one needless election. Safety
+//! does not depend on it, because no read or write relies on the leader lease.
+//!
+//! A follower votes early only after its own observation, so a single follower cannot depose the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,18 +13,23 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{Instant, sleep_until};
+use ticketing_peer::CallError;
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
 
 use crate::node::{Inner, Running};
-use crate::transport::listening::is_refused;
-use crate::types::raft::{NodeId, Vote};
+use crate::transport::hello::hello;
+use crate::transport::listening::{is_refused, is_refused_soon, is_served};
+use crate::types::raft::{Member, NodeId, Vote};
 
 /// The followers stand one after the other, this far apart: two at the same time would share the votes.
 const STEP: Duration = Duration::from_millis(25);
 
 /// How often each may try. One after that stands when the leader would have been missed anyway.
 const TRIES: usize = 5;
+
+/// How long a follower waits for evidence that the leader is alive. It can add to every failover.
+const PROBE_TIME: Duration = Duration::from_millis(10);
 
 /// No node has this id.
 const NOBODY: NodeId = 0;
@@ -32,11 +40,38 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
         running.hung_up.notified().await;
         let Some((leader, vote)) = running.followed() else { continue };
         let Some(member) = running.member(leader) else { continue };
-        if is_refused(&member.peer).await && running.followed() == Some((leader, vote)) {
-            let node = inner.config.slots.get(member.slot).map(|slot| slot.name.as_str());
-            info!(node, "the process of the leader has ended: another node is to lead");
-            running.replace(leader, vote).await;
+        if !is_refused_soon(&member.peer).await {
+            continue;
         }
+        let node = inner.config.slots.get(member.slot).map(|slot| slot.name.as_str());
+        let address = member.peer.as_str();
+        if let Some(evidence) = evidence_of_network_outage(&inner, &member).await {
+            info!(
+                node,
+                address,
+                evidence,
+                "the leader's peer address refuses connections; awaiting the election timeout"
+            );
+        } else if running.followed() == Some((leader, vote)) {
+            info!(node, address, "the leader's peer address refuses connections; starting an election");
+            running.replace(leader, vote, address).await;
+        }
+    }
+}
+
+/// A reason to believe that the refusal comes from the network path, and that the leader is alive.
+async fn evidence_of_network_outage(inner: &Inner, leader: &Member) -> Option<&'static str> {
+    let own_address_fails = async {
+        let Some(own) = inner.member() else { return false };
+        // A full handshake: under TLS, a bare connection would make this node log a failed one.
+        let peer = inner.anonymous_peers.anybody_at(&own.peer);
+        let response = timeout(PROBE_TIME, hello(&peer)).await;
+        matches!(response, Ok(Err(CallError::Unreachable(_) | CallError::Closed(_))))
+    };
+    match tokio::join!(is_served(&leader.client, PROBE_TIME), own_address_fails) {
+        (true, _) => Some("its client address is still served"),
+        (false, true) => Some("this node's own peer address is unreachable too"),
+        (false, false) => None,
     }
 }
 
@@ -50,8 +85,8 @@ impl Running {
     }
 
     /// Votes for others from now on, and stands for election when it is this node's turn, until some
-    /// node has stood.
-    async fn replace(&self, leader: NodeId, vote: Vote) {
+    /// node has stood or the leader's peer `address` accepts connections again.
+    async fn replace(&self, leader: NodeId, vote: Vote, address: &str) {
         let began = Instant::now();
         // A leader that gives way asks for the same: the promise to wait for it ends.
         let give_way = TransferLeaderRequest::new(vote, NOBODY, None);
@@ -64,6 +99,9 @@ impl Running {
         for turn in (turn..).step_by(voters.len()).take(TRIES) {
             // Those who have not seen it yet have a moment to.
             sleep_until(began + STEP / 4 + STEP * u32::try_from(turn).unwrap_or(u32::MAX)).await;
+            if turn > 0 && !is_refused(address).await {
+                return;
+            }
             if self.followed() != Some((leader, vote)) || self.raft.trigger().elect(true).await.is_err() {
                 return;
             }

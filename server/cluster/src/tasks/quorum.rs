@@ -2,6 +2,8 @@
 //! majority is only out of reach, or has lost its memory. Then this identity has ended:
 //! nothing that this cluster knew can be relied upon, and nothing brings it back.
 
+mod disk;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +17,49 @@ use crate::node::{Inner, Running};
 use crate::transport::hello::hello;
 use crate::types::calls::Hello;
 use crate::types::cluster_state::Stage;
+use crate::types::degradation::{Degradation, QUORUM_TIMEOUT};
 use crate::types::raft::{Member, NodeId};
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// A node that has seen no majority for this long looks.
-const SUSPICIOUS: Duration = Duration::from_secs(2);
-
-/// Runs until it is dropped.
+/// Watches the quorum and the disk until it is dropped.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut misses_majority = false;
+    tokio::join!(
+        report(&inner, &running),
+        detect_lost_state(&inner, &running),
+        disk::watch(&inner, &running)
+    );
+}
+
+/// Reports [`Degradation::QuorumLost`] while the quorum is unreachable.
+async fn report(inner: &Inner, running: &Running) {
+    let mut was_unreachable = false;
+    loop {
+        sleep(INTERVAL).await;
+        let is_unreachable = matches!(inner.stage(), Stage::Member | Stage::QuorumLost)
+            && running.out_of_touch() >= QUORUM_TIMEOUT;
+        // Twice in a row: a process that was paused has not read its messages yet, and a leader that has
+        // just stepped down has not heard from its successor.
+        let is_lost = std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
+        // A follower that waits for its disk completes no append, which says nothing about the quorum.
+        if is_lost && running.log.io().is_pending_for(QUORUM_TIMEOUT) {
+            continue;
+        }
+        if inner.set_degraded(Degradation::QuorumLost, is_lost) {
+            if is_lost {
+                warn!(
+                    "no majority of the nodes is in reach: nothing is granted, released or expired until one is"
+                );
+            } else {
+                info!("a majority of the nodes is in reach again");
+            }
+        }
+    }
+}
+
+/// Finds out whether an unreachable quorum has lost its state.
+async fn detect_lost_state(inner: &Inner, running: &Running) {
     loop {
         let asleep = Instant::now();
         sleep(INTERVAL).await;
@@ -34,18 +68,8 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
             sleep(INTERVAL).await;
         }
         let stage = inner.stage();
-        let is_in_touch = running.out_of_touch() < SUSPICIOUS;
-        if stage == Stage::Member && is_in_touch == misses_majority {
-            misses_majority = !is_in_touch;
-            if is_in_touch {
-                info!("a majority of the nodes is in reach again");
-            } else {
-                warn!(
-                    "no majority of the nodes is in reach: nothing is granted, released or expired until one is"
-                );
-            }
-        }
-        let majority = if is_in_touch { Majority::Lives } else { look(&inner, &running).await };
+        let is_in_touch = running.out_of_touch() < QUORUM_TIMEOUT;
+        let majority = if is_in_touch { Majority::Lives } else { look(inner, running).await };
         match (stage, majority) {
             (Stage::Member, Majority::Lost) => {
                 error!(

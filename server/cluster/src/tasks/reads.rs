@@ -2,31 +2,38 @@
 
 use std::time::Duration;
 
-use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::Instant;
+use tokio::time::sleep;
 
 use crate::node::Cluster;
 
+/// Time between two checks whether the quorum is still reachable.
+const INTERVAL: Duration = Duration::from_millis(50);
+
 impl Cluster {
-    /// Whether this node leads for sure, so that what was just read here is not stale: a leader that is cut
-    /// off never hears of the next one.
+    /// Whether this node was still the leader at some moment during the call, so that applied state read
+    /// before the call was not stale. Returns `false` once the quorum has been
+    /// [unreachable](Self::out_of_touch) for longer than `patience`.
     ///
-    /// It is sure at once while a majority answers in time. Otherwise this waits for their answer, until they
-    /// have been [out of touch](Self::out_of_touch) for longer than `patience`.
+    /// It commits an empty log entry. The leader lease proves nothing, because fast failover cancels it.
+    /// Neither does a read index, because a late heartbeat response is credited to a later heartbeat.
     pub async fn confirm_leadership(&self, patience: Duration) -> bool {
         let Some(running) = self.0.running() else { return false };
-        let (lease, begin) = (self.0.config.timing.leader_lease(), Instant::now());
-        loop {
-            let out_of_touch = running.out_of_touch();
-            let leads = running.raft.metrics().borrow_watched().state == ServerState::Leader;
-            if !leads || out_of_touch > patience {
-                return false;
+        while running.leads() && running.out_of_touch() <= patience {
+            tokio::select! {
+                written = running.raft.write_blank() => match written {
+                    Ok(_) => return true,
+                    // A leader rejects writes while its lease has lapsed, and may regain it.
+                    Err(_) => sleep(INTERVAL).await,
+                },
+                () = self.quorum_unreachable(patience) => break,
             }
-            if out_of_touch < lease + begin.elapsed() {
-                return true;
-            }
-            tokio::time::sleep(lease / 10).await;
+        }
+        false
+    }
+
+    async fn quorum_unreachable(&self, patience: Duration) {
+        while self.out_of_touch() <= patience {
+            sleep(INTERVAL).await;
         }
     }
 }

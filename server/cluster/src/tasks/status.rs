@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::node::Cluster;
 use crate::tasks::grace::held_by_clients;
 use crate::types::cluster_state::Stage;
+use crate::types::degradation::Degradation;
 use crate::types::histogram::HistogramSnapshot;
 use crate::types::raft::NodeId;
 
@@ -193,6 +194,13 @@ impl Cluster {
         status.leader = metrics.current_leader.and_then(member);
         status.voters = membership.voter_ids().filter_map(member).collect();
         status.learners = membership.learner_ids().filter_map(member).collect();
+        if state.degraded.contains(&Degradation::DiskStalled) && running.log.latest_term() > status.term {
+            // The Raft core is blocked while it saves a vote of a later term, so its metrics are stale.
+            status.leader = None;
+            if metrics.state == ServerState::Leader {
+                role(ServerState::Follower).clone_into(&mut status.role);
+            }
+        }
         status
     }
 }

@@ -1,6 +1,6 @@
 //! Whether there is a process where a peer should be.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -13,21 +13,37 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// moment before its ports.
 const PAUSES: [u64; 4] = [1, 4, 15, 50];
 
-/// Whether the system there says that nobody listens at `host:port`. Silence says nothing: the way may be cut.
+/// Whether a connection to `host:port` is refused. A timeout is not a refusal: the network may be down.
 pub(crate) async fn is_refused(address: &str) -> bool {
+    matches!(connect(address).await, Err(error) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// Like [`is_refused`], but retries briefly while connections are still accepted.
+pub(crate) async fn is_refused_soon(address: &str) -> bool {
     for pause in PAUSES {
         sleep(Duration::from_millis(pause)).await;
-        match timeout(PATIENCE, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => return error.kind() == ErrorKind::ConnectionRefused,
-            Err(_) => return false,
+        if let Err(error) = connect(address).await {
+            return error.kind() == ErrorKind::ConnectionRefused;
         }
     }
     false
 }
 
+/// Whether a server at `host:port` accepts a connection within `time`, and then sends data or keeps it
+/// open for `time`. A proxy without a backend accepts too, but closes the connection.
+pub(crate) async fn is_served(address: &str, time: Duration) -> bool {
+    let Ok(Ok(stream)) = timeout(time, connect(address)).await else { return false };
+    // Under TLS, the server waits for the client to speak first.
+    matches!(timeout(time, stream.peek(&mut [0])).await, Ok(Ok(1..)) | Err(_))
+}
+
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    timeout(PATIENCE, TcpStream::connect(address)).await?
+}
+
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -36,11 +52,26 @@ mod tests {
     async fn only_a_refusal_counts() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        assert!(!is_refused(&address).await);
+        assert!(!is_refused(&address).await && !is_refused_soon(&address).await);
         // Not the same one, closed: a child that another test is starting may have a copy of it.
         let deaf = tokio::net::TcpSocket::new_v4().unwrap();
         deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        assert!(is_refused(&deaf.local_addr().unwrap().to_string()).await);
+        assert!(is_refused_soon(&deaf.local_addr().unwrap().to_string()).await);
         assert!(!is_refused("no-port").await);
+    }
+
+    #[tokio::test]
+    async fn a_proxy_without_a_backend_does_not_serve() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let respond = async |bytes: &[u8]| {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(bytes).await.unwrap();
+            stream.shutdown().await.unwrap();
+        };
+        let long = Duration::from_secs(20);
+        assert!(tokio::join!(is_served(&address, long), respond(b"greeting")).0);
+        assert!(!tokio::join!(is_served(&address, long), respond(b"")).0);
+        assert!(is_served(&address, Duration::from_millis(200)).await, "a TLS server is silent");
     }
 }

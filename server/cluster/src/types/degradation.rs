@@ -1,5 +1,10 @@
 //! Conditions under which a node keeps running but needs an operator's attention.
 
+use std::time::Duration;
+
+/// A quorum that has not been heard from for this long counts as lost.
+pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// One way in which a node, or its cluster, is degraded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -12,4 +17,34 @@ pub enum Degradation {
     QuorumLost,
     /// Renewals and replicated queues are disabled, or a member cannot read the cluster's feature level.
     FeaturesDisabled,
+}
+
+impl Degradation {
+    /// Every degradation.
+    pub const ALL: &[Self] =
+        &[Self::DiskStalled, Self::LogRegression, Self::QuorumLost, Self::FeaturesDisabled];
+
+    /// The stable identifier in `/status` and in the `reason` label of `ticketing_degraded`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::DiskStalled => "disk_stalled",
+            Self::LogRegression => "log_regression",
+            Self::QuorumLost => "quorum_lost",
+            Self::FeaturesDisabled => "features_disabled",
+        }
+    }
+
+    /// One line for operators.
+    #[must_use]
+    pub const fn description(self) -> &'static str {
+        match self {
+            Self::DiskStalled => "Disk stalled: a write on this server has not completed",
+            Self::LogRegression => "Log regression: a member has lost log entries that it had acknowledged",
+            Self::QuorumLost => "Quorum lost: this node cannot reach a quorum",
+            Self::FeaturesDisabled => {
+                "Features disabled: renewals and replicated queues are off, or a member does not support them"
+            }
+        }
+    }
 }

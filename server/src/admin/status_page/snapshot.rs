@@ -88,7 +88,7 @@ impl Snapshot {
             uptime_seconds: admin.started.elapsed().as_secs(),
             obstacle: admin.obstacle(),
             decides: report.is_leader,
-            warnings: warnings(cluster.as_ref(), &limits, &certificates),
+            warnings: warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates),
             cluster,
             limits,
             certificates,

@@ -60,7 +60,7 @@ function verdict(server) {
   const { obstacle, decides, cluster, locks, warnings } = server;
   const leader = cluster?.members.find(({ health }) => health === 'leads');
   if (obstacle) return ['bad', `This server grants nothing: ${obstacle}.`, leader && !decides ? whereabouts(leader) : '', warnings];
-  if (!decides && leader) return ['care', `This node does not lead: ${leader.slot} does.`, whereabouts(leader), warnings];
+  if (!decides && leader) return [warnings.length ? 'care' : 'well', `This node does not lead: ${leader.slot} does.`, whereabouts(leader), warnings];
   if (!decides) return ['bad', 'No leader is known: nothing is granted until there is one.', '', warnings];
   const grants = cluster ? 'This node leads, and grants locks.' : 'This server grants locks.';
   const busy = locks.unseen ? 'It was too busy to tell of them: below stands what it told before.' : '';

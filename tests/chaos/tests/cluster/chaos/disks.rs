@@ -1,11 +1,11 @@
-//! Disks that are full, that cannot be written, that are slow, or that are another node's.
+//! Disks that are full, that cannot be written, that are slow or hang, or that are another node's.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ticketing_chaos::{Cluster, Host, Load, slow_disks_are_missing};
-use ticketing_test_support::wait_until;
+use ticketing_chaos::{Cluster, ClusterBuilder, FaultyDisk, Host, Load, slow_disks_are_missing};
+use ticketing_test_support::{Server, Signal, wait_until};
 
 use super::client::Client;
 use super::{PATIENCE, judge, load, undisturbed};
@@ -204,4 +204,93 @@ fn slow_disks() -> Option<()> {
     let status = cluster.status(cluster.wait_leader()).unwrap();
     judge(running, &cluster);
     (status.term == term).then_some(())
+}
+
+/// A durable cluster with one controllable disk per node.
+fn on_faulty_disks(builder: ClusterBuilder) -> (Cluster, [FaultyDisk; 3]) {
+    let disks = [(); 3].map(|()| FaultyDisk::build());
+    let variables = disks.iter().zip(0..).flat_map(|(disk, host)| disk.env().map(|env| (Host(host), env)));
+    let builder = variables.fold(builder, |builder, (host, (name, value))| builder.env(host, name, value));
+    (builder.durable().patient().start(), disks)
+}
+
+/// Waits until a node reports its stalled disk in the status, readiness, metrics and log.
+fn expect_stalled(cluster: &Cluster, host: Host) {
+    cluster.wait_degraded(host, "disk_stalled");
+    assert_eq!(
+        cluster.admin_get(host, "/readyz"),
+        Some((503, "not ready: the disk is stalled\n".to_owned()))
+    );
+    let (_, metrics) = cluster.admin_get(host, "/metrics").unwrap();
+    assert!(metrics.contains("ticketing_degraded{reason=\"disk_stalled\"} 1\n"), "{metrics}");
+    cluster.server(host).wait_log("disk stalled");
+}
+
+fn expect_recovered(cluster: &Cluster, host: Host) {
+    cluster.server(host).wait_log("disk recovered");
+    wait_until("readiness", PATIENCE, || matches!(cluster.admin_get(host, "/readyz"), Some((200, _))));
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_transfers_leadership() {
+    let (mut cluster, disks) = on_faulty_disks(Cluster::builder());
+    let running = cluster.load(&load());
+    for shuts_down in [false, true] {
+        running.wait_granted(50, PATIENCE);
+        let leader = cluster.wait_leader();
+        running.remarking("the leader's disk hangs", || disks[leader.0].hang());
+        expect_stalled(&cluster, leader);
+        cluster.wait_leader_but(leader);
+        wait_until("the old leader steps down", PATIENCE, || {
+            cluster.status(leader).is_some_and(|status| !status.serving && status.role != "leader")
+        });
+        running.wait_granted(50, PATIENCE);
+        if shuts_down {
+            // Its Raft core is blocked on saving the vote for the successor.
+            cluster.node(leader).stop();
+            disks[leader.0].repair();
+            cluster.node(leader).start();
+        } else {
+            disks[leader.0].repair();
+            expect_recovered(&cluster, leader);
+        }
+        cluster.wait_whole();
+    }
+    judge(running, &cluster);
+}
+
+#[test]
+fn an_idle_follower_reports_a_hung_disk_and_shuts_down() {
+    let (mut cluster, disks) = on_faulty_disks(Cluster::builder());
+    let leader = cluster.wait_leader();
+    let follower = cluster.hosts().find(|&host| host != leader).unwrap();
+    disks[follower.0].hang();
+    expect_stalled(&cluster, follower);
+    Client::new(&cluster).take("key", 0, 5);
+    cluster.node(follower).stop();
+}
+
+#[test]
+fn a_hung_snapshot_is_reported() {
+    let (cluster, disks) = on_faulty_disks(Cluster::builder().arg("--log-memory").arg("4096"));
+    let leader = cluster.wait_leader();
+    let follower = cluster.hosts().find(|&host| host != leader).unwrap();
+    disks[follower.0].hang_files("snapshot");
+    let mut client = Client::new(&cluster);
+    (0..200).for_each(|key| _ = client.take(&key.to_string(), 0, 250));
+    expect_stalled(&cluster, follower);
+    disks[follower.0].repair();
+    expect_recovered(&cluster, follower);
+}
+
+#[test]
+fn a_standalone_server_reports_a_hung_disk_and_shuts_down() {
+    let disk = FaultyDisk::build();
+    let mut server = disk.attach(Server::builder().admin()).start();
+    disk.hang();
+    server.wait_log("disk stalled");
+    assert_eq!(server.admin_get("/readyz"), (503, "not ready: the disk is stalled\n".to_owned()));
+    assert_eq!(server.metric("ticketing_leading"), Some(0.0));
+    server.signal(Signal::TERM);
+    server.wait_exit();
 }

@@ -189,3 +189,35 @@ fn election_storms() {
     judge_all(running, &cluster);
     assert!(calmed < Duration::from_secs(6), "{calmed:?}");
 }
+
+/// The followers see the leader's connections close and its peer address refuse new ones, as after a crash.
+#[test]
+fn a_proxy_outage_does_not_depose_the_leader() {
+    undisturbed(|| {
+        let cluster = Cluster::builder().patient().apart(Duration::ZERO).start();
+        let leader = cluster.wait_leader();
+        let term = cluster.status(leader).unwrap().term;
+        cluster.line_to(leader).listen(false);
+        for follower in cluster.hosts().filter(|&host| host != leader) {
+            cluster.line_to(follower).cut();
+        }
+        let logged =
+            |text: &str| cluster.hosts().filter(|&host| cluster.server(host).log().contains(text)).count();
+        let is_deposed = || cluster.status(leader).is_some_and(|status| status.term != term);
+        wait_until("a verdict", PATIENCE, || logged("awaiting the election timeout") == 2 || is_deposed());
+        cluster.line_to(leader).listen(true);
+        Client::new(&cluster).take("key", 0, 5);
+        (!is_deposed()).then_some(())
+    });
+}
+
+#[test]
+fn a_crashed_leader_is_replaced_without_the_election_timeout() {
+    undisturbed(|| {
+        let mut cluster = Cluster::builder().patient().start();
+        let leader = cluster.wait_leader();
+        cluster.node(leader).kill();
+        let successor = cluster.wait_leader_but(leader);
+        cluster.server(successor).log().contains("refuses connections; starting an election").then_some(())
+    });
+}

@@ -1,0 +1,66 @@
+//! Runs every admin mutation to completion, and writes it to the log.
+
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use tokio::sync::Semaphore;
+use tracing::warn;
+
+use crate::admin::caller::Caller;
+
+/// Mutations in flight. They outlive their connections, so the connection limit does not bound them.
+const MAX_IN_FLIGHT: usize = 256;
+
+/// Longer requests and responses are truncated in the log. Every valid one fits.
+const MAX_LOGGED_CHARS: usize = 2048;
+
+/// One permit per mutation in flight.
+#[derive(Clone, Debug)]
+pub(crate) struct MutationLimit(Arc<Semaphore>);
+
+impl Default for MutationLimit {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_IN_FLIGHT)))
+    }
+}
+
+/// Middleware for all routes, so that a new mutation cannot miss the audit log.
+///
+/// The HTTP server drops a handler when its caller disconnects, so a mutation runs on a task of its own.
+/// Its start is logged too, because the process can exit before the outcome is known.
+pub(crate) async fn audit(
+    State(MutationLimit(limit)): State<MutationLimit>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if request.method().is_safe() {
+        return next.run(request).await;
+    }
+    let by = caller.describe(request.headers());
+    let operation = truncated(&format!("{} {}", request.method(), request.uri()));
+    let Ok(permit) = limit.try_acquire_owned() else {
+        warn!(operation, by, "admin operation rejected: too many in flight");
+        let message = "too many admin operations are in flight; this one was not started, retry later\n";
+        return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
+    };
+    warn!(operation, by, "admin operation started");
+    let task = tokio::spawn(async move {
+        let (head, body) = next.run(request).await.into_parts();
+        // Handlers respond with one line from memory.
+        let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
+        let response = truncated(String::from_utf8_lossy(&body).trim_end());
+        warn!(operation, by, status = head.status.as_u16(), response, "admin operation finished");
+        drop(permit);
+        Response::from_parts(head, Body::from(body))
+    });
+    task.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}
+
+fn truncated(text: &str) -> String {
+    text.chars().take(MAX_LOGGED_CHARS).collect()
+}
