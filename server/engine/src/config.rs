@@ -58,7 +58,8 @@ pub struct Config {
     /// Seconds for which places outlive their connection, where that
     /// [parted](crate::Input::Parted); 0: not at all.
     pub place_grace_secs: u8,
-    /// For how many seconds a key can be held under one token, over all renewals.
+    /// The maximum hold time in seconds. Renewals and attaches do not extend a hold beyond it; the first
+    /// lease is never shortened.
     pub max_hold_secs: u32,
     /// Whether renewals are made; see [`Input::Renewals`](crate::Input::Renewals).
     pub renews: bool,

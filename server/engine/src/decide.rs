@@ -173,28 +173,8 @@ impl Engine {
             return self.answer(connection, unknown, CommitDependency::Commit);
         };
 
-        if let Some(&Lock { token: before, .. }) = self.locks.get(lock).filter(|lock| lock.owner == owner) {
-            let Some(token) = self.take_token() else {
-                return self.answer(connection, unknown, CommitDependency::Commit);
-            };
-            self.stats.given_back += 1;
-            self.stats.released += 1;
-            // This attach may have been on its way for long, and its client may be at work by now, with a
-            // grant from another connection. Nobody else gets in before the end that it was told.
-            let promised_secs = self.promised_secs(now, lock);
-            let least_secs = if fault!(ClaimsShortenLeases) { 0 } else { promised_secs.unwrap_or(0) };
-            let secs = lease_secs.max(least_secs);
-            self.hand_off(now, lock, false, (Holder { connection, owner, token }, secs));
-            if let Some(lock) = self.locks.get_mut(lock) {
-                lock.verified = promised_secs.is_some() && !fault!(GivesBackClaimsInUse);
-            }
-            let connections = self.connections.entry(connection);
-            connections.in_flight += 1;
-            connections.has_attached = true;
-            let token = if fault!(ClaimsTellTheOldToken) { before } else { token };
-            let answer = Answer::Claimed { token, owner, ends_ms: ends_ms(received, now, lease_secs), key };
-            let dependency = CommitDependency::Lease { lock, secs, had_place: false };
-            return self.answer(connection, answer, dependency);
+        if self.locks.get(lock).is_some_and(|lock| lock.owner == owner) {
+            return self.claim(now, comer, lock, key);
         }
 
         let waiting = self.waiters.of_owner(owner, lock).min_by_key(|(_, waiter)| waiter.position);
@@ -218,17 +198,6 @@ impl Engine {
             }
         }
         self.waiters.move_to(id, comer, &mut self.connections);
-    }
-
-    /// For how long a client may still count on a lock, rounded up; `None`: nobody has heard of it.
-    fn promised_secs(&self, now: Nanos, id: u32) -> Option<u8> {
-        let lock = self.locks.get(id).filter(|lock| lock.verified || !lock.is_unclaimed)?;
-        let Some((deadline, _)) = lock.lease.and_then(|timer| self.leases.get(timer)) else {
-            // It has not committed, and all of its lease is still to come.
-            return Some(lock.lease_secs);
-        };
-        let left = deadline.saturating_sub(now).div_ceil(SECOND);
-        Some(u8::try_from(left).unwrap_or(u8::MAX))
     }
 
     /// Takes every waiter of an owner, on one connection or on all, out of a queue.

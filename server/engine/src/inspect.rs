@@ -2,7 +2,6 @@
 //! short, since everybody else waits meanwhile.
 
 use crate::engine::Engine;
-use crate::lease::seconds;
 use crate::locks::Lock;
 use crate::types::{ConnId, ExpiredLease, Nanos};
 
@@ -55,7 +54,7 @@ impl Engine {
                 owner: lock.owner,
                 token: lock.token,
                 connection: known(lock.connection),
-                held_secs: seconds(now).saturating_sub(lock.held_since),
+                held_secs: lock.held_secs(now),
             });
         }
     }
@@ -119,7 +118,7 @@ impl Engine {
             owner: lock.owner,
             token: lock.token,
             connection: known(lock.connection),
-            held_secs: seconds(now).saturating_sub(lock.held_since),
+            held_secs: lock.held_secs(now),
             left: ends.map(|deadline| deadline.saturating_sub(now)),
             waiters: lock.waiters(),
         }

@@ -9,7 +9,8 @@ pub(crate) fn ends_ms(received: Nanos, now: Nanos, lease_secs: u8) -> u32 {
     u32::try_from(waited_ms).unwrap_or(u32::MAX).saturating_add(lease_ms)
 }
 
-/// A time of the engine's clock, as far as it matters for how long a lock was held.
-pub(crate) fn seconds(now: Nanos) -> u32 {
-    u32::try_from(now / SECOND).unwrap_or(u32::MAX)
+/// A time of the engine's clock in whole seconds, for hold times. Signed, because a hold can start before
+/// the clock does: the clock restarts with the machine.
+pub(crate) fn seconds(now: Nanos) -> i32 {
+    i32::try_from(now / SECOND).unwrap_or(i32::MAX)
 }

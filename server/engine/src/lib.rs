@@ -80,6 +80,7 @@ macro_rules! fault {
 
 mod bytes;
 mod check;
+mod claim;
 mod config;
 mod connections;
 mod decide;

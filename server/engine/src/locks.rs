@@ -7,9 +7,10 @@ use ticketing_timers::TimerId;
 
 use crate::hash::Seed;
 use crate::invariant::ensure;
+use crate::lease::seconds;
 use crate::queue::Queue;
 use crate::store::Store;
-use crate::types::ConnId;
+use crate::types::{ConnId, Nanos, SECOND};
 
 /// One held key. A free key has no entry at all.
 #[derive(Debug)]
@@ -21,8 +22,9 @@ pub(crate) struct Lock {
     /// To which it was granted, or which has renewed or verified it since, for whoever wants to know who
     /// holds it.
     pub(crate) connection: ConnId,
-    /// Since when it is held under this token, in seconds of the engine's clock.
-    pub(crate) held_since: u32,
+    /// The start of this owner's hold, in seconds of the engine's clock. Renewals and claims keep it.
+    pub(crate) held_since: i32,
+    pub(crate) claims: Claims,
     /// Somebody may count on this grant who did not hear of it on its own connection: by a verify, or
     /// under the token that it had before an attach. It is then not given back when that connection is gone.
     pub(crate) verified: bool,
@@ -36,6 +38,15 @@ pub(crate) struct Lock {
     pub(crate) queue: Option<Box<Queue>>,
 }
 
+/// Whether the current grant replaced an earlier one of the same owner (see [`crate::claim`]).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claims {
+    None,
+    WithinLimit,
+    /// The maximum hold time limited its lease.
+    AtLimit,
+}
+
 /// Who gets a key, and under which token.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holder {
@@ -45,6 +56,19 @@ pub(crate) struct Holder {
 }
 
 impl Lock {
+    /// The hold time, as a difference of whole seconds of the clock.
+    pub(crate) fn held_secs(&self, now: Nanos) -> u32 {
+        let now = seconds(now);
+        if now > self.held_since { now.abs_diff(self.held_since) } else { 0 }
+    }
+
+    /// The hold time, and the longest lease from `now` that stays within `max_hold_secs`. The hold time is
+    /// rounded up, so that no sum of leases exceeds the limit, on this leader or a later one.
+    pub(crate) fn hold_budget(&self, now: Nanos, max_hold_secs: u32) -> (u32, u8) {
+        let held_secs = self.held_secs(now.saturating_add(SECOND - 1));
+        (held_secs, u8::try_from(max_hold_secs.saturating_sub(held_secs)).unwrap_or(u8::MAX))
+    }
+
     pub(crate) fn waiters(&self) -> u32 {
         self.queue.as_ref().map_or(0, |queue| queue.len())
     }
@@ -105,7 +129,7 @@ impl Locks {
     }
 
     /// Adds a key that is not there.
-    pub(crate) fn insert(&mut self, key: &[u8], holder: Holder, held_since: u32, lease_secs: u8) -> u32 {
+    pub(crate) fn insert(&mut self, key: &[u8], holder: Holder, held_since: i32, lease_secs: u8) -> u32 {
         debug_assert!(self.find(key).is_none(), "a held key is granted");
         let Holder { connection, owner, token } = holder;
         let (key, verified, is_unclaimed, lease, queue) = (key.into(), false, false, None, None);
@@ -115,6 +139,7 @@ impl Locks {
             token,
             connection,
             held_since,
+            claims: Claims::None,
             verified,
             is_unclaimed,
             lease_secs,

@@ -1,7 +1,7 @@
 //! How a lease is made longer, while its lock stays with its holder and its token.
 
 use crate::engine::Engine;
-use crate::lease::{ends_ms, seconds};
+use crate::lease::ends_ms;
 use crate::turns::CommitDependency;
 use crate::types::{Answer, ConnId, Effect, Nanos, SECOND};
 
@@ -30,10 +30,8 @@ impl Engine {
         lock.verified = true;
         lock.connection = connection;
 
-        // Rounded up, so that no sum of renewals exceeds the limit, whoever leads by then.
-        let held_secs = seconds(now.saturating_add(SECOND - 1)).saturating_sub(lock.held_since);
-        let room = self.max_hold_secs.saturating_sub(held_secs);
-        let secs = lease_secs.min(u8::try_from(room).unwrap_or(u8::MAX));
+        let (held_secs, room_secs) = lock.hold_budget(now, self.max_hold_secs);
+        let secs = lease_secs.min(room_secs);
         // A grant that has not committed has no end yet.
         let timer = lock.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
         let ends_at = now.saturating_add(u64::from(secs) * SECOND);

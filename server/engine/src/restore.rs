@@ -32,7 +32,7 @@ impl Engine {
         engine.locks.reserve(locks.len());
         for held in locks {
             let holder = Holder { connection: ConnId::FORMER, owner: held.owner, token: held.token };
-            let held_since = seconds(held.since).saturating_sub(held.held_secs);
+            let held_since = seconds(held.since).saturating_sub_unsigned(held.held_secs);
             let id = engine.locks.insert(held.key, holder, held_since, held.lease_secs);
             let secs = if fault!(EndsLeasesThatItFinds) { 1 } else { held.lease_secs };
             let lease = engine.leases.set(held.since, u16::from(secs), id);

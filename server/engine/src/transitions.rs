@@ -14,7 +14,7 @@
 use crate::connections::Presence;
 use crate::engine::{Engine, Mode};
 use crate::lease::{ends_ms, seconds};
-use crate::locks::{Holder, Lock, Locks};
+use crate::locks::{Claims, Holder, Lock, Locks};
 use crate::queue::Queue;
 use crate::tombstones::Tombstones;
 use crate::turns::{CommitDependency, Pending, refused};
@@ -71,6 +71,7 @@ impl Engine {
         debug_assert!(ended < token, "a token is no greater than the one before");
         (lock.connection, lock.owner, lock.held_since) = (connection, owner, seconds(now));
         (lock.verified, lock.is_unclaimed, lock.lease_secs) = (false, false, lease_secs);
+        lock.claims = Claims::None;
         if let Some(timer) = lock.lease.take()
             && !fault!(KeepsTheOldLease)
         {

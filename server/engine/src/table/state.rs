@@ -64,7 +64,7 @@ pub struct Held<'a> {
     pub lease_secs: u8,
     /// From when the lease counts.
     pub since: Nanos,
-    /// For how many seconds it had been held then; 0: it was not renewed.
+    /// For how many seconds it had been held then; 0: it was neither renewed nor claimed.
     pub held_secs: u32,
 }
 

@@ -18,7 +18,15 @@ impl Ledger {
             format!("batch {seq} after batch {}", self.last_seq)
         });
         self.last_seq = seq;
-        let effects = effects.map(|effect| self.own(effect)).collect::<Vec<_>>();
+        let mut effects = effects.map(|effect| self.own(effect)).collect::<Vec<_>>();
+        // The record that carries the hold time of a claim must not change its lease.
+        effects.dedup_by(|next, first| match (*first, *next) {
+            (
+                Effect::HandOff { token, lease_secs, .. },
+                Effect::Renew { token: of, lease_secs: secs, .. },
+            ) => (token, lease_secs) == (of, secs),
+            _ => false,
+        });
         for &effect in &effects {
             self.decided(seq, effect);
         }

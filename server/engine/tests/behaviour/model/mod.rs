@@ -51,12 +51,36 @@ struct Lock {
     /// Set when the grant commits.
     lease: Option<Timer>,
     /// In seconds.
-    held_since: u64,
+    held_since: i64,
+    /// An attach created this grant.
+    is_claim: bool,
+    /// The maximum hold time limited the lease of that attach.
+    is_capped: bool,
     /// A verify was told this token: somebody may rely on it, whatever became of
     /// the connection that asked for the lock.
     verified: bool,
     /// The lease that its client is told; `None`: it never will be.
     told_secs: Option<u8>,
+}
+
+impl Lock {
+    fn new(now: Nanos, owner: u64, token: u64, lease_secs: u8) -> Self {
+        Self {
+            owner,
+            token,
+            lease: None,
+            held_since: (now / SECOND).cast_signed(),
+            is_claim: false,
+            is_capped: false,
+            verified: false,
+            told_secs: Some(lease_secs),
+        }
+    }
+
+    /// The hold time in seconds, rounded up.
+    fn held(&self, now: Nanos) -> u64 {
+        (now.div_ceil(SECOND).cast_signed() - self.held_since).try_into().unwrap()
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -245,8 +269,7 @@ impl Model {
         (owner, key, token): (u64, Key, u64),
         (received, lease_secs): (Nanos, u8),
     ) {
-        let (held_since, told_secs) = (now / SECOND, Some(lease_secs));
-        self.locks.insert(key, Lock { owner, token, lease: None, held_since, verified: false, told_secs });
+        self.locks.insert(key, Lock::new(now, owner, token, lease_secs));
         let ends_ms = ends_ms(now, received, lease_secs);
         self.say_once_committed(conn, key, Answer::Granted { token, owner, ends_ms, key });
     }

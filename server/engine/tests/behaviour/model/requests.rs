@@ -40,18 +40,30 @@ impl Model {
         if self.is_buried(owner, key) {
             return self.say_in_turn(conn, key, Answer::Busy { owner, key });
         }
-        if let Some(lock) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
-            let ended = lock.token;
-            let ends_ms = ends_ms(now, received, lease_secs);
+        if let Some(&old) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
             // What a client may have been told stays true for everybody else.
-            let verified = lock.verified || lock.told_secs.is_some();
-            let left = lock.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
-            let left = left.map(|secs| u8::try_from(secs).unwrap()).or(lock.told_secs);
-            let lease_secs = if verified { lease_secs.max(left.unwrap()) } else { lease_secs };
-            let (held_since, told_secs) = (now / SECOND, Some(lease_secs));
-            let token = self.take_token();
-            self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs });
-            self.locks.insert(key, Lock { owner, token, lease: None, held_since, verified, told_secs });
+            let verified = old.verified || old.told_secs.is_some();
+            let left = old.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
+            let left = left.or(old.told_secs.map(u64::from)).unwrap_or(0);
+            let wanted = if verified { left.max(lease_secs.into()) } else { lease_secs.into() };
+            let starts_hold = !verified && !old.is_claim;
+            let held = if starts_hold { 0 } else { old.held(now) };
+            let room = self.max_hold_secs.saturating_sub(held);
+            let is_capped = !starts_hold && wanted > room;
+            let secs = u8::try_from(if is_capped { wanted.min(room.max(left)) } else { wanted }).unwrap();
+            if is_capped && (old.is_capped || secs == 0) {
+                return self.say_once_committed(conn, key, Answer::Unknown { owner, key });
+            }
+            let (ended, token) = (old.token, self.take_token());
+            self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs: secs });
+            if held > 0 && self.renews {
+                let held_secs = held.try_into().unwrap();
+                self.effect(Effect::Renew { key, token, lease_secs: secs, held_secs });
+            }
+            let new = Lock::new(now, owner, token, secs);
+            let held_since = if starts_hold { new.held_since } else { old.held_since };
+            self.locks.insert(key, Lock { held_since, is_claim: true, is_capped, verified, ..new });
+            let ends_ms = ends_ms(now, received, lease_secs.min(secs));
             return self.say_once_committed(conn, key, Answer::Claimed { token, owner, ends_ms, key });
         }
         let holds = self.locks.get(key).is_some_and(|lock| lock.owner == owner);
@@ -140,7 +152,7 @@ impl Model {
         }
         let lock = self.locks.get_mut(key).unwrap();
         lock.verified = true;
-        let held = now.div_ceil(SECOND) - lock.held_since;
+        let held = lock.held(now);
         let secs = u64::from(lease_secs).min(self.max_hold_secs.saturating_sub(held));
         let is_longer = lock.lease.is_some_and(|lease| lease.due < now + secs * SECOND);
         if !self.renews || secs == 0 || !is_longer {

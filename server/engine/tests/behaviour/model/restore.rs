@@ -1,6 +1,6 @@
 //! A model that takes over what others have decided.
 
-use ticketing_engine::{Config, ConnId, Nanos, SECOND};
+use ticketing_engine::{Config, ConnId, Nanos};
 
 use super::{Kind, Lock, Model, TOMBSTONE_SECS, Tombstone, Waiter};
 use crate::plain::{Plain, PlainPlace};
@@ -20,9 +20,9 @@ impl Model {
             let lease = Some(model.timer(lock.since, Kind::Lease, u16::from(lock.lease_secs)));
             let (owner, token) = (lock.owner, lock.token);
             // Whoever decided it may have told anybody.
-            let held_since = (lock.since / SECOND).saturating_sub(lock.held_secs.into());
-            let told_secs = Some(lock.lease_secs);
-            model.locks.insert(key, Lock { owner, token, lease, held_since, verified: true, told_secs });
+            let mut restored = Lock::new(lock.since, owner, token, lock.lease_secs);
+            restored.held_since -= i64::from(lock.held_secs);
+            model.locks.insert(key, Lock { lease, verified: true, ..restored });
         }
 
         let mut tombstones = plain.tombstones.iter().collect::<Vec<_>>();

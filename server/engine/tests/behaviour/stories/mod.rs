@@ -20,6 +20,7 @@ macro_rules! stories {
 
 mod away;
 mod epoch;
+mod hold_time;
 mod limits;
 mod lost;
 mod queue;

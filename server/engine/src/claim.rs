@@ -1,0 +1,91 @@
+//! A claim: an attach by the owner that already holds the key, which gets a new token and a new lease.
+//!
+//! A claim continues the hold that it replaces. Otherwise a client could evade the maximum hold time
+//! by repeating its attach.
+
+use crate::engine::Engine;
+use crate::lease::ends_ms;
+use crate::locks::{Claims, Holder};
+use crate::turns::CommitDependency;
+use crate::types::{Answer, Effect, Nanos, SECOND};
+use crate::waiters::Comer;
+
+/// The grant that a claim results in.
+#[derive(Clone, Copy, Debug)]
+struct Terms {
+    lease_secs: u8,
+    /// The hold time that carries over, rounded up.
+    held_secs: u32,
+    claims: Claims,
+    /// A client may be relying on the grant that is replaced.
+    is_in_use: bool,
+}
+
+impl Engine {
+    /// Grants lock `id` to its owner again. The response is `Unknown` if the hold time or the tokens are
+    /// exhausted; the current grant then stays.
+    pub(crate) fn claim(&mut self, now: Nanos, comer: Comer, id: u32, key: &[u8]) {
+        let Comer { connection, owner, received, lease_secs } = comer;
+        let terms = self.terms(now, id, lease_secs);
+        let Some((terms, token)) = terms.and_then(|terms| Some((terms, self.take_token()?))) else {
+            return self.answer(connection, Answer::Unknown { owner, key }, CommitDependency::Commit);
+        };
+        let Terms { lease_secs: secs, held_secs, claims, is_in_use } = terms;
+        let Some(lock) = self.locks.get(id) else { return };
+        let (old_token, held_since) = (lock.token, lock.held_since);
+        self.stats.given_back += 1;
+        self.stats.released += 1;
+        self.hand_off(now, id, false, (Holder { connection, owner, token }, secs));
+        if let Some(lock) = self.locks.get_mut(id) {
+            lock.verified = is_in_use && !fault!(GivesBackClaimsInUse);
+            lock.claims = claims;
+            if held_secs > 0 {
+                lock.held_since = held_since;
+            }
+        }
+        if held_secs > 0 && self.renews {
+            // A hand-off record has no hold time, and the next leader needs it.
+            self.turns.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
+        }
+        let connections = self.connections.entry(connection);
+        connections.in_flight += 1;
+        connections.has_attached = true;
+        let token = if fault!(ClaimsTellTheOldToken) { old_token } else { token };
+        let ends_ms = ends_ms(received, now, lease_secs.min(secs));
+        let dependency = CommitDependency::Lease { lock: id, secs, had_place: false };
+        self.answer(connection, Answer::Claimed { token, owner, ends_ms, key }, dependency);
+    }
+
+    /// `None`: the claim would extend the hold beyond the limit.
+    fn terms(&self, now: Nanos, id: u32, lease_secs: u8) -> Option<Terms> {
+        let lock = self.locks.get(id)?;
+        let is_in_use = lock.verified || !lock.is_unclaimed;
+        if !is_in_use && lock.claims == Claims::None {
+            // No client has received this grant, so the hold starts now.
+            return Some(Terms { lease_secs, held_secs: 0, claims: Claims::WithinLimit, is_in_use });
+        }
+        // The lease of an uncommitted grant has not started.
+        let timer = lock.lease.and_then(|timer| self.leases.get(timer));
+        let left_secs = timer.map_or(lock.lease_secs, |(deadline, _)| {
+            u8::try_from(deadline.saturating_sub(now).div_ceil(SECOND)).unwrap_or(u8::MAX)
+        });
+        // The attach may be a delayed one whose client already uses a grant from another connection.
+        // That lease must not be shortened.
+        let wanted_secs =
+            if is_in_use && !fault!(ClaimsShortenLeases) { lease_secs.max(left_secs) } else { lease_secs };
+        let (held_secs, room_secs) = lock.hold_budget(now, self.max_hold_secs);
+        if wanted_secs <= room_secs {
+            return Some(Terms {
+                lease_secs: wanted_secs,
+                held_secs,
+                claims: Claims::WithinLimit,
+                is_in_use,
+            });
+        }
+        // Each claim rounds the rest of the lease up and restarts it at the commit, so an unlimited
+        // number of them would never let it expire.
+        let lease_secs = wanted_secs.min(room_secs.max(left_secs));
+        let terms = Terms { lease_secs, held_secs, claims: Claims::AtLimit, is_in_use };
+        (lock.claims != Claims::AtLimit && lease_secs > 0).then_some(terms)
+    }
+}
