@@ -1,7 +1,7 @@
 //! The clock of every deadline: nanoseconds that never go back and that go on
 //! while the machine sleeps, as the server's clock of a lease does.
 //!
-//! `Instant` stops during a suspend on Linux, and a ticket that slept through
+//! `Instant` stops during a suspend on Linux and macOS, and a ticket that slept through
 //! the end of its lease would still look good.
 
 /// Nanoseconds in a second.
@@ -11,16 +11,22 @@ pub(crate) const SECOND: u64 = 1_000_000_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 
 /// Now, in nanoseconds since an arbitrary moment before this process began.
-#[cfg(any(target_os = "linux", target_os = "android"))]
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 pub(crate) fn now() -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    use rustix::time::{ClockId, clock_gettime};
+
+    // On Apple systems `CLOCK_MONOTONIC` counts sleep; `Instant` uses `CLOCK_UPTIME_RAW`, which does not.
+    #[cfg(target_vendor = "apple")]
+    let time = clock_gettime(ClockId::Monotonic);
+    #[cfg(not(target_vendor = "apple"))]
+    let time = clock_gettime(ClockId::Boottime);
     // The clock counts from boot: neither part is negative.
     let part = |number: i64| u64::try_from(number).unwrap_or(0);
     part(time.tv_sec) * SECOND + part(time.tv_nsec)
 }
 
 /// Now, in nanoseconds since an arbitrary moment of this process.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 pub(crate) fn now() -> u64 {
     use std::sync::OnceLock;
     use std::time::Instant;

@@ -26,15 +26,21 @@ impl Clock {
     }
 }
 
-#[cfg(any(target_os = "linux", target_os = "android"))]
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn since_boot() -> Nanos {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    use rustix::time::{ClockId, clock_gettime};
+
+    // On Apple systems `CLOCK_MONOTONIC` counts sleep; `Instant` uses `CLOCK_UPTIME_RAW`, which does not.
+    #[cfg(target_vendor = "apple")]
+    let time = clock_gettime(ClockId::Monotonic);
+    #[cfg(not(target_vendor = "apple"))]
+    let time = clock_gettime(ClockId::Boottime);
     // Neither part of a time since boot is ever negative.
     let part = |value: i64| Nanos::try_from(value).unwrap_or(0);
     part(time.tv_sec) * SECOND + part(time.tv_nsec)
 }
 
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 fn since_boot() -> Nanos {
     use std::sync::LazyLock;
     use std::time::Instant;
