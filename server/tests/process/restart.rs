@@ -1,5 +1,8 @@
 //! What a restart keeps.
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod disk_faults;
+
 use rustix::process::Signal;
 use ticketing_test_support::{Raw, Reply, Server};
 

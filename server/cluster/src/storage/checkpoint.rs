@@ -3,6 +3,7 @@
 //! It is written when the journal begins, and when it ends: a commit to a B-tree takes several times
 //! as long as one to a journal. Earlier releases have nothing else, and find all of it here.
 
+use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,7 @@ use ticketing_engine::Nanos;
 
 use crate::storage::contents::{Contents, Dated, Promises};
 use crate::storage::error::DataDirError;
+use crate::storage::folder::rewrite;
 use crate::storage::identity::Identity;
 use crate::storage::record::{seal, unseal};
 use crate::types::raft::{Entry, term};
@@ -70,8 +72,17 @@ pub(super) fn builder() -> redb::Builder {
 }
 
 impl Checkpoint {
-    /// Opens the one in this file.
+    /// Opens the database in this file. Everything that it then reads is on disk.
     pub(super) fn open(path: &Path) -> Result<Self, DataDirError> {
+        // redb would build on a commit whose fsync failed, as long as the page cache has it.
+        let file = File::options().read(true).write(true).open(path);
+        let mut file = file.map_err(DataDirError::io(path, "open"))?;
+        // Not while another process writes it, which is possible if the directory's lock file was deleted.
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => DataDirError::InUse(path.to_owned()),
+            TryLockError::Error(error) => DataDirError::io(path, "lock")(error),
+        })?;
+        rewrite(&mut file).and(file.unlock()).map_err(DataDirError::io(path, "rewrite"))?;
         let database = builder().open(path).map_err(|error| Problem::from(error).at(path, "open"))?;
         Ok(Self::of(database, path))
     }
@@ -100,6 +111,12 @@ impl Checkpoint {
             put(&mut meta, name::COMMITS, &0_u64)?;
             put(&mut meta, name::UPGRADED, &identity.form.is_some())
         })
+    }
+
+    /// Whether later commits are in a journal.
+    pub(super) fn has_journal(&self) -> Result<bool, DataDirError> {
+        let format = || get::<u32>(&self.database.begin_read()?.open_table(META)?, name::FORMAT);
+        Ok(format().map_err(|problem| problem.at(&self.path, "read"))? == Some(WITH_JOURNAL))
     }
 
     /// All that is in it.

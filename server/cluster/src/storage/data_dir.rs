@@ -1,7 +1,7 @@
 //! The directory, and how a node begins and ends in it.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io;
+use std::io::{self, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,9 +17,15 @@ use crate::storage::log::Log;
 use crate::storage::snapshots::Snapshots;
 use crate::storage::state_machine::StateMachine;
 use crate::storage::store::{Place, Store};
-use crate::storage::watermark::Watermark;
+use crate::storage::watermark::{self, Watermark};
 use crate::storage::writer::Writer;
 use crate::types::config::Config;
+
+/// The name of a node that is being deleted.
+const DROPPED: &str = "node.dropped";
+
+/// The content of the lock file while the directory holds a node. Otherwise the file is empty.
+const HOLDS_NODE: &[u8] = b"This data directory holds a Ticketing node.\n";
 
 /// A data directory that is ours alone as long as this value lives.
 #[derive(Debug)]
@@ -28,7 +34,7 @@ pub(crate) struct DataDir {
     /// How long the machine has been up, as a value so that a test can boot it.
     pub(super) uptime: fn() -> Option<Uptime>,
     /// The system gives the lock up with the file, however the process ends.
-    _lock: File,
+    lock: File,
 }
 
 /// A node that was found in a directory, or made there.
@@ -52,7 +58,7 @@ impl DataDir {
             TryLockError::WouldBlock => DataDirError::InUse(folder.to_owned()),
             TryLockError::Error(error) => DataDirError::io(&lock_path, "lock")(error),
         })?;
-        Ok(Self { folder: folder.to_owned(), uptime: Uptime::now, _lock: lock })
+        Ok(Self { folder: folder.to_owned(), uptime: Uptime::now, lock })
     }
 
     /// The node whose directory this is, if it is one's already.
@@ -62,6 +68,12 @@ impl DataDir {
             remove(&leftover)?;
         }
         if !self.node().try_exists().map_err(DataDirError::io(&self.node(), "read"))? {
+            let lock = self.lock.metadata().map_err(DataDirError::io(&self.folder.join("lock"), "read"))?;
+            if lock.len() > 0 {
+                let problem =
+                    "the subdirectory `node` is missing, but the file `lock` records that it existed";
+                return Err(DataDirError::damaged(&self.folder, "the data directory", problem));
+            }
             return Ok(None);
         }
         let opened = self.open(config)?;
@@ -90,36 +102,61 @@ impl DataDir {
     /// holds no node. The log must be closed.
     pub(crate) fn set_aside(&self, name: &str) -> Result<PathBuf, DataDirError> {
         let aside = self.folder.join(name);
+        // First, so that a crash in between leaves a directory that opens.
+        self.write_lock_file(b"")?;
         self.rename(&self.node(), &aside)?;
         Ok(aside)
     }
 
     /// Forgets a node that has promised nothing to anybody.
     pub(crate) fn forget(&self) -> Result<(), DataDirError> {
-        self.rename(&self.node(), &self.dropped_node())?;
-        remove(&self.dropped_node())
+        remove(&self.set_aside(DROPPED)?)
     }
 
     fn open(&self, config: &Config) -> Result<Opened, DataDirError> {
         let (node, path) = (self.node(), self.node().join("log.redb"));
         let checkpoint = Checkpoint::open(&path)?;
-        let mark_path = node.join("acknowledged");
+        let mark_path = node.join(watermark::FILE);
+        if checkpoint.has_journal()?
+            && !mark_path.try_exists().map_err(DataDirError::io(&mark_path, "read"))?
+        {
+            let problem = "the file is missing, so the journal cannot be checked for completeness (if no other \
+                           file was lost, create it as an empty file)";
+            return Err(DataDirError::damaged(&mark_path, "the commit count", problem));
+        }
         let mark = Watermark::open(&mark_path).map_err(DataDirError::io(&mark_path, "open"))?;
         let (watermark, acknowledged) = mark;
+        // The previous process may have renamed a snapshot or the node, and not synced that.
+        for folder in [&node, &self.folder] {
+            sync(folder).map_err(DataDirError::io(folder, "sync"))?;
+        }
         let place = Place { checkpoint, folder: Box::new(node.clone()), watermark, acknowledged };
-        let (store, identity, kept) = Store::open(place, (config.clock, (self.uptime)()))?;
+        let (store, identity, kept) = Store::open(place, (config.clock, self.uptime))?;
         let writer = Writer::start(store).map_err(DataDirError::io(&path, "start a thread to write"))?;
         let writer = Arc::new(writer);
         let snapshots = Snapshots::new(node, identity.cluster, identity.node, Arc::clone(&writer));
         let state_machine =
             StateMachine::durable(config.hash_seed, config.clock, snapshots.into(), kept.snapshot)?;
-        if kept.purged > state_machine.latest().applied {
-            let problem = "it begins after the entries that the snapshot holds, which is missing or too old";
+        let lacks_snapshot = kept.snapshot.is_some() && state_machine.snapshot_bytes() == 0;
+        if lacks_snapshot || kept.purged > state_machine.latest().applied {
+            let problem = "the snapshot file that it depends on is missing or too old";
             return Err(DataDirError::damaged(&path, "the log", problem));
         }
+        self.write_lock_file(HOLDS_NODE)?;
         let is_upgraded = kept.is_upgraded;
         let log = Log::durable(kept, writer);
         Ok(Opened { identity, log, state_machine, is_upgraded })
+    }
+
+    fn write_lock_file(&self, content: &[u8]) -> Result<(), DataDirError> {
+        let mut file = &self.lock;
+        let mut write = || {
+            file.rewind()?;
+            file.write_all(content)?;
+            file.set_len(content.len() as u64)?;
+            file.sync_data()
+        };
+        write().map_err(DataDirError::io(&self.folder.join("lock"), "write"))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DataDirError> {
@@ -136,7 +173,7 @@ impl DataDir {
     }
 
     fn dropped_node(&self) -> PathBuf {
-        self.folder.join("node.dropped")
+        self.folder.join(DROPPED)
     }
 }
 

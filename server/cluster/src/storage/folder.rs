@@ -1,8 +1,11 @@
 //! Folders that outlive a loss of power.
 
 use std::fs::{self, File};
-use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
+
+/// The buffer size of [`rewrite`].
+const REWRITE_BYTES: u64 = 256 << 10;
 
 /// Makes a folder, and what it stands in, if they are not there; on disk when it returns.
 pub(crate) fn make(folder: &Path) -> Result<(), io::Error> {
@@ -19,6 +22,20 @@ pub(crate) fn make(folder: &Path) -> Result<(), io::Error> {
 /// The names in a folder too must be on disk.
 pub(crate) fn sync(folder: &Path) -> Result<(), io::Error> {
     open(folder)?.sync_all()
+}
+
+/// Overwrites a file with its own content and syncs it, so that whatever is read afterwards is on disk.
+///
+/// A sync alone does not ensure that. After a failed fsync, Linux keeps the unwritten pages in the page cache
+/// and marks them clean: the next process reads them, and its fsync succeeds without writing them.
+pub(super) fn rewrite(file: &mut File) -> Result<(), io::Error> {
+    let (mut offset, mut buffer) = (0, Vec::new());
+    while (&*file).take(REWRITE_BYTES).read_to_end(&mut buffer)? > 0 {
+        Output::write(file, offset, &buffer)?;
+        offset += buffer.len() as u64;
+        buffer.clear();
+    }
+    file.sync_data()
 }
 
 #[cfg(unix)]
@@ -48,8 +65,8 @@ pub(super) trait Folder: Send {
     /// A new file, in place of the one of this name. That it is there is on disk when this returns.
     fn create(&self, name: &str) -> Result<Box<dyn Output>, io::Error>;
 
-    /// Returns when all that can be read of a file is on disk.
-    fn sync(&self, name: &str) -> Result<(), io::Error>;
+    /// See [`rewrite`].
+    fn rewrite(&self, name: &str) -> Result<(), io::Error>;
 
     fn remove(&self, name: &str) -> Result<(), io::Error>;
 }
@@ -83,9 +100,8 @@ impl Folder for PathBuf {
         Ok(Box::new(file))
     }
 
-    fn sync(&self, name: &str) -> Result<(), io::Error> {
-        // Some systems sync only what may be written to.
-        File::options().write(true).open(self.join(name))?.sync_data()
+    fn rewrite(&self, name: &str) -> Result<(), io::Error> {
+        rewrite(&mut File::options().read(true).write(true).open(self.join(name))?)
     }
 
     fn remove(&self, name: &str) -> Result<(), io::Error> {

@@ -117,8 +117,8 @@ impl File {
 }
 
 impl Journal {
-    /// Brings what was in the database up to what was committed last. Changes nothing on disk, but
-    /// makes sure that what was read is there.
+    /// Applies the journal to the contents of the database. No file's content changes, and everything
+    /// that was read is on disk.
     pub(super) fn read(folder: Box<dyn Folder>, contents: &mut Contents) -> Result<Self, DataDirError> {
         let salt = contents.identity.incarnation.to_be_bytes();
         let mut journal = Self {
@@ -130,6 +130,15 @@ impl Journal {
             filled: 0,
             buffer: Vec::new(),
         };
+        // The previous process may have been killed before its last fsync, or that fsync may have failed.
+        // Older files were durable before the next one was created.
+        if let Some(&first) = journal.names()?.last() {
+            let name = File::new(first).name();
+            journal
+                .folder
+                .rewrite(&name)
+                .map_err(DataDirError::io(&journal.folder.path(&name), "rewrite"))?;
+        }
         journal.files = journal.replay(contents)?;
         Ok(journal)
     }
@@ -171,9 +180,6 @@ impl Journal {
             files.push_back(file);
         }
         contents.purge();
-        // A process that was killed may have written the end of it and not synced that.
-        let newest = files.back().map(File::name).unwrap_or_default();
-        self.folder.sync(&newest).map_err(DataDirError::io(&self.folder.path(&newest), "sync"))?;
         Ok(files)
     }
 
@@ -235,6 +241,11 @@ impl Journal {
         checksum(&name, body)
     }
 
+    /// Whether the next commit starts a file.
+    pub(super) fn needs_new_file(&self) -> bool {
+        self.output.is_none() || self.offset >= FILE_BYTES
+    }
+
     /// Writes a commit. When this returns, it is on disk; if it fails, nothing more may be written.
     /// Tells how long the disk took.
     pub(super) fn append(
@@ -242,7 +253,7 @@ impl Journal {
         commit: u64,
         record: &Record<&Promises, &Entry>,
     ) -> Result<Duration, DataDirError> {
-        if self.output.is_none() || self.offset >= FILE_BYTES {
+        if self.needs_new_file() {
             self.begin_file(commit)?;
         }
         let purged = record.promises.purged.map(|purged| purged.index);

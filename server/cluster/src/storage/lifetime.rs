@@ -5,6 +5,10 @@
 //! so the next process goes on from there. As long as the machine has not booted, it knows
 //! exactly how long the node was away. Over a boot nobody knows: that time is not counted, so
 //! what the node had seems younger than it is, and never older.
+//!
+//! The uptime and the process clock cannot be read at the same instant, and any delay can fall between
+//! the two reads. So the uptime is read before and after the clock, and each use takes the bound that
+//! underestimates the downtime.
 
 use std::fs;
 
@@ -13,6 +17,10 @@ use ticketing_engine::{Nanos, SECOND};
 
 /// How exact the system is about its uptime.
 const TICK: Nanos = SECOND / 100;
+
+/// Appended to the boot ID. An earlier release stored uptimes that were too low by the duration of its
+/// recovery. Its readings lack this suffix, so the downtime after them is not counted, as after a reboot.
+const UPPER_BOUND: &str = "upper bound";
 
 /// How long the machine has been up, suspended or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,19 +58,27 @@ pub(super) struct Lifetime {
     clock: fn() -> Nanos,
     /// When this process opened the database, as its clock, the machine and the node tell it.
     opened: Nanos,
+    /// An upper bound, but for one [`TICK`].
     uptime: Option<Uptime>,
     lived: Nanos,
 }
 
 impl Lifetime {
     /// Goes on after the last reading; without one the node's life begins with this process.
-    pub(super) fn after(last: Option<Reading>, clock: fn() -> Nanos, uptime: Option<Uptime>) -> Self {
+    pub(super) fn after(
+        last: Option<Reading>,
+        clock: fn() -> Nanos,
+        uptime: impl Fn() -> Option<Uptime>,
+    ) -> Self {
+        let uptime = || uptime().map(|Uptime { boot, time }| Uptime { boot: boot + UPPER_BOUND, time });
+        let at_least = uptime();
         let opened = clock();
+        let at_most = uptime();
         let lived = match last {
             None => opened,
-            Some(Reading { uptime: before, lived }) => lived.saturating_add(away(before, uptime.as_ref())),
+            Some(Reading { uptime: before, lived }) => lived.saturating_add(away(before, at_least.as_ref())),
         };
-        Self { clock, opened, uptime, lived }
+        Self { clock, opened, uptime: at_most, lived }
     }
 
     pub(super) fn now(&self) -> Nanos {
@@ -122,9 +138,9 @@ mod tests {
     /// How old, in milliseconds, the next process takes something for that was ten seconds old at
     /// the last reading, when the machine had been up for 100 seconds.
     fn age_after<const SECONDS: u64>(uptime: Option<Uptime>) -> Nanos {
-        let first = Lifetime::after(None, clock::<5_000>, up("one", 100));
+        let first = Lifetime::after(None, clock::<5_000>, || up("one", 100));
         let (reading, dated) = (first.reading(), first.lived_at(4_990 * SECOND));
-        let next = Lifetime::after(Some(reading), clock::<SECONDS>, uptime);
+        let next = Lifetime::after(Some(reading), clock::<SECONDS>, move || uptime.clone());
         (next.now() - next.shown_at(dated)) / 1_000_000
     }
 
@@ -141,12 +157,19 @@ mod tests {
 
     #[test]
     fn ages_add_up_over_any_number_of_boots() {
-        let first = Lifetime::after(None, clock::<5_000>, up("one", 100));
+        let first = Lifetime::after(None, clock::<5_000>, || up("one", 100));
         let dated = first.lived_at(5_000 * SECOND);
-        let second = Lifetime::after(Some(first.reading()), clock::<2_000>, up("two", 5));
-        let later = Lifetime::after(Some(second.reading()), clock::<2_000>, up("two", 35));
-        let third = Lifetime::after(Some(later.reading()), clock::<1_500>, up("three", 7));
+        let second = Lifetime::after(Some(first.reading()), clock::<2_000>, || up("two", 5));
+        let later = Lifetime::after(Some(second.reading()), clock::<2_000>, || up("two", 35));
+        let third = Lifetime::after(Some(later.reading()), clock::<1_500>, || up("three", 7));
         assert_eq!((third.now() - third.shown_at(dated)) / 1_000_000, 29_990);
+    }
+
+    #[test]
+    fn downtime_after_a_reading_of_an_earlier_release_is_not_counted() {
+        let skewed = Reading { uptime: up("one", 90), lived: 5_000 * SECOND };
+        let next = Lifetime::after(Some(skewed), clock::<5_001>, || up("one", 101));
+        assert_eq!(next.lived_before(), 5_000 * SECOND);
     }
 
     #[cfg(target_os = "linux")]

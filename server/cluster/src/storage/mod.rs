@@ -2,7 +2,7 @@
 //! comes back as itself.
 //!
 //! ```text
-//! DATA_DIR/lock                    held while a process uses the directory
+//! DATA_DIR/lock                    held while a process uses the directory; not empty if `node` must exist
 //! DATA_DIR/node/log.redb           who the node is, its vote, its part of the log, how old that is
 //! DATA_DIR/node/journal-N          what was written since the server began, from commit N on
 //! DATA_DIR/node/acknowledged       how many commits were acknowledged
@@ -21,6 +21,10 @@
 //! it had been acknowledged is what `acknowledged` tells: then the directory is
 //! refused, as a node that forgets a vote or an entry could break the promise of
 //! the whole cluster.
+//!
+//! Each file's loss is detected through another one: that of a journal file through `acknowledged`, that of
+//! `acknowledged` or the snapshot through the log, and that of all of `node` through `lock`. Recovery rewrites
+//! the database and the newest journal file, because the page cache may hold data whose fsync failed.
 
 mod checkpoint;
 mod contents;

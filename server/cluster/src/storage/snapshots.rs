@@ -92,6 +92,12 @@ impl Snapshots {
         }
     }
 
+    /// Returns when the log records the last snapshot that was saved, so that recovery detects its loss.
+    pub(crate) async fn wait_until_recorded(&self) -> Result<(), io::Error> {
+        // Writes complete in order.
+        self.writer.write_and_wait(Write::Append(Vec::new())).await
+    }
+
     fn write(&self, next: u64, meta: &SnapshotMeta, state: &[u8]) -> Result<(), io::Error> {
         let Self { folder, cluster, node, .. } = self;
         let bytes = state.len() as u64;

@@ -184,6 +184,10 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, image: Image) -> Result<(), io::Error> {
         self.keep(meta, &image).await?;
+        // Unlike a snapshot of this node's own log, it is the only copy of what the node acknowledges next.
+        if let Some(disk) = &self.disk {
+            disk.wait_until_recorded().await?;
+        }
         self.lock().install(meta, image);
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::storage::folder::Folder;
 use crate::storage::identity::Identity;
 use crate::storage::journal::{Journal, Record};
 use crate::storage::lifetime::{Lifetime, Uptime};
-use crate::storage::watermark::Watermark;
+use crate::storage::watermark::{self, Watermark};
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Entry, LogId, Vote, proposed_at, proposed_at_mut, term};
 
@@ -89,12 +89,19 @@ impl Store {
     /// Reads all that is there.
     pub(super) fn open(
         place: Place,
-        (clock, uptime): (fn() -> Nanos, Option<Uptime>),
+        (clock, uptime): (fn() -> Nanos, fn() -> Option<Uptime>),
     ) -> Result<(Self, Identity, Kept), DataDirError> {
         let Place { checkpoint, folder, watermark, acknowledged } = place;
         let mut contents = checkpoint.read()?;
         let checkpointed = contents.commits;
         let journal = Journal::read(folder, &mut contents)?;
+        let is_journal_empty = contents.has_journal && contents.commits == checkpointed;
+        if is_journal_empty && acknowledged.is_none_or(|acknowledged| acknowledged > checkpointed) {
+            let problem =
+                "the server was not shut down gracefully, and its journal files are missing or empty";
+            let path = journal.newest().unwrap_or_else(|| checkpoint.path().to_owned());
+            return Err(DataDirError::damaged(&path, "the journal", problem));
+        }
         if acknowledged.is_some_and(|acknowledged| acknowledged > contents.commits) {
             let problem = "one that was acknowledged is not there any more: it is damaged, the disk has lost what it \
                            was told to keep, or the file was replaced by an older one";
@@ -112,12 +119,17 @@ impl Store {
         let Contents { identity, promises, entries, commits, .. } = contents;
         let lifetime = Lifetime::after(promises.lived.clone(), clock, uptime);
         let mut undated = Vec::new();
-        let entries = entries.into_iter().map(|dated| date(dated, &lifetime, &mut undated)).collect();
+        // A crash can leave dates without the reading that relates them to a clock.
+        let has_reading = promises.lived.is_some();
+        let entries = entries.into_iter().map(|Dated { lived, entry }| {
+            date(Dated { lived: lived.filter(|_| has_reading), entry }, &lifetime, &mut undated)
+        });
+        let entries = entries.collect();
         let Promises { vote, purged, committed, snapshot, is_upgraded, .. } = promises;
         let snapshot =
             snapshot.map(|(checksum, lived)| Stamp { checksum, written: lifetime.shown_at(lived) });
         let kept = Kept { purged, entries, vote, committed, snapshot, is_upgraded };
-        let store = Self {
+        let mut store = Self {
             checkpoint,
             journal,
             watermark,
@@ -129,6 +141,8 @@ impl Store {
             is_begun,
             undated,
         };
+        // A recovered commit may be acknowledged now although it never was before.
+        store.set_watermark(true)?;
         Ok((store, identity, kept))
     }
 
@@ -139,12 +153,20 @@ impl Store {
         writes: &[Write],
         committed: Option<LogId>,
     ) -> Result<Duration, io::Error> {
+        let starts_file = self.journal.needs_new_file();
         let took = self.write(writes, committed).map_err(DataDirError::into_io)?;
-        self.watermark.set(self.commits)?;
+        self.set_watermark(starts_file).map_err(DataDirError::into_io)?;
         if self.journal.is_bloated() {
             self.end_journal().map_err(DataDirError::into_io)?;
         }
         Ok(took)
+    }
+
+    fn set_watermark(&mut self, sync: bool) -> Result<(), DataDirError> {
+        let set = self.watermark.set(self.commits);
+        set.and_then(|()| if sync { self.watermark.sync() } else { Ok(()) }).map_err(|source| {
+            DataDirError::io(&self.checkpoint.path().with_file_name(watermark::FILE), "write")(source)
+        })
     }
 
     fn write(&mut self, writes: &[Write], committed: Option<LogId>) -> Result<Duration, DataDirError> {
@@ -203,6 +225,10 @@ impl Store {
     fn end_journal(&mut self) -> Result<(), DataDirError> {
         let mut contents = self.checkpoint.read()?;
         self.journal.replay(&mut contents)?;
+        if contents.commits != self.commits {
+            let problem = format!("it ends at commit {} of {}", contents.commits, self.commits);
+            return Err(DataDirError::damaged(self.checkpoint.path(), "the journal", problem));
+        }
         contents.promises.lived = Some(self.lifetime.reading());
         self.checkpoint.end_journal(&contents)?;
         (self.is_begun, self.checkpointed) = (false, self.commits);

@@ -1,19 +1,23 @@
 //! The number of commits that were acknowledged, in a file of its own.
 //!
-//! It is written after the commit is on disk, and is not synced. A loss of power may take it back
-//! to a lower number, but never makes it too high.
+//! It is written after the commit is on disk, so it is never too high. It is synced only at startup and after
+//! the first commit in each journal file. A power loss can therefore lower it, but not so far that the loss
+//! of a whole journal file goes unnoticed.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::fs::OpenOptions;
+use std::io::{self, Read as _};
 use std::path::Path;
 
+use crate::storage::folder::Output;
 use crate::storage::record::{seal, unseal};
+
+/// The name of the file.
+pub(super) const FILE: &str = "acknowledged";
 
 const NAME: &[u8] = b"acknowledged";
 
 /// The file that says so.
-#[derive(Debug)]
-pub(super) struct Watermark(File);
+pub(super) struct Watermark(pub(super) Box<dyn Output>);
 
 impl Watermark {
     /// The file, and what it says; `None`: nothing that can be relied upon.
@@ -25,14 +29,18 @@ impl Watermark {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(error) => return Err(error),
         };
-        Ok((Self(file), said))
+        Ok((Self(Box::new(file)), said))
     }
 
     /// Says that this many commits are on disk.
     pub(super) fn set(&mut self, commits: u64) -> Result<(), io::Error> {
         let bytes = seal(NAME, &commits.to_le_bytes()).map_err(io::Error::other)?;
-        self.0.rewind()?;
-        self.0.write_all(&bytes)
+        self.0.write(0, &bytes)
+    }
+
+    /// Returns when the number is on disk.
+    pub(super) fn sync(&mut self) -> Result<(), io::Error> {
+        self.0.sync()
     }
 }
 

@@ -41,7 +41,7 @@ fn open<const TEST: usize>(folder: &Path, up: u64) -> (DataDir, Opened) {
 }
 
 /// An epoch, and a grant in it that was proposed so many seconds ago.
-fn granted(seconds_ago: u64) -> [Entry; 2] {
+pub(super) fn granted(seconds_ago: u64) -> [Entry; 2] {
     let epoch = Command::Epoch { term: 1, run: 1, first_token: 1 };
     let mut bytes = Vec::new();
     let grant = Effect::Grant { key: b"key", owner: 1, token: 5, lease_secs: 250 };
@@ -69,7 +69,7 @@ fn age_of_the_lock(opened: &Opened) -> u64 {
 }
 
 /// Applies what the log holds, and has a snapshot stand for it.
-fn compact(opened: &mut Opened) {
+pub(super) fn compact(opened: &mut Opened) {
     let Opened { log, state_machine, .. } = opened;
     runtime().block_on(async {
         let entries = all(log).await;

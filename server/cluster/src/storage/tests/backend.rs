@@ -161,26 +161,27 @@ impl StorageBackend for DiskFile {
 
     fn sync_data(&self) -> Result<(), io::Error> {
         let Self(disk, name) = self;
-        let (takes, fails) = {
+        let (takes, fails, changes) = {
             let mut state = disk.lock();
             let before = state.synced.clone();
             let changes = state.since.extract_if(.., |(file, _)| file == name);
-            let changes = changes.map(|(_, change)| change).collect();
+            let changes = changes.map(|(_, change)| change).collect::<Vec<_>>();
             let removed = before.keys().filter(|file| !state.seen.contains_key(*file)).cloned().collect();
             let (name, acknowledged) = (name.clone(), state.acknowledged);
-            state.syncs.push(Sync { before, removed, name, changes, acknowledged });
-            (state.sync_takes, state.sync_fails)
+            state.syncs.push(Sync { before, removed, name, changes: changes.clone(), acknowledged });
+            (state.sync_takes, state.sync_fails, changes)
         };
         sleep(takes);
         while disk.lock().is_held {
             sleep(Duration::from_millis(1));
         }
+        // As on Linux, the changes stay readable, and no later sync writes them.
         if fails {
             return Err(io::Error::other("the disk is broken"));
         }
         let mut state = disk.lock();
-        let seen = state.seen.get(name).cloned().unwrap_or_default();
-        state.synced.insert(name.clone(), seen);
+        let synced = state.synced.entry(name.clone()).or_default();
+        changes.iter().for_each(|change| change.to(synced));
         Ok(())
     }
 
@@ -220,8 +221,10 @@ impl Folder for Disk {
         Ok(Box::new(self.file(name)))
     }
 
-    fn sync(&self, name: &str) -> Result<(), io::Error> {
-        self.file(name).sync_data()
+    fn rewrite(&self, name: &str) -> Result<(), io::Error> {
+        let file = self.file(name);
+        StorageBackend::write(&file, 0, &Folder::read(self, name)?)?;
+        file.sync_data()
     }
 
     fn remove(&self, name: &str) -> Result<(), io::Error> {
@@ -284,7 +287,7 @@ impl Sync {
 
 /// One that nobody reads.
 fn watermark() -> Watermark {
-    Watermark::open(Path::new("/dev/null")).unwrap().0
+    Watermark(Box::new(Disk::default().file("acknowledged")))
 }
 
 /// Makes a node on this disk.
@@ -296,12 +299,21 @@ pub(super) fn begin(disk: &Disk) -> Store {
 
 /// The node on this disk, if so many commits were acknowledged.
 pub(super) fn open(disk: &Disk, acknowledged: Option<u64>) -> Result<(Store, Identity, Kept), DataDirError> {
+    open_with(disk, watermark(), acknowledged)
+}
+
+/// As [`open`], with the watermark that the store writes to.
+pub(super) fn open_with(
+    disk: &Disk,
+    watermark: Watermark,
+    acknowledged: Option<u64>,
+) -> Result<(Store, Identity, Kept), DataDirError> {
     let path = Path::new(LOG);
     let database = builder().create_with_backend(disk.file(LOG));
     let database = database.map_err(|error| Problem::from(error).at(path, "open"))?;
     let (checkpoint, folder) = (Checkpoint::of(database, path), Box::new(disk.clone()));
-    let place = Place { checkpoint, folder, watermark: watermark(), acknowledged };
-    Store::open(place, (clock, None))
+    let place = Place { checkpoint, folder, watermark, acknowledged };
+    Store::open(place, (clock, || None))
 }
 
 /// What a node finds on a disk that holds this, if so many commits were acknowledged.

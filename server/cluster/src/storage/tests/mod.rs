@@ -3,12 +3,14 @@
 mod ages;
 mod backend;
 mod damage;
+mod delays;
 mod group_commit;
 mod kill;
+mod lost_data;
 mod suite;
 mod torn;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftLogStorageExt as _};
@@ -88,6 +90,26 @@ fn open(folder: &Path) -> (DataDir, Opened) {
         None => dir.begin(&identity(), &config()).unwrap(),
     };
     (dir, opened)
+}
+
+/// The files of a data directory, relative to it.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let in_node = std::fs::read_dir(folder.join("node")).unwrap();
+    in_node.map(|file| Path::new("node").join(file.unwrap().file_name())).chain(["lock".into()]).collect()
+}
+
+/// A copy of a data directory. If the original is open, the copy is what a kill would leave.
+fn copy_directory(folder: &Path) -> tempfile::TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    std::fs::create_dir(copy.path().join("node")).unwrap();
+    // The writer commits a clock reading every second. The watermark must not get ahead of the journal.
+    let copy_file = |file: &Path| std::fs::copy(folder.join(file), copy.path().join(file));
+    let watermark = Path::new("node/acknowledged");
+    copy_file(watermark).unwrap();
+    for file in files(folder).iter().filter(|file| *file != watermark) {
+        copy_file(file).unwrap();
+    }
+    copy
 }
 
 async fn append(log: &mut Log, entries: impl IntoIterator<Item = Entry>) {

@@ -1,0 +1,190 @@
+//! After a failed fsync or the loss of files, a data directory opens with everything that was acknowledged,
+//! or is rejected with the cause.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use openraft::storage::{
+    RaftLogReader as _, RaftLogStorage as _, RaftSnapshotBuilder as _, RaftStateMachine as _,
+};
+use tempfile::TempDir;
+
+use super::backend::{self, Disk};
+use super::{
+    all, append, assert_says, config, copy_directory, entry, files, identity, log_id, open, runtime, vote,
+};
+use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::store::Write;
+use crate::storage::watermark::Watermark;
+use crate::types::raft::{LogId, Vote};
+
+#[test]
+fn a_commit_recovered_after_a_failed_fsync_survives_a_power_loss() {
+    // Enough for the failure to hit the first and the last record of a journal file.
+    for acknowledged in 1..30 {
+        let disk = Disk::default();
+        let mut store = backend::begin(&disk);
+        let append = |index| [Write::Append(vec![entry(1, index)])];
+        for index in 0..acknowledged {
+            store.commit(&append(index), None).unwrap();
+        }
+        disk.set_sync(Duration::ZERO, true);
+        store.commit(&append(acknowledged), None).unwrap_err();
+        disk.set_sync(Duration::ZERO, false);
+        drop(store);
+
+        let (mut store, _, recovered) = backend::open(&disk, Some(acknowledged)).unwrap();
+        let recovered = recovered.entries.len();
+        let durable = || backend::find(disk.synced(), Some(acknowledged)).unwrap().1.entries.len();
+        assert_eq!(durable(), recovered, "after {acknowledged} commits");
+        store.commit(&append(recovered as u64), None).unwrap();
+        assert_eq!(durable(), recovered + 1, "after {acknowledged} commits");
+    }
+}
+
+/// A power loss takes the watermark back to its last sync. That must still be in the newest journal file.
+#[test]
+fn the_durable_watermark_covers_every_journal_file() {
+    let (disk, mark_disk) = (Disk::default(), Disk::default());
+    drop(backend::begin(&disk));
+    let watermark = Watermark(Box::new(mark_disk.file("mark")));
+    let mut store = backend::open_with(&disk, watermark, None).unwrap().0;
+    let copy = tempfile::NamedTempFile::new().unwrap();
+    for index in 0..40 {
+        store.commit(&[Write::Append(vec![entry(1, index)])], None).unwrap();
+        fs::write(&copy, &mark_disk.synced()["mark"]).unwrap();
+        let acknowledged = Watermark::open(copy.path()).unwrap().1;
+        let mut files = disk.synced();
+        let firsts = files.keys().filter_map(|name| name.strip_prefix("journal-")?.parse::<u64>().ok());
+        files.remove(&format!("journal-{}", firsts.max().unwrap()));
+        assert!(backend::find(files, acknowledged).is_err(), "after entry {index}");
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Snapshot {
+    None,
+    /// The log still has the entries that it covers.
+    Built,
+    Purged,
+    /// From the leader, and ahead of the log.
+    Installed,
+}
+
+/// The vote, the last entry that the snapshot or the log has, and whether the two leave no gap.
+fn state(opened: &mut Opened) -> (Option<Vote>, Option<LogId>, bool) {
+    let applied = opened.state_machine.latest().applied;
+    runtime().block_on(async {
+        let entries = all(&mut opened.log).await;
+        let last = entries.last().map(|entry| entry.log_id).max(applied);
+        let next = applied.map_or(0, |applied| applied.index + 1);
+        let is_whole = entries.first().is_none_or(|first| first.log_id.index <= next);
+        (opened.log.read_vote().await.unwrap(), last, is_whole)
+    })
+}
+
+/// Three runs, each of which starts a journal file; all but the last one are killed.
+fn directory(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
+    let mut folder = tempfile::tempdir().unwrap();
+    for run in 0..3 {
+        let (dir, Opened { mut log, mut state_machine, .. }) = open(folder.path());
+        runtime().block_on(async {
+            log.save_vote(&vote(run + 1)).await.unwrap();
+            append(&mut log, (3 * run..3 * run + 3).map(|index| entry(1, index))).await;
+            if run < 2 || snapshot == Snapshot::None {
+                return;
+            }
+            let leader_folder = tempfile::tempdir().unwrap();
+            let (_dir, leader) = open(leader_folder.path());
+            let is_installed = snapshot == Snapshot::Installed;
+            let mut source = if is_installed { leader.state_machine } else { state_machine.clone() };
+            let entries = (0..if is_installed { 20 } else { 5 }).map(|index| Ok((entry(1, index), None)));
+            source.apply(futures_util::stream::iter(entries)).await.unwrap();
+            let built = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
+            if is_installed {
+                return state_machine.install_snapshot(&built.meta, built.snapshot).await.unwrap();
+            }
+            if snapshot == Snapshot::Purged {
+                log.purge(log_id(1, 4)).await.unwrap();
+            }
+            log.save_vote(&vote(3)).await.unwrap();
+        });
+        let killed = (run < 2 || is_killed).then(|| copy_directory(folder.path()));
+        drop((log, state_machine, dir));
+        folder = killed.unwrap_or(folder);
+    }
+    (folder, log_id(1, if snapshot == Snapshot::Installed { 19 } else { 8 }))
+}
+
+fn check_without(original: &Path, missing: &[&PathBuf], keeps_subdirectory: bool, last: LogId) {
+    let folder = copy_directory(original);
+    missing.iter().for_each(|file| fs::remove_file(folder.path().join(file)).unwrap());
+    if !keeps_subdirectory && fs::remove_dir(folder.path().join("node")).is_err() {
+        return;
+    }
+    let is_empty = fs::read_dir(folder.path()).unwrap().next().is_none();
+    // A rejected start must not make the next one succeed.
+    for _ in 0..2 {
+        match DataDir::take(folder.path()).unwrap().find(&config()) {
+            Ok(None) => assert!(is_empty, "a new node without {missing:?}"),
+            Ok(Some(mut opened)) => {
+                assert_eq!(state(&mut opened), (Some(vote(3)), Some(last), true), "without {missing:?}");
+            }
+            Err(error) => {
+                assert!(!is_empty && missing.iter().any(|file| !file.ends_with("lock")), "{error}");
+                assert_says(&error, &[folder.path().to_str().unwrap()]);
+            }
+        }
+    }
+}
+
+fn check_all_subsets(is_killed: bool) {
+    for snapshot in [Snapshot::None, Snapshot::Built, Snapshot::Purged, Snapshot::Installed] {
+        let (original, last) = directory(snapshot, is_killed);
+        let files = files(original.path());
+        for subset in 0..1_u32 << files.len() {
+            let missing = files.iter().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1);
+            let missing = missing.map(|(_, file)| file).collect::<Vec<_>>();
+            check_without(original.path(), &missing, true, last);
+            if missing.len() + 1 >= files.len() {
+                check_without(original.path(), &missing, false, last);
+            }
+        }
+    }
+}
+
+#[test]
+fn any_subset_of_files_is_missing_after_a_kill() {
+    check_all_subsets(true);
+}
+
+#[test]
+fn any_subset_of_files_is_missing_after_a_graceful_shutdown() {
+    check_all_subsets(false);
+}
+
+#[test]
+fn an_empty_watermark_does_not_hide_a_missing_journal() {
+    let (folder, _) = directory(Snapshot::None, true);
+    let find = || DataDir::take(folder.path()).unwrap().find(&config()).map(drop);
+    for file in files(folder.path()).iter().filter(|file| file.to_str().unwrap().contains("journal-")) {
+        fs::remove_file(folder.path().join(file)).unwrap();
+    }
+    fs::write(folder.path().join("node/acknowledged"), "").unwrap();
+    assert_says(&find().unwrap_err(), &["journal files are missing"]);
+}
+
+#[test]
+fn a_node_that_was_set_aside_is_not_missed() {
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, opened) = open(folder.path());
+    drop(opened);
+    assert!(dir.set_aside("retired").unwrap().join("log.redb").exists());
+    drop(dir);
+    let dir = DataDir::take(folder.path()).unwrap();
+    assert!(dir.find(&config()).unwrap().is_none());
+    drop(dir.begin(&identity(), &config()).unwrap());
+    fs::remove_dir_all(folder.path().join("node")).unwrap();
+    assert_says(&dir.find(&config()).unwrap_err(), &["`node` is missing"]);
+}

@@ -1,0 +1,182 @@
+//! Restarts of real processes whose disk is slow or fails. `disk_faults.c` injects the faults.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+use ticketing_test_support::{
+    PATIENCE, PEER_SECRET, Raw, Reply, Server, ServerBuilder, binary, free_addr, wait_until, wire,
+};
+
+/// A temporary directory with the compiled fault injector.
+struct Injector(TempDir);
+
+impl Injector {
+    fn compile() -> Self {
+        let injector = Self(tempfile::tempdir().unwrap());
+        fs::write(injector.path("faults.c"), include_str!("disk_faults.c")).unwrap();
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "faults.c", "-o", "faults.so", "-ldl"]).current_dir(&injector.0);
+        assert!(cc.status().expect("a C compiler").success());
+        injector
+    }
+
+    /// Canonical, because the injector compares it with the paths of descriptors.
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().canonicalize().unwrap().join(name)
+    }
+
+    fn server(&self, data_dir: &str) -> ServerBuilder {
+        let data_dir = self.path(data_dir);
+        Server::builder()
+            .data_dir(&data_dir)
+            .env("LD_PRELOAD", self.path("faults.so"))
+            .env("FAULT_DIR", data_dir)
+    }
+}
+
+/// One acquire without waiting. `None`: the server did not respond.
+fn try_acquire(server: &Server, key: &str, owner: u64, lease_secs: u8) -> Option<Reply> {
+    let mut raw = Raw::try_open(server.addr())?;
+    raw.try_send(wire::acquire(key, owner, 0, lease_secs)).ok()?;
+    raw.read_within(PATIENCE)
+}
+
+fn is_granted(server: &Server, key: &str, owner: u64, lease_secs: u8) -> bool {
+    matches!(try_acquire(server, key, owner, lease_secs), Some(Reply::Granted { .. }))
+}
+
+/// Polls until a server grants the key. Returns when the successful request was sent.
+fn acquire(servers: &[Server], key: &str, owner: u64, lease_secs: u8) -> Instant {
+    let mut sent = Instant::now();
+    wait_until("a grant", 4 * PATIENCE, || {
+        servers.iter().any(|server| {
+            sent = Instant::now();
+            is_granted(server, key, owner, lease_secs)
+        })
+    });
+    sent
+}
+
+/// Starts all servers at the same time; with a seed, each of their I/O calls is delayed.
+fn start(builders: &[ServerBuilder], seed: Option<u64>) -> Vec<Server> {
+    std::thread::scope(|scope| {
+        let starting = builders.iter().zip(0..).map(|(builder, index)| {
+            let seed = seed.map(|seed| (10 * seed + index).to_string());
+            let builder =
+                seed.into_iter().fold(builder.clone(), |builder, seed| builder.env("FAULT_SEED", seed));
+            scope.spawn(move || builder.start())
+        });
+        starting.collect::<Vec<_>>().into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
+/// Restarts all servers while a lease runs, once for each seed. The next grant must not come early.
+fn assert_leases_outlast_restarts(builders: &[ServerBuilder], running: Vec<Server>, lease_secs: u8) {
+    // Killed, so that the first slow start has a journal to recover.
+    acquire(&running, "first", 1, 1);
+    drop(running);
+    let mut servers = start(builders, Some(0));
+    for seed in 1..=3 {
+        let key = format!("key-{seed}");
+        let sent = acquire(&servers, &key, 1, lease_secs);
+        servers.iter().for_each(|server| server.signal(if seed == 2 { Signal::KILL } else { Signal::TERM }));
+        for server in &mut servers {
+            server.wait_exit();
+        }
+        // Slow to fast, fast to slow, then slow to slow.
+        servers = start(builders, (seed > 1).then_some(seed));
+        acquire(&servers, &key, 2, 1);
+        let elapsed = sent.elapsed();
+        assert!(
+            elapsed >= Duration::from_secs(lease_secs.into()),
+            "seed {seed}: granted again after {elapsed:?}"
+        );
+    }
+}
+
+#[test]
+fn a_slow_disk_shortens_no_lease_of_a_standalone_server() {
+    let injector = Injector::compile();
+    let builders = [injector.server("data")];
+    assert_leases_outlast_restarts(&builders, start(&builders, None), 5);
+}
+
+#[test]
+fn slow_disks_shorten_no_lease_of_a_cluster() {
+    let injector = Injector::compile();
+    let secret = injector.path("peer-secret");
+    fs::write(&secret, PEER_SECRET).unwrap();
+    let members = ["a", "b", "c"].map(|name| (name, free_addr(), free_addr()));
+    let list = members.map(|(name, peer, client)| format!("{name}={peer}@{client}")).join(",");
+    let cluster = ["--cluster", &list, "--peer-secret-file", secret.to_str().unwrap()];
+    let builders = members
+        .map(|(name, _, client)| injector.server(name).args(cluster).args(["--slot", name]).listen(client));
+
+    let servers = start(&builders, None);
+    let mut init = Command::new(binary("ticketing-server", "ticketing-server"));
+    let output = init.args(["init", "--restart-grace", "0"]).args(cluster).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_leases_outlast_restarts(&builders, servers, 6);
+}
+
+/// Simulates the loss of the page cache: zeroes every byte whose fsync failed and that was not written and
+/// synced again.
+fn lose_failed_writes(trace: &str) {
+    let (mut dirty, mut lost) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<bool>>::new());
+    for line in trace.lines() {
+        let [event, offset, length, path] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
+        let (offset, length) = (offset.parse::<usize>().unwrap(), length.parse::<usize>().unwrap());
+        if event == "write" {
+            dirty.entry(path).or_default().push(offset..offset + length);
+            continue;
+        }
+        let lost = lost.entry(path).or_default();
+        for range in dirty.remove(path).unwrap_or_default() {
+            lost.resize(lost.len().max(range.end), false);
+            lost[range].fill(event == "fail");
+        }
+    }
+    for (path, lost) in lost.into_iter().filter(|(path, _)| Path::new(path).is_file()) {
+        let mut bytes = fs::read(path).unwrap();
+        bytes.iter_mut().zip(lost).filter(|(_, is_lost)| *is_lost).for_each(|(byte, _)| *byte = 0);
+        fs::write(path, bytes).unwrap();
+    }
+}
+
+/// Fails each fsync of a run in turn: those of recovery, of commits and of the shutdown.
+#[test]
+fn a_power_loss_after_a_failed_fsync_and_a_restart_loses_nothing() {
+    let injector = Injector::compile();
+    let trace = injector.path("trace");
+    let builder = injector.server("data");
+    let traced = builder.clone().env("FAULT_TRACE", &trace);
+    let mut server = builder.start();
+    for failing in 1.. {
+        server.kill();
+        fs::write(&trace, "").unwrap();
+        let [before, after] = ["before", "after"].map(|when| format!("{when}-{failing}"));
+        let mut acknowledged = vec![&after];
+        if let Ok(mut server) = traced.clone().env("FAULT_FAIL_SYNC", failing.to_string()).try_start() {
+            acknowledged.extend(is_granted(&server, &before, 1, 250).then_some(&before));
+            server.signal(Signal::TERM);
+            server.wait_exit();
+        }
+        if !fs::read_to_string(&trace).unwrap().contains("fail ") {
+            return assert!(failing > 5, "the injector sees no syncs");
+        }
+        acquire(&[traced.start()], &after, 1, 250);
+        lose_failed_writes(&fs::read_to_string(&trace).unwrap());
+
+        server = builder.start();
+        for key in acknowledged {
+            assert_eq!(try_acquire(&server, key, 2, 1), Some(Reply::timed_out(2, key)), "fsync {failing}");
+        }
+    }
+}
