@@ -36,13 +36,13 @@ const LEAST_DRAIN: Duration = Duration::from_millis(500);
 const LONGEST_RECOVERY: Duration = Duration::from_secs(60);
 
 /// How long a leader tries to hand its leadership over before it drains.
-const LONGEST_HAND_OVER: Duration = Duration::from_secs(1);
+const LONGEST_HAND_OVER: Duration = Duration::from_secs(2);
 
-/// How long holders may go on releasing, the hand-over included. A lease can be far longer
-/// than anybody waits for a server to stop.
+/// How long holders may go on releasing. A lease can be far longer than an operator waits for a server
+/// to stop.
 const LONGEST_DRAIN: Duration = Duration::from_secs(2);
 
-/// How long a node that forgets stays for one that is on its way back.
+/// Limit for the hand-over, the drain and the wait for rejoining nodes together.
 const LONGEST_STAY: Duration = Duration::from_millis(2500);
 
 /// How long connections may take to hear that this is the end.
@@ -51,6 +51,9 @@ const LONGEST_DISCONNECT: Duration = Duration::from_secs(1);
 /// How long the log may take to become what an earlier release can open; it could end at any moment. One
 /// of the usual size needs half a second.
 const LONGEST_LOG_CLOSE: Duration = Duration::from_millis(1500);
+
+/// Limit for all steps of a graceful shutdown together, which leaves time to exit within 5 seconds.
+const LONGEST_SHUTDOWN: Duration = Duration::from_millis(4500);
 
 /// Why a server has stopped by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,17 +238,19 @@ impl Server {
     /// less when `hurry` completes.
     pub async fn shutdown(self, hurry: impl Future<Output = ()>) {
         let (shared, start) = (&self.shared, Instant::now());
-        shared.phase.send_replace(Phase::Draining);
+        // Before the drain, so that no client is rejected during the transfer.
         if let Some(cluster) = self.cluster.as_ref().filter(|_| self.has_peers) {
             cluster.hand_over(LONGEST_HAND_OVER).await;
         }
 
+        shared.phase.send_replace(Phase::Draining);
         let _ = shared.driver.send(Message::Drain).await;
         let draining = Instant::now();
         let drained = async {
             while shared.counters.connections.get() > 0
                 && (self.published.read().engine.held > 0 || draining.elapsed() < LEAST_DRAIN)
-                && start.elapsed() < LONGEST_DRAIN
+                && draining.elapsed() < LONGEST_DRAIN
+                && start.elapsed() < LONGEST_STAY
             {
                 sleep(Duration::from_millis(10)).await;
             }
@@ -261,13 +266,14 @@ impl Server {
         }
 
         shared.phase.send_replace(Phase::Ending);
-        let start = Instant::now();
-        while shared.counters.connections.get() > 0 && start.elapsed() < LONGEST_DISCONNECT {
+        let ending = Instant::now();
+        while shared.counters.connections.get() > 0 && ending.elapsed() < LONGEST_DISCONNECT {
             sleep(Duration::from_millis(5)).await;
         }
         if let Some(cluster) = &self.cluster {
             // Whatever it has told is on disk.
-            let _ = timeout(LONGEST_LOG_CLOSE, cluster.shutdown()).await;
+            let left = LONGEST_SHUTDOWN.saturating_sub(start.elapsed());
+            let _ = timeout(LONGEST_LOG_CLOSE.min(left), cluster.shutdown()).await;
         }
         info!("stopped");
     }
