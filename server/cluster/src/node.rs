@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use ticketing_engine::{Epoch, Nanos, Replica};
-use ticketing_peer::ClusterId;
+use ticketing_peer::{ClusterId, Party};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::storage::marker::Marker;
 use crate::storage::state_machine::{Raft, StateMachine};
+use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::hello::hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
@@ -28,7 +29,7 @@ use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::config::Config;
 use crate::types::degradation::Degradation;
 use crate::types::handover::Handover;
-use crate::types::raft::{Member, NodeId};
+use crate::types::raft::{LogId, Member, NodeId};
 use crate::types::slots::Slot;
 
 /// Said of a process whose slot is not among those that it was given.
@@ -44,7 +45,9 @@ pub(crate) type Formation = (Form, oneshot::Sender<Result<(), String>>);
 pub(crate) struct Inner {
     pub(crate) config: Config,
     /// No two processes have the same, but those that are the same node.
-    pub(crate) incarnation: u128,
+    pub(crate) incarnation: Mutex<u128>,
+    /// The node that this process was until its log regressed, as long as it has no new node ID.
+    pub(crate) quarantined: Mutex<Option<Quarantined>>,
     pub(crate) data_dir: Option<Arc<DataDir>>,
     pub(crate) marker: Option<Arc<Marker>>,
     pub(crate) state: watch::Sender<ClusterState>,
@@ -56,6 +59,19 @@ pub(crate) struct Inner {
     pub(crate) runs: AtomicU64,
     /// Where operators reach this process, if they do.
     pub(crate) admin: OnceLock<SocketAddr>,
+}
+
+/// A node that must not vote again, because its log has regressed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Quarantined {
+    pub(crate) node: Party,
+    /// The highest fencing token in its applied state.
+    pub(crate) last_token: u64,
+}
+
+/// Locks a value that is only ever replaced as a whole, so that a panic cannot leave it inconsistent.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A node that takes part, or is about to.
@@ -86,6 +102,13 @@ pub(crate) struct Running {
     pub(crate) heard: Mutex<Instant>,
     /// From when this process has been this node, on its clock.
     pub(crate) since: Nanos,
+    /// What the followers have acknowledged while this node was the leader.
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    /// This node has rejected an append because it lacks the preceding entry.
+    pub(crate) append_rejected: Notify,
+    /// The last entry that a peer knew to be committed when this node started. The node votes for no
+    /// candidate without it, itself included. Raft guarantees that anyway, unless a log has regressed.
+    pub(crate) vote_floor: Option<LogId>,
 }
 
 impl fmt::Debug for Inner {
@@ -156,6 +179,17 @@ impl Inner {
         });
     }
 
+    /// Resets the state to that of an empty process and applies `change`. Log regressions are kept: the
+    /// next node of this process reports them.
+    pub(crate) fn reset_state(&self, change: impl FnOnce(&mut ClusterState)) {
+        self.update_state(|state| {
+            let ClusterState { mut degraded, log_regressions, .. } = std::mem::take(state);
+            degraded.retain(|degradation| *degradation == Degradation::LogRegression);
+            (state.degraded, state.log_regressions) = (degraded, log_regressions);
+            change(state);
+        });
+    }
+
     /// Starts or stops reporting a degradation. Returns whether that is a change, so that the caller logs it once.
     pub(crate) fn set_degraded(&self, degradation: Degradation, is_present: bool) -> bool {
         self.state.send_if_modified(|state| {
@@ -180,7 +214,7 @@ impl Inner {
         form: Option<Form>,
     ) -> Result<Identity, String> {
         let member = self.member().ok_or(NO_SLOT)?;
-        let (incarnation, slots) = (self.incarnation, self.config.slots.names());
+        let (incarnation, slots) = (*lock(&self.incarnation), self.config.slots.names());
         Ok(Identity { cluster, node, incarnation, member, slots, form })
     }
 
@@ -215,6 +249,11 @@ impl Running {
     pub(crate) fn voters(&self) -> Vec<BTreeSet<NodeId>> {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
+    }
+
+    /// Whether this node knows a leader other than itself.
+    pub(crate) fn follows_another_node(&self) -> bool {
+        self.raft.server_metrics().borrow_watched().current_leader.is_some_and(|leader| leader != self.node)
     }
 
     /// Which of the members this is.

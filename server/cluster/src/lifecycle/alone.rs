@@ -7,11 +7,11 @@ use ticketing_engine::Nanos;
 use ticketing_peer::{Limits, Secret};
 use tracing::info;
 
-use crate::lifecycle::start::{StartError, on_disk, random};
+use crate::lifecycle::start::{StartError, on_disk};
 use crate::node::Cluster;
 use crate::storage::data_dir::{DataDir, Opened};
 use crate::storage::error::DataDirError;
-use crate::storage::identity::Identity;
+use crate::storage::identity::{Identity, random};
 use crate::types::calls::{Form, Founder};
 use crate::types::config::Config;
 use crate::types::raft::Member;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ticketing_peer::ClusterId;
 use tokio::time::Instant;
 
-use crate::node::{Inner, NO_SLOT};
+use crate::node::{Inner, NO_SLOT, lock};
 use crate::types::calls::{Hello, Join, Joined, decode, encode, kind};
 use crate::types::raft::{Member, NodeId};
 
@@ -67,7 +67,7 @@ fn has_ended(cluster: u128) -> String {
 /// Asks this member for a slot, and whoever it names.
 async fn join(inner: &Arc<Inner>, leader: &Member) -> Result<(u128, NodeId), String> {
     let member = inner.member().ok_or(NO_SLOT)?;
-    let request = encode(&Join { incarnation: inner.incarnation, member });
+    let request = encode(&Join { incarnation: *lock(&inner.incarnation), member });
     let mut leader = leader.clone();
     for _ in 0..3 {
         let peer = inner.anonymous_peers.anybody_at(&leader.peer);

@@ -9,18 +9,22 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::info;
 
+use crate::lifecycle::quarantine;
 use crate::node::{Inner, Running};
 use crate::storage::data_dir::Opened;
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::storage::state_machine::{Raft, StateMachine};
+use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
 use crate::transport::peers::Peers;
-use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::handover::Handover;
+use crate::types::cluster_state::Stage;
+use crate::types::raft::LogId;
 
 /// Becomes a node. What must not be forgotten of that is on disk before it takes part.
 pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Result<Arc<Running>, String> {
+    quarantine::leave(inner).await?;
     let opened = match inner.data_dir.clone() {
         Some(data_dir) => {
             let (identity, inner) = (identity.clone(), Arc::clone(inner));
@@ -29,7 +33,7 @@ pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Resul
         }
         None => None,
     };
-    start_node(inner, identity, opened).await
+    start_node(inner, identity, opened, None).await
 }
 
 /// Takes part as a node that has just become one, or has come back.
@@ -37,6 +41,7 @@ pub(crate) async fn start_node(
     inner: &Arc<Inner>,
     identity: Identity,
     opened: Option<Opened>,
+    vote_floor: Option<LogId>,
 ) -> Result<Arc<Running>, String> {
     let (log, state_machine, is_upgraded) = match opened {
         Some(Opened { log, state_machine, is_upgraded, .. }) => (log, state_machine, is_upgraded),
@@ -54,11 +59,14 @@ pub(crate) async fn start_node(
     let peers = Peers::new(Party { cluster: identity, node }, inner.config.peer.clone());
     let superseded = Arc::new(Notify::new());
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
+    let acknowledgements = Arc::new(Acknowledgements::default());
     let network = Network {
         peers: peers.clone(),
         clock: inner.config.clock,
         timing: inner.config.timing,
         superseded: Arc::clone(&superseded),
+        acknowledgements: Arc::clone(&acknowledgements),
+        vote_floor,
     };
     let raft = Raft::new(node, config, network, log.clone(), state_machine.clone());
     let raft = raft.await.map_err(|error| error.to_string())?;
@@ -79,15 +87,13 @@ pub(crate) async fn start_node(
         is_upgraded: AtomicBool::new(is_upgraded),
         heard: Mutex::new(Instant::now()),
         since: (inner.config.clock)(),
+        acknowledgements,
+        append_rejected: Notify::new(),
+        vote_floor,
     });
     inner.set_running(Some(Arc::clone(&running)));
-    inner.update_state(|state| {
-        *state = ClusterState {
-            stage: Stage::Forming,
-            identity: Some(identity),
-            node: Some(node),
-            ..ClusterState::default()
-        };
+    inner.reset_state(|state| {
+        (state.stage, state.identity, state.node) = (Stage::Forming, Some(identity), Some(node));
     });
     if inner.config.slots.len() == 1 {
         info!("reading who holds what from the disk");

@@ -19,7 +19,7 @@ use ticketing_peer::{ClusterId, Party, Peer};
 use tokio::time::{Instant, sleep};
 
 use crate::lifecycle::init::error::InitError;
-use crate::lifecycle::start::random;
+use crate::storage::identity::random;
 use crate::transport::hello::hello;
 use crate::types::calls::{Form, Founder, Hello, NOT_KNOWN, encode, kind};
 use crate::types::raft::Member;

@@ -10,14 +10,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ticketing_peer::Party;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tracing::{error, info};
 
 use crate::lifecycle::blank::look_around;
 use crate::lifecycle::enter::{become_node, start_node};
-use crate::lifecycle::member::take_part;
-use crate::node::{Formation, Inner, Running};
+use crate::lifecycle::member::{Next, take_part};
+use crate::lifecycle::quarantine;
+use crate::lifecycle::regression::{Verdict, check_at_startup};
+use crate::node::{Formation, Inner, Running, lock};
 use crate::storage::data_dir::Opened;
 use crate::types::calls::Form;
 use crate::types::cluster_state::Stage;
@@ -35,7 +38,7 @@ pub(crate) async fn live(
     let mut asked = None;
     loop {
         let begun = match (found.take(), asked.take()) {
-            (Some(found), _) => start_node(&inner, found.identity.clone(), Some(found)).await.map(Some),
+            (Some(found), _) => resume(&inner, found).await,
             (None, Some((form, done))) => become_founder(&inner, form, done).await,
             (None, None) => be_blank(&inner, &mut formations).await,
         };
@@ -48,10 +51,24 @@ pub(crate) async fn live(
             }
         };
         match take_part(&inner, running, &mut formations).await {
-            Some(successor) => asked = Some(successor),
-            None => return,
+            Next::Found(successor) => asked = Some(successor),
+            Next::Rejoin => {}
+            Next::Exit => return,
         }
     }
+}
+
+/// Resumes the node that was found on disk. `None`: its log has regressed, and this process is empty now.
+async fn resume(inner: &Arc<Inner>, found: Opened) -> Result<Option<Arc<Running>>, String> {
+    if !quarantine::is_marked(inner).await?
+        && let Verdict::Intact { committed } = check_at_startup(inner, &found).await
+    {
+        return start_node(inner, found.identity.clone(), Some(found), committed).await.map(Some);
+    }
+    found.log.close().await;
+    let node = Party { cluster: found.identity.cluster_id(), node: found.identity.node };
+    quarantine::enter(inner, node, found.state_machine.last_token()).await?;
+    Ok(None)
 }
 
 /// Waits for a formation, or for a cluster to come back into.
@@ -92,7 +109,7 @@ async fn become_founder(
 ) -> Result<Option<Arc<Running>>, String> {
     let founders = form.founders.iter().map(|founder| founder.incarnation);
     let me = founders.clone().nth(usize::from(inner.config.slot));
-    let refusal = if me != Some(inner.incarnation) {
+    let refusal = if me != Some(*lock(&inner.incarnation)) {
         Some("it is not for this process: it has ended and begun again since it was asked".to_owned())
     } else if founders.count() != inner.config.slots.len() || form.cluster == 0 {
         Some("it is not for the nodes that this process was configured with".to_owned())

@@ -1,15 +1,18 @@
 //! A node that takes part in its cluster, until its exit.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::error::Fatal;
+use ticketing_peer::Party;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 use tracing::{error, warn};
 
+use crate::lifecycle::{quarantine, regression};
 use crate::node::{Formation, Inner, Running};
 use crate::storage::store::Write;
 use crate::tasks::{compaction, dead_leader, distance, epoch, grace, quorum, records, replacement};
@@ -26,18 +29,30 @@ enum Exit {
     Stopped,
     /// Its slot has gone to another process.
     Superseded,
+    /// It has lost entries that it had acknowledged.
+    Regressed,
     /// Its cluster never began, and may be initialised again.
     NotFormed,
     /// It cannot go on, because of this.
     Broken(String),
 }
 
-/// Takes part until the exit; returns the formation of the cluster that follows, if there is one.
+/// What the process does after its node has exited.
+pub(crate) enum Next {
+    /// It becomes a founder of this new cluster.
+    Found(Formation),
+    /// It rejoins its cluster under a new node ID.
+    Rejoin,
+    /// It exits.
+    Exit,
+}
+
+/// Takes part until the node exits.
 pub(crate) async fn take_part(
     inner: &Arc<Inner>,
     running: Arc<Running>,
     formations: &mut mpsc::Receiver<Formation>,
-) -> Option<Formation> {
+) -> Next {
     let mut tasks = spawn_tasks(inner, &running);
     let exit = wait_for_exit(inner, &running, formations, &mut tasks).await;
 
@@ -51,9 +66,16 @@ pub(crate) async fn take_part(
         Exit::Successor(formation) => {
             warn!(identity = %running.identity, "leaving a cluster that has ended, for a new one");
             inner.set_running(None);
-            return Some(formation);
+            return Next::Found(formation);
         }
-        Exit::Stopped => return None,
+        Exit::Regressed => {
+            let node = Party { cluster: running.identity, node: running.node };
+            match quarantine::enter(inner, node, running.state_machine.last_token()).await {
+                Ok(()) => return Next::Rejoin,
+                Err(problem) => problem,
+            }
+        }
+        Exit::Stopped => return Next::Exit,
         Exit::Superseded => "this place has gone to another process: this one must end".to_owned(),
         Exit::NotFormed => {
             forget(inner).await;
@@ -67,7 +89,7 @@ pub(crate) async fn take_part(
             state.stage = Stage::Broken;
         }
     });
-    None
+    Next::Exit
 }
 
 fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
@@ -79,6 +101,7 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
     tasks.spawn(records::agree(Arc::clone(inner), Arc::clone(running)));
     if inner.config.slots.len() > 1 {
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(distance::watch(Arc::clone(inner)));
         tasks.spawn(grace::watch(Arc::clone(inner), Arc::clone(running)));
     }
@@ -95,6 +118,7 @@ async fn wait_for_exit(
     // It changes seldom, and closes when the replication ends.
     let mut replication = running.raft.server_metrics();
     let forming_until = Instant::now() + FORMING_PATIENCE;
+    let mut regressed = pin!(regression::detected(running));
     loop {
         let stage = inner.stage();
         tokio::select! {
@@ -122,6 +146,7 @@ async fn wait_for_exit(
                 }
                 return Exit::Superseded;
             }
+            () = &mut regressed => return Exit::Regressed,
             changed = replication.changed() => {
                 if changed.is_err() {
                     return end_of_replication(running);

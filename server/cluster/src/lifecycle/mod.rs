@@ -7,4 +7,6 @@ pub(crate) mod init;
 mod leaving;
 mod live;
 mod member;
+mod quarantine;
+mod regression;
 pub(crate) mod start;

@@ -12,6 +12,7 @@ use crate::lifecycle::live::live;
 use crate::node::{Cluster, Inner};
 use crate::storage::data_dir::{DataDir, Opened};
 use crate::storage::error::DataDirError;
+use crate::storage::identity::random;
 use crate::storage::marker::{Marker, StateDirError};
 use crate::tasks::answering::PeerService;
 use crate::transport::peers::Peers;
@@ -74,7 +75,8 @@ impl Cluster {
         let (formations, asked) = mpsc::channel(1);
         let inner = Arc::new(Inner {
             anonymous_peers: Peers::new(Party::NOBODY, config.peer.clone()),
-            incarnation,
+            incarnation: Mutex::new(incarnation),
+            quarantined: Mutex::new(None),
             data_dir,
             marker,
             state: watch::Sender::new(state),
@@ -115,10 +117,4 @@ pub(crate) async fn on_disk(
         Ok((config, Disk { data_dir, marker, opened }))
     };
     spawn_blocking(open).await.unwrap_or_else(|error| Err(StartError::Failed(error.to_string())))
-}
-
-pub(crate) fn random() -> Result<u128, getrandom::Error> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes)?;
-    Ok(u128::from_le_bytes(bytes))
 }

@@ -52,6 +52,13 @@ impl Identity {
     }
 }
 
+/// Generates a cluster ID or an incarnation.
+pub(crate) fn random() -> Result<u128, getrandom::Error> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)?;
+    Ok(u128::from_le_bytes(bytes))
+}
+
 fn whose(slots: &[String]) -> String {
     match slots {
         [_] => "a server in single mode".to_owned(),

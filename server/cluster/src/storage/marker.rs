@@ -12,6 +12,8 @@
 //! all nodes have been restarted, and the tokens of one that is begun on purpose lie
 //! above those of the one before, even if the wall clock has gone back.
 
+pub(crate) mod quarantine;
+
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};

@@ -15,12 +15,14 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::node::{Inner, Running};
+use crate::node::{Inner, Running, lock};
 use crate::tasks::records::RELEASE;
 use crate::transport::append::Append;
-use crate::types::calls::{Form, Hello, Join, Joined, NOT_KNOWN, Piece, Received, decode, encode, kind};
+use crate::types::calls::{
+    Acknowledged, Form, Hello, Join, Joined, NOT_KNOWN, Piece, Received, decode, encode, kind,
+};
 use crate::types::cluster_state::Stage;
-use crate::types::raft::{SnapshotMeta, Vote};
+use crate::types::raft::{SnapshotMeta, Types, Vote};
 use crate::types::readers::Readers;
 
 /// A snapshot larger than this is not taken: a million locks are a tenth of it.
@@ -49,6 +51,14 @@ impl Service for PeerService {
 }
 
 impl Running {
+    /// Rejects a candidate whose log ends before [`Self::vote_floor`].
+    fn check_candidate(&self, request: &VoteRequest<Types>) -> Result<(), String> {
+        if request.last_log_id < self.vote_floor {
+            return Err("the candidate lacks committed entries".to_owned());
+        }
+        Ok(())
+    }
+
     /// Whether this node was a member and is none any more. What is known here may
     /// be old, but it was true once, and node ids do not come back.
     fn is_gone(&self, node: u64) -> bool {
@@ -96,6 +106,10 @@ impl Handler for Conversation {
             kind::ROUND_TRIP => {
                 call.reply.send(encode(&self.inner.config.timing.round_trip_millis()));
             }
+            kind::ACKNOWLEDGED | kind::REGRESSED => match self.same_cluster() {
+                Some(running) => self.regression(&running, call),
+                None => call.reply.fail("this process is not a node of the caller's cluster"),
+            },
             kind::FORM
             | kind::FORM_IN_GRACE
             | kind::BEGIN
@@ -133,6 +147,26 @@ impl Conversation {
         Hello { retired: self.inner.running().is_some_and(is_gone), ..self.inner.hello() }
     }
 
+    /// This node, if the caller is a node of the same cluster.
+    fn same_cluster(&self) -> Option<Arc<Running>> {
+        let from = self.link.from;
+        self.inner.running().filter(|running| from.cluster == running.identity && from.node != 0)
+    }
+
+    /// Responds to a peer that checks its log for a regression, or reports one.
+    fn regression(&self, running: &Running, call: Call) {
+        let node = self.link.from.node;
+        if call.kind == kind::REGRESSED {
+            if !running.follows_another_node() {
+                running.acknowledgements.record_regression(node);
+            }
+            return call.reply.send(Vec::new());
+        }
+        let position = running.acknowledgements.highest(node);
+        let committed = running.state_machine.latest().applied;
+        call.reply.send(encode(&Acknowledged { position, committed }));
+    }
+
     /// This node, if the peer is one of its cluster and means it.
     fn colleague(&self) -> Option<Arc<Running>> {
         let running = self.inner.running()?;
@@ -148,13 +182,17 @@ impl Conversation {
                 let answer = running.raft.append_entries(append.arrived(now)?).await;
                 if matches!(answer, Ok(AppendEntriesResponse::Success)) {
                     *running.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+                } else if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
+                    running.append_rejected.notify_one();
                 }
                 answer.map_err(|error| error.to_string())
             }),
             kind::VOTE => pass::<VoteRequest<_>, _, _>(call, |request| async move {
+                running.check_candidate(&request)?;
                 running.raft.vote(request).await.map_err(|error| error.to_string())
             }),
             kind::PRE_VOTE => pass::<VoteRequest<_>, _, _>(call, |request| async move {
+                running.check_candidate(&request)?;
                 running.raft.pre_vote(request).await.map_err(|error| error.to_string())
             }),
             kind::TRANSFER => pass::<TransferLeaderRequest<_>, _, _>(call, |request| async move {
@@ -281,22 +319,28 @@ impl Inner {
             cluster: state.identity.map_or(0, |identity| u128::from_be_bytes(identity.0)),
             node: state.node.unwrap_or(0),
             member: self.member(),
-            incarnation: self.incarnation,
+            incarnation: *lock(&self.incarnation),
             quorum_lost: state.stage == Stage::QuorumLost,
             begun: matches!(state.stage, Stage::Member | Stage::QuorumLost),
             leader,
             slots: self.config.slots.names(),
             retired: false,
-            former: self.marker.as_ref().map_or(0, |marker| marker.noted().identity),
+            former: self.former_cluster(),
             token_floor: self.token_floor(),
         }
+    }
+
+    /// The cluster ID that this member had before it became empty; zero if none is known.
+    fn former_cluster(&self) -> u128 {
+        let quarantined = lock(&self.quarantined).map(|old| u128::from_be_bytes(old.node.cluster.0));
+        quarantined.or_else(|| Some(self.marker.as_ref()?.noted().identity)).unwrap_or(0)
     }
 
     /// No token of an identity until now is above this one, as far as this process knows.
     fn token_floor(&self) -> u64 {
         let noted = self.marker.as_ref().map_or(0, |marker| marker.noted().token_floor);
         let last = self.running().map_or(0, |running| running.state_machine.last_token());
-        noted.max(last)
+        noted.max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
     }
 
     /// Whether the leader would admit this process, and if so, where.

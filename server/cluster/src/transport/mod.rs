@@ -1,5 +1,6 @@
 //! The way to the other nodes.
 
+pub(crate) mod acknowledgements;
 pub(crate) mod append;
 pub(crate) mod hello;
 pub(crate) mod listening;

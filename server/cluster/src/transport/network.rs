@@ -25,11 +25,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::state::image::{FullSnapshot, Image};
+use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::append::Append;
 use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
-use crate::types::calls::{Piece, Received, decode, encode, kind};
-use crate::types::raft::{Member, NodeId, Types, Vote};
+use crate::types::calls::{LogPosition, Piece, Received, decode, encode, kind};
+use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::timing::Timing;
 
 /// A piece of a snapshot may be long on its way, and the last one is answered when all of
@@ -51,17 +52,23 @@ pub(crate) struct Network {
     pub(crate) timing: Timing,
     /// Told when a peer says that this node is none any more.
     pub(crate) superseded: Arc<Notify>,
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    /// This node requests no votes while its log lacks this committed entry.
+    pub(crate) vote_floor: Option<LogId>,
 }
 
 impl Network {
-    fn link(&self, peer: Peer) -> Link {
+    fn link(&self, target: NodeId, peer: Peer) -> Link {
         Link {
+            target,
             peer,
             clock: self.clock,
             patience: self.timing.patience(),
             pace: Pace::new(self.timing.patience()),
             heartbeats: None,
             superseded: Arc::clone(&self.superseded),
+            acknowledgements: Arc::clone(&self.acknowledgements),
+            vote_floor: self.vote_floor,
         }
     }
 }
@@ -70,16 +77,16 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(self.peers.to(member, target))
+        self.link(target, self.peers.to(member, target))
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, member: &Member) -> Link {
-        let link = self.link(self.peers.connection(member, target, Use::Heartbeats));
+        let link = self.link(target, self.peers.connection(member, target, Use::Heartbeats));
         Link { heartbeats: Some(VecDeque::new()), ..link }
     }
 
     async fn new_snapshot_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(self.peers.connection(member, target, Use::Snapshots))
+        self.link(target, self.peers.connection(member, target, Use::Snapshots))
     }
 }
 
@@ -89,6 +96,7 @@ type Appended = Answer<StreamAppendResult<Types>>;
 
 /// The way to one node.
 pub(crate) struct Link {
+    target: NodeId,
     peer: Peer,
     clock: fn() -> Nanos,
     patience: Duration,
@@ -96,6 +104,8 @@ pub(crate) struct Link {
     /// Those that have not been answered, the oldest first; `None`: it carries no heartbeats.
     heartbeats: Option<VecDeque<Pin<Box<dyn Future<Output = Appended> + Send + Sync>>>>,
     superseded: Arc<Notify>,
+    acknowledgements: Arc<Acknowledgements>,
+    vote_floor: Option<LogId>,
 }
 
 /// How long a peer may take for each message with entries: longer and longer, as long as it
@@ -145,7 +155,19 @@ fn senseless(problem: &str) -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string(format!("the answer makes no sense: {problem}")))
 }
 
+/// An error after which openraft backs off.
+fn unusable(problem: &str) -> RPCError<Types> {
+    RPCError::Unreachable(Unreachable::new(&std::io::Error::other(problem)))
+}
+
 impl Link {
+    async fn request_vote(&self, kind: u8, request: &VoteRequest<Types>) -> Answer<VoteResponse<Types>> {
+        if request.last_log_id < self.vote_floor {
+            return Err(unusable("this node lacks committed entries and cannot become the leader"));
+        }
+        self.ask(kind, request).await
+    }
+
     async fn ask<A: DeserializeOwned>(&self, kind: u8, message: &impl Serialize) -> Answer<A> {
         let answer = self.peer.call(kind, encode(message), Instant::now() + self.patience);
         let answer = answer.await.map_err(|error| failed(&error, &self.superseded))?;
@@ -160,6 +182,10 @@ impl Link {
     ) -> impl Future<Output = Appended> + Send + Sync + use<> {
         let before = request.prev_log_id;
         let last = request.entries.last().map(RaftEntry::log_id).or(before);
+        let (target, term) = (self.target, request.vote.leader_id.term);
+        let acknowledgements = Arc::clone(&self.acknowledgements);
+        // Read before sending: an acknowledgement that overtakes this append proves nothing about it.
+        let acknowledged = acknowledgements.highest(target);
         let message = Append::new(request, (self.clock)()).encode();
         let (pace, patience) = (self.pace.clone(), self.pace.patience());
         let answer = self.peer.call_in_row(kind::APPEND, message, Instant::now() + patience);
@@ -174,10 +200,21 @@ impl Link {
                 AppendEntriesResponse::Conflict if before.is_none() => {
                     Err(senseless("a conflict with the beginning of the log"))
                 }
+                // openraft would count the follower as healthy and retry without a pause.
+                AppendEntriesResponse::Conflict if (LogPosition { term, last: before }) <= acknowledged => {
+                    acknowledgements.record_regression(target);
+                    Err(unusable("the follower has lost entries that it had acknowledged"))
+                }
                 answer @ (AppendEntriesResponse::Success
                 | AppendEntriesResponse::PartialSuccess(_)
                 | AppendEntriesResponse::Conflict
-                | AppendEntriesResponse::HigherVote(_)) => Ok(answer.into_stream_result(before, last)),
+                | AppendEntriesResponse::HigherVote(_)) => {
+                    let result = answer.into_stream_result(before, last);
+                    if let Ok(last) = result {
+                        acknowledgements.record_success(target, LogPosition { term, last });
+                    }
+                    Ok(result)
+                }
             }
         }
     }
@@ -271,11 +308,11 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        self.ask(kind::VOTE, &request).await
+        self.request_vote(kind::VOTE, &request).await
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        self.ask(kind::PRE_VOTE, &request).await
+        self.request_vote(kind::PRE_VOTE, &request).await
     }
 
     async fn full_snapshot(

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::types::raft::{Member, NodeId, SnapshotMeta, Vote};
+use crate::types::raft::{LogId, Member, NodeId, SnapshotMeta, Vote};
 
 /// Kinds of calls.
 pub(crate) mod kind {
@@ -42,6 +42,10 @@ pub(crate) mod kind {
     pub(crate) const SNAPSHOT: u8 = 19;
     /// Lead in my place.
     pub(crate) const TRANSFER: u8 = 20;
+    /// Queries what the calling node has [acknowledged](super::Acknowledged). To any node of its cluster.
+    pub(crate) const ACKNOWLEDGED: u8 = 24;
+    /// Reports that the log of the calling node has regressed. To any node of its cluster.
+    pub(crate) const REGRESSED: u8 = 25;
 }
 
 /// Ends what is said to a call that this version does not know. Older ones say it in the same
@@ -117,6 +121,25 @@ pub(crate) enum Joined {
     NotLeader(Option<Member>),
     /// Not now, because of this.
     NotNow(String),
+}
+
+/// A node's term and last log entry, ordered by term first.
+///
+/// A node that keeps its state never falls below a position that it has acknowledged: only the leader of a
+/// later term can truncate entries that the node acknowledged in an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct LogPosition {
+    pub(crate) term: u64,
+    pub(crate) last: Option<LogId>,
+}
+
+/// The response to [`kind::ACKNOWLEDGED`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Acknowledged {
+    /// The highest position that the caller has acknowledged to the responding process.
+    pub(crate) position: LogPosition,
+    /// The last entry that the responding node knows to be committed.
+    pub(crate) committed: Option<LogId>,
 }
 
 /// A piece of a snapshot. Pieces come in order, on one connection.

@@ -319,6 +319,29 @@ impl Lab {
         self.try_restart(slot).unwrap();
     }
 
+    /// Gives these members new peer addresses, and returns the listeners that reserve them.
+    pub(crate) fn move_members(&mut self, moved: &[usize]) -> Vec<TcpListener> {
+        let mut slots = self.slots.iter().map(|(_, slot)| slot.clone()).collect::<Vec<_>>();
+        let listeners = moved.iter().map(|&slot| {
+            let listener = TcpListener::bind(free_addr()).unwrap();
+            slots[slot].peer = listener.local_addr().unwrap().to_string();
+            listener
+        });
+        let listeners = listeners.collect();
+        self.slots = Slots::new(slots).unwrap();
+        listeners
+    }
+
+    /// Restarts a node whose configuration has addresses for its peers at which nothing responds.
+    pub(crate) fn restart_with_outdated_peers(&mut self, slot: usize) -> Vec<TcpListener> {
+        let current = self.slots.clone();
+        let others = (0..self.nodes.len()).filter(|other| *other != slot).collect::<Vec<_>>();
+        let listeners = self.move_members(&others);
+        self.restart(slot);
+        self.slots = current;
+        listeners
+    }
+
     pub(crate) fn restart_all(&mut self) {
         (0..self.nodes.len()).for_each(|slot| self.restart(slot));
     }

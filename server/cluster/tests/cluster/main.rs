@@ -12,4 +12,5 @@ mod killed;
 mod lab;
 mod leases;
 mod marker;
+mod regression;
 mod volatile;

@@ -1,0 +1,73 @@
+//! What each follower has acknowledged to this process, and which followers have lost some of it.
+//!
+//! openraft forgets a follower's progress when leadership changes, and retries without a pause when a
+//! follower rejects an entry that it had acknowledged. This record outlives the term.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::types::calls::LogPosition;
+use crate::types::raft::NodeId;
+
+/// One entry per member that this process has replicated to.
+#[derive(Debug, Default)]
+pub(crate) struct Acknowledgements {
+    followers: Mutex<BTreeMap<NodeId, Follower>>,
+    /// Notified when the result of [`Self::regressed`] changes.
+    pub(crate) changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    highest: LogPosition,
+    has_regressed: bool,
+}
+
+impl Acknowledgements {
+    /// The highest position that `node` has acknowledged.
+    pub(crate) fn highest(&self, node: NodeId) -> LogPosition {
+        self.lock().get(&node).map(|follower| follower.highest).unwrap_or_default()
+    }
+
+    /// Records a successful append. A regressed follower has recovered once it is back at its highest
+    /// position, which a node of an earlier release achieves through a snapshot or a new term.
+    pub(crate) fn record_success(&self, node: NodeId, position: LogPosition) {
+        let mut followers = self.lock();
+        let follower = followers.entry(node).or_default();
+        if position >= follower.highest {
+            follower.highest = position;
+            if std::mem::take(&mut follower.has_regressed) {
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    /// Records that `node` has lost entries that it had acknowledged.
+    pub(crate) fn record_regression(&self, node: NodeId) {
+        if !std::mem::replace(&mut self.lock().entry(node).or_default().has_regressed, true) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// The followers that have regressed and are not repaired yet.
+    pub(crate) fn regressed(&self) -> Vec<NodeId> {
+        self.lock().iter().filter(|(_, follower)| follower.has_regressed).map(|(node, _)| *node).collect()
+    }
+
+    /// Clears all regressions but keeps the positions: only the current leader sees a repair.
+    pub(crate) fn clear_regressions(&self) {
+        self.lock().values_mut().for_each(|follower| follower.has_regressed = false);
+    }
+
+    /// Forgets the nodes that have left the cluster.
+    pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
+        self.lock().retain(|node, _| is_member(*node));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Follower>> {
+        // No update can leave the map inconsistent.
+        self.followers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
