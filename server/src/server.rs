@@ -1,14 +1,16 @@
 //! A server as a whole: what there is, and how it starts and stops.
 
+mod runtime;
+
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing_cluster::{Cluster, Init, InitError, Stage};
 use ticketing_protocol::handshake::Domain;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::admin::forced_releases::ForcedReleases;
@@ -25,6 +27,7 @@ use crate::engine::{engine, random};
 use crate::expired_leases;
 use crate::mode::Mode;
 use crate::phase::Phase;
+use crate::server::runtime::ServerRuntime;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 use crate::status::Leader;
@@ -52,8 +55,11 @@ const LONGEST_DISCONNECT: Duration = Duration::from_secs(1);
 /// of the usual size needs half a second.
 const LONGEST_LOG_CLOSE: Duration = Duration::from_millis(1500);
 
-/// Limit for all steps of a graceful shutdown together, which leaves time to exit within 5 seconds.
+/// Limit for all steps of a graceful shutdown together.
 const LONGEST_SHUTDOWN: Duration = Duration::from_millis(4500);
+
+/// Limit for a graceful shutdown and the release of all resources after it.
+const LONGEST_EXIT: Duration = Duration::from_millis(4750);
 
 /// Why a server has stopped by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,10 +70,82 @@ pub enum StopReason {
     Replaced,
 }
 
-/// A running server. It runs on the runtime that it was started on, until
-/// [`Server::shutdown`] or the end of that runtime.
+/// A running server. It runs on threads of its own until [`Server::shutdown`], or until it is dropped.
+///
+/// Dropping it closes all connections without a drain, and blocks for up to a second. Afterwards no task
+/// of the server runs, its ports are free and its data directory is unlocked. Only a write that a slow disk
+/// has not completed keeps the directory locked, until that write returns.
 #[derive(Debug)]
+#[must_use = "a server stops when it is dropped"]
 pub struct Server {
+    instance: Instance,
+    runtime: ServerRuntime,
+}
+
+impl Server {
+    /// Starts a server on [`Config::threads`] new threads.
+    ///
+    /// # Errors
+    /// [`StartError`] names the cause. A failed or cancelled start leaves nothing running or locked.
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        let mut runtime = ServerRuntime::start(config.threads).await.map_err(|error| no_thread(&error))?;
+        let instance = runtime.spawn(Instance::start(config)).await.map_err(|error| no_thread(&error))??;
+        runtime.cluster.clone_from(&instance.cluster);
+        Ok(Self { instance, runtime })
+    }
+
+    /// Where clients are served.
+    #[must_use]
+    pub const fn client_addr(&self) -> SocketAddr {
+        self.instance.client_addr
+    }
+
+    /// Where the admin pages are served.
+    #[must_use]
+    pub const fn admin_addr(&self) -> Option<SocketAddr> {
+        self.instance.admin_addr
+    }
+
+    /// Reloads secrets and certificates in the background and logs the result. If one of them is invalid,
+    /// all stay as they are.
+    pub fn reload(&self) {
+        self.instance.reload.notify_one();
+    }
+
+    /// Completes if the server fails or is replaced, and returns the reason.
+    pub async fn failed(&mut self) -> StopReason {
+        self.instance.failed().await
+    }
+
+    /// Stops gracefully: transfers leadership, rejects new acquires, serves releases for up to 2 seconds or
+    /// until `hurry` completes, then closes every connection. Takes less than 5 seconds, even with a hung
+    /// disk, and releases everything that [dropping the server](Self) releases.
+    pub async fn shutdown(self, hurry: impl Future<Output = ()>) {
+        let (Self { instance, runtime }, start) = (self, Instant::now());
+        let (is_patient, hurried) = oneshot::channel::<()>();
+        let stopped = runtime.spawn(instance.shutdown(async { hurried.await.unwrap_or_default() }));
+        let relay_hurry = async {
+            hurry.await;
+            drop(is_patient);
+            std::future::pending().await
+        };
+        tokio::select! {
+            _ = timeout_at(start + LONGEST_SHUTDOWN, stopped) => {}
+            () = relay_hurry => {}
+        }
+        runtime.close(start + LONGEST_EXIT).await;
+        info!("stopped");
+    }
+}
+
+/// [`StartError`] is exhaustive, so this uses its variant for unexpected failures.
+fn no_thread(error: &impl std::fmt::Display) -> StartError {
+    ticketing_cluster::StartError::Failed(format!("cannot run the server's thread: {error}")).into()
+}
+
+/// The parts of a running server. Its tasks live as long as the runtime that it was started on.
+#[derive(Debug)]
+struct Instance {
     client_addr: SocketAddr,
     admin_addr: Option<SocketAddr>,
     shared: Arc<Shared>,
@@ -81,12 +159,8 @@ pub struct Server {
     has_peers: bool,
 }
 
-impl Server {
-    /// Starts a server on the runtime that this is called on.
-    ///
-    /// # Errors
-    /// [`StartError`] says what stands in the way.
-    pub async fn start(config: Config) -> Result<Self, StartError> {
+impl Instance {
+    async fn start(config: Config) -> Result<Self, StartError> {
         let credentials = Credentials::load(&config).await?;
         let member = config.cluster.as_ref().zip(credentials.peer().cloned());
         let engine = engine(&config)?;
@@ -185,26 +259,7 @@ impl Server {
         })
     }
 
-    /// Where clients are served.
-    #[must_use]
-    pub const fn client_addr(&self) -> SocketAddr {
-        self.client_addr
-    }
-
-    /// Where the admin pages are served.
-    #[must_use]
-    pub const fn admin_addr(&self) -> Option<SocketAddr> {
-        self.admin_addr
-    }
-
-    /// Has client secrets and certificate read again, beside what is served. The log
-    /// tells what came of it; if one of them is bad, all stay as they are.
-    pub fn reload(&self) {
-        self.reload.notify_one();
-    }
-
-    /// Completes if the server stops by itself, or can be reached no more; says why.
-    pub async fn failed(&mut self) -> StopReason {
+    async fn failed(&mut self) -> StopReason {
         let superseded = async {
             match &self.cluster {
                 Some(cluster) => cluster.ended().await,
@@ -233,10 +288,7 @@ impl Server {
         StopReason::Failed
     }
 
-    /// Refuses new acquires, serves releases until no lock is held or the time
-    /// for it is over, then ends every connection. Takes less than 5 seconds, and
-    /// less when `hurry` completes.
-    pub async fn shutdown(self, hurry: impl Future<Output = ()>) {
+    async fn shutdown(self, hurry: impl Future<Output = ()>) {
         let (shared, start) = (&self.shared, Instant::now());
         // Before the drain, so that no client is rejected during the transfer.
         if let Some(cluster) = self.cluster.as_ref().filter(|_| self.has_peers) {
@@ -272,10 +324,8 @@ impl Server {
         }
         if let Some(cluster) = &self.cluster {
             // Whatever it has told is on disk.
-            let left = LONGEST_SHUTDOWN.saturating_sub(start.elapsed());
-            let _ = timeout(LONGEST_LOG_CLOSE.min(left), cluster.shutdown()).await;
+            let _ = timeout(LONGEST_LOG_CLOSE, cluster.shutdown()).await;
         }
-        info!("stopped");
     }
 }
 

@@ -48,7 +48,6 @@ pub(crate) struct Inner {
     pub(crate) incarnation: Mutex<u128>,
     /// The node that this process was until its log regressed, as long as it has no new node ID.
     pub(crate) quarantined: Mutex<Option<Quarantined>>,
-    pub(crate) data_dir: Option<Arc<DataDir>>,
     pub(crate) marker: Option<Arc<Marker>>,
     pub(crate) state: watch::Sender<ClusterState>,
     /// Connections to whoever answers, under no name.
@@ -59,6 +58,8 @@ pub(crate) struct Inner {
     pub(crate) runs: AtomicU64,
     /// Where operators reach this process, if they do.
     pub(crate) admin: OnceLock<SocketAddr>,
+    /// Declared last, so that the directory stays locked until the log in `running` is closed.
+    pub(crate) data_dir: Option<Arc<DataDir>>,
 }
 
 /// A node that must not vote again, because its log has regressed.

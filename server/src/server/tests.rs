@@ -1,3 +1,6 @@
+use std::path::Path;
+
+use ticketing_test_support::free_addr;
 use tokio::time::timeout;
 
 use super::*;
@@ -24,7 +27,8 @@ async fn ready(server: &Server) -> bool {
 
 #[tokio::test]
 async fn a_task_that_everything_hangs_on_does_not_end_unnoticed() {
-    let tasks: [fn(&Server) -> &JoinHandle<()>; 2] = [|server| &server.driver, |server| &server.listener];
+    let tasks: [fn(&Server) -> &JoinHandle<()>; 2] =
+        [|server| &server.instance.driver, |server| &server.instance.listener];
     for task in tasks {
         let mut server = server().await;
         assert!(ready(&server).await);
@@ -34,6 +38,80 @@ async fn a_task_that_everything_hangs_on_does_not_end_unnoticed() {
         assert!(!ready(&server).await);
     }
     let mut server = server().await;
-    server.admin.as_ref().unwrap().abort();
+    server.instance.admin.as_ref().unwrap().abort();
     timeout(PATIENCE, server.failed()).await.unwrap();
+}
+
+/// The options of a server in memory, a standalone one on disk, and a cluster member with each kind of
+/// directory. All addresses are fixed, so that a second start needs the same resources.
+fn every_mode(directory: &Path) -> [Options; 4] {
+    let secret = directory.join("peer-secret");
+    std::fs::write(&secret, "0123456789abcdef0123456789abcdef").unwrap();
+    let standalone = || Options { listen: Some(free_addr()), admin: Some(free_addr()), ..Options::default() };
+    let member = || Options {
+        cluster: Some(
+            ["a", "b", "c"].map(|name| format!("{name}={}@{}", free_addr(), free_addr())).join(","),
+        ),
+        slot: Some("a".to_owned()),
+        peer_secret_file: Some(secret.clone()),
+        init: Some(true),
+        ..standalone()
+    };
+    [
+        standalone(),
+        Options { data_dir: Some(directory.join("standalone")), threads: Some(2), ..standalone() },
+        Options { data_dir: Some(directory.join("member")), ..member() },
+        Options { state_dir: Some(directory.join("state")), ..member() },
+    ]
+}
+
+async fn start(options: &Options) -> Result<Server, StartError> {
+    Server::start(Config::new(options.clone(), Secrets::default()).unwrap()).await
+}
+
+fn alive_tasks() -> usize {
+    tokio::runtime::Handle::current().metrics().num_alive_tasks()
+}
+
+#[tokio::test]
+async fn a_stopped_or_dropped_server_releases_everything() {
+    let directory = tempfile::tempdir().unwrap();
+    for options in every_mode(directory.path()) {
+        for is_graceful in [true, false, true] {
+            let server = start(&options).await.unwrap();
+            let addresses = [server.client_addr(), server.admin_addr().unwrap()];
+            let _idle = addresses.map(|address| std::net::TcpStream::connect(address).unwrap());
+            ready(&server).await;
+            let shared = Arc::downgrade(&server.instance.shared);
+            if is_graceful {
+                server.shutdown(async {}).await;
+            } else {
+                drop(server);
+            }
+            assert_eq!((alive_tasks(), shared.strong_count()), (0, 0), "{options:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_failed_start_releases_everything() {
+    let directory = tempfile::tempdir().unwrap();
+    for options in every_mode(directory.path()) {
+        let occupied = std::net::TcpListener::bind(options.admin.unwrap()).unwrap();
+        assert!(matches!(start(&options).await, Err(StartError::Listen { setting: "admin", .. })));
+        assert_eq!(alive_tasks(), 0);
+        drop(occupied);
+        drop(start(&options).await.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_blocked_write_delays_neither_shutdown_nor_the_ports() {
+    let server = server().await;
+    let address = server.client_addr();
+    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+    let hang = async { drop(tokio::task::spawn_blocking(move || blocked.recv())) };
+    server.runtime.spawn(hang).await.unwrap();
+    timeout(PATIENCE, server.shutdown(std::future::pending())).await.unwrap();
+    bind("listen", address).unwrap();
 }
