@@ -316,3 +316,71 @@ fn begin_cluster(as_services: bool) {
     let init = init.replace("/etc/ticketing/server.toml", "a.toml");
     workplace.shell(&format!("{list}\n{init}")).run().expect(0);
 }
+
+#[test]
+fn a_cluster_recovers_from_a_lost_majority_as_the_runbook_says() {
+    const PAGE: &str = "docs/operations.md";
+    /// Above the tokens that the wall clock yields.
+    const HIGHEST_TOKEN: u64 = 1 << 62;
+
+    let hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.1.2", "10.0.1.3"];
+    let addresses = hosts.into_iter().flat_map(|host| [5225, 5235].map(|port| format!("{host}:{port}")));
+    let here = addresses.map(|address| (address, free_addr().to_string())).collect::<Vec<_>>();
+    let local =
+        |block: &str| here.iter().fold(block.to_owned(), |block, (there, here)| block.replace(there, here));
+    let workplace = Workplace::new(&[]);
+    for secret in ["peer-secret", "client-secret"] {
+        fs::write(workplace.0.path().join(secret), secret.repeat(3)).unwrap();
+    }
+    let run = |script: &str| workplace.shell(&local(script)).run();
+    let before_the_loss = |block: &str| block.replace("10.0.1.", "10.0.0.");
+
+    let new_node = block(PAGE, "--slot a --data-dir");
+    let old_node = before_the_loss(&new_node);
+    let [old_list, new_list] = [&old_node, &new_node].map(|node| node.lines().next().unwrap());
+    let admin = free_addr().to_string();
+    let start = |node: &str, slot: &str, directory: &str| {
+        let admin = if slot == "a" { admin.clone() } else { free_addr().to_string() };
+        let node = node.replace("--slot a", &format!("--slot {slot}")).replace("127.0.0.1:9225", &admin);
+        let node = node.replace("/var/lib/ticketing", directory);
+        workplace.shell(&local(&node.replace("ticketing-server", "exec ticketing-server"))).start()
+    };
+    let status = block(PAGE, "the new fencing domain").replace("127.0.0.1:9225", &admin);
+    let domain = || {
+        let identity = || {
+            run(&status).stdout.lines().find_map(|line| {
+                let identity = line.strip_prefix("domain")?.trim();
+                (identity.len() == 32).then(|| identity.to_owned())
+            })
+        };
+        wait_until("a fencing domain", PATIENCE, || identity().is_some());
+        identity().unwrap()
+    };
+    let check = block(PAGE, "lock recovery-check");
+    let force = format!("HIGHEST_TOKEN={HIGHEST_TOKEN}\n{}", block(PAGE, "--new-identity --force"));
+
+    let old_nodes = ["a", "b", "c"].map(|slot| start(&old_node, slot, slot));
+    let init = "ticketing-server init --cluster $NODES --peer-secret-file peer-secret --restart-grace 0";
+    run(&format!("{old_list}\n{init}")).expect(0);
+    run(&before_the_loss(&check)).expect(0);
+    let old_domain = domain();
+    drop(old_nodes);
+
+    let _new_nodes =
+        [("a", "a"), ("b", "new-b"), ("c", "new-c")].map(|(slot, dir)| start(&new_node, slot, dir));
+    let unforced = run(&format!("{new_list}\n{}", force.replace("--force", ""))).expect(1);
+    assert!(unforced.stderr.contains("--force"), "{unforced:?}");
+    let forced = run(&format!("{new_list}\n{force} --restart-grace 1")).expect(0);
+    let new_domain = domain();
+    assert!(new_domain != old_domain && forced.stdout.contains(&new_domain), "{forced:?}");
+    assert!(workplace.0.path().join(format!("a/ended-{old_domain}")).exists());
+    wait_until("a lock of the new cluster", PATIENCE, || run(&check).code == 0);
+
+    // The lost machines reappear and resume the old cluster, which leaves the new one alone.
+    let _reappeared = ["b", "c"].map(|slot| start(&old_node, slot, slot));
+    let at_old_nodes = before_the_loss(&check).replace("10.0.0.1:5225,", "");
+    wait_until("a lock of the old cluster", PATIENCE, || run(&at_old_nodes).code == 0);
+    let token = run(&check.replace("-- true", "-- printenv TICKETING_TOKEN")).expect(0).stdout;
+    assert!(token.trim().parse::<u64>().unwrap() > HIGHEST_TOKEN);
+    assert_eq!(domain(), new_domain);
+}

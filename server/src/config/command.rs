@@ -22,7 +22,10 @@ itself. A node whose process ends forgets everything and comes back by itself as
 memory of a majority is lost, the cluster has ended, and --new-identity begins another one in its place.
 
 A client of that one may still hold a lock, of which nobody knows any more. So the new cluster grants nothing for \
-250 seconds: no lease is longer. Say --restart-grace 0 where there was no cluster before.")]
+250 seconds: no lease is longer. Say --restart-grace 0 where there was no cluster before.
+
+If a majority of the machines is lost for good, start empty servers at new addresses and add --force. It is rejected \
+while a quorum of the old cluster responds. Make sure that the lost machines stay off: they could form the old cluster again.")]
     Init(InitArgs),
     /// Show a server and its cluster
     Status(StatusArgs),
@@ -85,6 +88,10 @@ pub(super) struct InitArgs {
     /// Begin a new cluster in place of one that has ended
     #[arg(long)]
     new_identity: bool,
+    /// With --new-identity: abandon a cluster whose lost majority is unreachable. Surviving nodes set their
+    /// data aside, and all locks are lost
+    #[arg(long, requires = "new_identity")]
+    force: bool,
     /// Fencing tokens begin above this one, if the wall clock does not put them there [default: 0]
     #[arg(long, env = "TICKETING_TOKEN_FLOOR", value_name = "TOKEN")]
     token_floor: Option<u64>,
@@ -192,6 +199,8 @@ fn name_of_a_node(text: &str) -> Result<String, BadSlots> {
 pub enum Operation {
     /// Initialise a cluster.
     Init(Box<InitSettings>),
+    /// Initialize a cluster in place of one whose majority is lost for good.
+    ForceInit(Box<InitSettings>),
     /// Show a server.
     Status {
         /// Where it is asked.
@@ -263,7 +272,8 @@ impl Operation {
         };
         let mut options = given.or(file);
         let slots = options.cluster.take().ok_or(ConfigError::Needs("init", "--cluster, or --config"))?;
-        Ok(Self::Init(Box::new(InitSettings {
+        let operation = if args.force { Self::ForceInit } else { Self::Init };
+        Ok(operation(Box::new(InitSettings {
             slots: slots.parse()?,
             peer: PeerFiles::new(&options, secrets.peer_secret)?,
             new_identity: args.new_identity,

@@ -6,7 +6,8 @@ mod table;
 use std::io::Write as _;
 
 use ticketing_admin_client::{AdminSecret, reach, request};
-use ticketing_cluster::Init;
+use ticketing_cluster::{Init, InitError};
+use ticketing_peer::ClusterId;
 use ticketing_server::config::{AdminAddress, InitSettings, Operation};
 
 /// What a new cluster waits for, and how to say that it need not.
@@ -23,17 +24,10 @@ fn about_grace(secs: u8) -> String {
 /// Does it, and returns what is to be printed.
 pub(crate) async fn run(operation: Operation) -> Result<String, String> {
     match operation {
-        Operation::Init(settings) => {
-            let InitSettings { slots, peer, new_identity, token_floor, restart_grace_secs, wait } = *settings;
-            let files = peer;
-            let peer = files.load().await.map_err(|error| error.to_string())?;
-            if let Some(problem) = files.foreign(&peer) {
-                // Without a standard error there is nobody to tell.
-                let _ = writeln!(std::io::stderr(), "warning: {problem}");
-            }
-            let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
-            let identity = init.run().await.map_err(|error| error.to_string())?;
-            Ok(format!("initialised cluster {identity}\n{}", about_grace(restart_grace_secs)))
+        Operation::Init(settings) => initialize(*settings, Init::run).await,
+        Operation::ForceInit(settings) => {
+            let report = initialize(*settings, Init::force).await?;
+            Ok(report + "The fencing domain is new: update your fence tables and `expect_domain`.\n")
         }
         Operation::Status { admin, json } => {
             let status = ask(&admin, "GET", "/status").await?;
@@ -66,6 +60,21 @@ pub(crate) async fn run(operation: Operation) -> Result<String, String> {
         }
         Operation::Dev { nodes, dir } => dev::run(nodes, dir).await,
     }
+}
+
+async fn initialize(
+    settings: InitSettings,
+    run: impl AsyncFnOnce(&Init) -> Result<ClusterId, InitError>,
+) -> Result<String, String> {
+    let InitSettings { slots, peer: files, new_identity, token_floor, restart_grace_secs, wait } = settings;
+    let peer = files.load().await.map_err(|error| error.to_string())?;
+    if let Some(problem) = files.foreign(&peer) {
+        // Without a standard error there is nobody to tell.
+        let _ = writeln!(std::io::stderr(), "warning: {problem}");
+    }
+    let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
+    let identity = run(&init).await.map_err(|error| error.to_string())?;
+    Ok(format!("initialised cluster {identity}\n{}", about_grace(restart_grace_secs)))
 }
 
 /// Asks the first of the servers that answers at all.

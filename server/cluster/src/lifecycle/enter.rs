@@ -18,8 +18,8 @@ use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
 use crate::transport::peers::Peers;
-use crate::types::handover::Handover;
 use crate::types::cluster_state::Stage;
+use crate::types::handover::Handover;
 use crate::types::raft::LogId;
 
 /// Becomes a node. What must not be forgotten of that is on disk before it takes part.

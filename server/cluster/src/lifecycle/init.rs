@@ -6,6 +6,9 @@
 //! its fellow founders, by the incarnations that have just answered: a process that
 //! has ended and begun again since is not meant, and refuses. When all have agreed,
 //! the first one begins.
+//!
+//! A forced initialization also accepts survivors: nodes of a cluster whose majority is unreachable. Each
+//! of them must confirm that it sees no quorum before any node is changed.
 
 pub(crate) mod error;
 #[cfg(test)]
@@ -21,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use crate::lifecycle::init::error::InitError;
 use crate::storage::identity::random;
 use crate::transport::hello::hello;
-use crate::types::calls::{Form, Founder, Hello, NOT_KNOWN, encode, kind};
+use crate::types::calls::{Form, Founder, Hello, NOT_KNOWN, decode, encode, kind};
 use crate::types::raft::Member;
 use crate::types::slots::{Slot, Slots};
 use crate::types::timing::Timing;
@@ -55,6 +58,8 @@ struct Candidate {
     peer: Peer,
     member: Member,
     hello: Hello,
+    /// It has confirmed that it can abandon its cluster.
+    is_survivor: bool,
 }
 
 impl Init {
@@ -63,8 +68,27 @@ impl Init {
     /// # Errors
     /// [`InitError`]; processes that had agreed by then give up after half a minute.
     pub async fn run(&self) -> Result<ClusterId, InitError> {
-        let candidates = self.find().await?;
-        let identity = self.agree(&candidates).await?;
+        self.initialize(&self.find().await?).await
+    }
+
+    /// As [`Self::run`] with `new_identity`, for a cluster whose majority is lost for good. `slots` names
+    /// the survivors and the empty replacements, which may have new addresses. Survivors set their data
+    /// aside, and tokens start above the highest one that they know.
+    ///
+    /// The caller must ensure that the lost nodes stay off, or they can form the old cluster again.
+    ///
+    /// # Errors
+    /// [`InitError::Refused`], with nothing changed, if a survivor sees a quorum of its cluster or runs an
+    /// earlier release. Otherwise as [`Self::run`].
+    pub async fn force(&self) -> Result<ClusterId, InitError> {
+        let mut candidates = self.find().await?;
+        let members = candidates.iter_mut().filter(|candidate| candidate.hello.cluster != 0);
+        try_join_all(members.map(Candidate::confirm_force)).await?;
+        Self { new_identity: true, ..self.clone() }.initialize(&candidates).await
+    }
+
+    async fn initialize(&self, candidates: &[Candidate]) -> Result<ClusterId, InitError> {
+        let identity = self.agree(candidates).await?;
         if let Some(first) = candidates.first() {
             first.tell(kind::BEGIN, Vec::new()).await?;
         }
@@ -89,7 +113,7 @@ impl Init {
                 }
             };
             let member = Member { slot, peer: address.clone(), client: client.clone() };
-            candidates.push(Candidate { name: name.clone(), peer, member, hello });
+            candidates.push(Candidate { name: name.clone(), peer, member, hello, is_survivor: false });
         }
         Ok(candidates)
     }
@@ -112,7 +136,7 @@ impl Init {
     fn judge(&self, candidates: &[Candidate]) -> Result<u128, InitError> {
         let names = self.slots.names();
         let mut instead_of = 0;
-        for Candidate { name, hello, member, .. } in candidates {
+        for Candidate { name, hello, member, is_survivor, .. } in candidates {
             let name = name.clone();
             let identity = ClusterId(hello.cluster.to_be_bytes());
             if hello.slots != names {
@@ -125,13 +149,18 @@ impl Init {
                 let Member { peer, client, .. } = theirs.clone();
                 return Err(InitError::OtherAddresses { name, peer, client });
             }
-            match (hello.cluster, hello.quorum_lost) {
+            match (hello.cluster, hello.quorum_lost || *is_survivor) {
                 (0, _) if hello.former != 0 && !self.new_identity => {
                     return Err(InitError::Used { name, identity: ClusterId(hello.former.to_be_bytes()) });
                 }
                 (0, _) => {}
                 (_, false) => return Err(InitError::Exists { name, identity }),
                 (_, true) if !self.new_identity => return Err(InitError::Ended { identity }),
+                (ended, true) if instead_of != 0 && instead_of != ended => {
+                    let problem =
+                        format!("it is in cluster {identity}, unlike the other nodes: check --cluster");
+                    return Err(InitError::Refused { name, problem });
+                }
                 (ended, true) => instead_of = ended,
             }
         }
@@ -157,14 +186,29 @@ impl Init {
             instead_of,
             new_identity: self.new_identity,
             restart_grace_secs: None,
+            is_forced: false,
         })
     }
 }
 
 impl Candidate {
+    async fn confirm_force(&mut self) -> Result<(), InitError> {
+        let refused = |problem| InitError::Refused { name: self.name.clone(), problem };
+        let token_floor: u64 = match self.tell(kind::CHECK_FORCE, Vec::new()).await {
+            Err(InitError::Refused { problem, .. }) if problem.ends_with(NOT_KNOWN) => {
+                return Err(refused("it runs a release without --force: upgrade it first".to_owned()));
+            }
+            response => decode(&response?).map_err(refused)?,
+        };
+        self.hello.token_floor = self.hello.token_floor.max(token_floor);
+        self.is_survivor = true;
+        Ok(())
+    }
+
     /// Makes it a founder.
     async fn found(&self, form: &Form, restart_grace_secs: u8) -> Result<(), InitError> {
-        match self.tell(kind::FORM_IN_GRACE, encode(&(form, restart_grace_secs))).await {
+        let kind = if self.is_survivor { kind::FORCE_FORM } else { kind::FORM_IN_GRACE };
+        match self.tell(kind, encode(&(form, restart_grace_secs))).await {
             Err(InitError::Refused { problem, name }) if problem.ends_with(NOT_KNOWN) => {
                 if restart_grace_secs > 0 {
                     return Err(InitError::NoGrace { name });

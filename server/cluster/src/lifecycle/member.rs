@@ -64,7 +64,11 @@ pub(crate) async fn take_part(
 
     let problem = match exit {
         Exit::Successor(formation) => {
-            warn!(identity = %running.identity, "leaving a cluster that has ended, for a new one");
+            if formation.0.is_forced {
+                warn!(identity = %running.identity, "abandoning this cluster: an operator has forced a new one");
+            } else {
+                warn!(identity = %running.identity, "leaving a cluster that has ended, for a new one");
+            }
             inner.set_running(None);
             return Next::Found(formation);
         }
@@ -126,6 +130,7 @@ async fn wait_for_exit(
                 let succeeds = form.instead_of == u128::from_be_bytes(running.identity.0);
                 match (stage, &running.form) {
                     (Stage::QuorumLost, _) if succeeds => return Exit::Successor((form, done)),
+                    (Stage::Member, _) if succeeds && form.is_forced => return Exit::Successor((form, done)),
                     (Stage::Forming, Some(current)) if *current == form => {
                         let _ = done.send(Ok(()));
                     }

@@ -112,6 +112,8 @@ impl Handler for Conversation {
             },
             kind::FORM
             | kind::FORM_IN_GRACE
+            | kind::CHECK_FORCE
+            | kind::FORCE_FORM
             | kind::BEGIN
             | kind::JOIN
             | kind::REPLACE
@@ -294,6 +296,11 @@ async fn answer(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
         kind::FORM_IN_GRACE => {
             let (form, secs) = decode::<(Form, u8)>(&call.body)?;
             inner.form(Form { restart_grace_secs: Some(secs), ..form }).await?;
+        }
+        kind::CHECK_FORCE => return Ok(encode(&inner.check_force().await?)),
+        kind::FORCE_FORM => {
+            let (form, secs) = decode::<(Form, u8)>(&call.body)?;
+            inner.form(Form { restart_grace_secs: Some(secs), is_forced: true, ..form }).await?;
         }
         kind::BEGIN => inner.begin_to_serve().await?,
         kind::REPLACE => inner.allow_takeover(decode(&call.body)?)?,

@@ -1,5 +1,7 @@
 //! How a founder begins its cluster, when it is told to.
 
+mod force;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -46,6 +46,10 @@ pub(crate) mod kind {
     pub(crate) const ACKNOWLEDGED: u8 = 24;
     /// Reports that the log of the calling node has regressed. To any node of its cluster.
     pub(crate) const REGRESSED: u8 = 25;
+    /// Checks that a forced new cluster is allowed, and returns a token floor. To a surviving node.
+    pub(crate) const CHECK_FORCE: u8 = 26;
+    /// As [`FORM_IN_GRACE`], but the node abandons its current cluster. To a surviving node.
+    pub(crate) const FORCE_FORM: u8 = 27;
 }
 
 /// Ends what is said to a call that this version does not know. Older ones say it in the same
@@ -96,6 +100,9 @@ pub(crate) struct Form {
     /// the message, which older nodes read too, nor of what is on disk: the log has it.
     #[serde(skip)]
     pub(crate) restart_grace_secs: Option<u8>,
+    /// An operator has declared the majority of `instead_of` lost. Neither sent nor stored.
+    #[serde(skip)]
+    pub(crate) is_forced: bool,
 }
 
 /// One of the first nodes of a cluster.

@@ -292,8 +292,7 @@ impl Lab {
         restart_grace_secs: u8,
     ) -> Result<String, InitError> {
         let init = Init { new_identity, restart_grace_secs, ..init(&self.slots) };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(init.run()).map(|identity| identity.to_string())
+        block_on(init.run()).map(|identity| identity.to_string())
     }
 
     pub(crate) fn up(&self) -> impl Iterator<Item = &Node> {
@@ -427,6 +426,10 @@ fn bind_again(address: SocketAddr) -> Option<TcpListener> {
 fn unless_in_use<T>(error: StartError) -> Option<Result<T, StartError>> {
     let is_in_use = matches!(error, StartError::DataDir(DataDirError::InUse(_)));
     (!is_in_use).then_some(Err(error))
+}
+
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
 fn runtime() -> Runtime {

@@ -6,6 +6,7 @@
 mod alone;
 mod distance;
 mod durable;
+mod forced;
 mod full;
 mod grace;
 mod killed;

@@ -53,7 +53,10 @@ pub enum InitError {
         client: String,
     },
     /// There is a cluster already.
-    #[error("node {name} is in cluster {identity} already: nothing was changed")]
+    #[error(
+        "node {name} is in cluster {identity} already: nothing was changed. Only if a majority of its machines is lost \
+         for good, --new-identity --force sets the surviving data aside and creates a new cluster"
+    )]
     Exists {
         /// The node.
         name: String,

@@ -175,7 +175,7 @@ async fn an_older_node_takes_part_only_where_nobody_has_to_wait() {
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(ticketing_peer::serve(listener, Arc::new(Older), config().peer, std::future::pending()));
     let form = init(config().slots).form(&[], 0).unwrap();
-    let candidate = Candidate {
+    let mut candidate = Candidate {
         name: "a".to_owned(),
         peer: Peer::new(address, Party::NOBODY, Party::NOBODY, config().peer),
         member: Member::default(),
@@ -192,7 +192,10 @@ async fn an_older_node_takes_part_only_where_nobody_has_to_wait() {
             former: 0,
             token_floor: 0,
         },
+        is_survivor: false,
     };
+    let error = candidate.confirm_force().await.unwrap_err().to_string();
+    assert!(error.contains("upgrade it first"), "{error}");
     candidate.found(&form, 0).await.unwrap();
     assert!(matches!(candidate.found(&form, 1).await, Err(InitError::NoGrace { name }) if name == "a"));
 }
