@@ -22,6 +22,9 @@ ELSEWHERE = {"host": "locks.example"}
 #: What no test can bring about: a server that is too busy to look at its locks.
 OVERDUE = {("GET", "/locks", 503), ("GET", "/locks/{key}", 503), ("DELETE", "/locks/{key}", 503)}
 
+#: These need 256 mutations in flight. A unit test of the server covers that limit.
+OVERLOADED = {("POST", path, 503) for path in ("/replace/{slot}", "/transfer", "/finish-upgrade")}
+
 
 @API.parametrize()
 def test_generated_requests(case: Case[Any], alone: str, cluster: list[str], session: requests.Session) -> None:
@@ -93,7 +96,7 @@ def test_every_answer_comes(alone: str, in_grace: str, cluster: list[str], sessi
         if method != "parameters"
         for status in operation["responses"]
     }
-    assert documented - client.met == OVERDUE
+    assert documented - client.met == OVERDUE | OVERLOADED
     # What would be in it has the schema of what is in `voters`.
     assert client.always_empty == {"learners"}
 

@@ -64,3 +64,48 @@ pub(crate) async fn audit(
 fn truncated(text: &str) -> String {
     text.chars().take(MAX_LOGGED_CHARS).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::middleware::from_fn_with_state;
+    use axum::routing::post;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::Barrier;
+
+    use super::*;
+    use crate::admin::listener::BoundedListener;
+
+    #[tokio::test]
+    async fn an_abandoned_mutation_holds_its_permit_until_it_completes() {
+        let (limit, step) = (Arc::new(Semaphore::new(1)), Arc::new(Barrier::new(2)));
+        let handler = async |State(step): State<Arc<Barrier>>| {
+            step.wait().await;
+            step.wait().await;
+        };
+        let router = Router::new()
+            .route("/", post(handler))
+            .route_layer(from_fn_with_state(MutationLimit(Arc::clone(&limit)), audit))
+            .with_state(Arc::clone(&step));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let service = router.into_make_service_with_connect_info::<Caller>();
+        tokio::spawn(async { axum::serve(BoundedListener::new(listener), service).await });
+        let send = async || {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(b"POST / HTTP/1.0\r\n\r\n").await.unwrap();
+            stream
+        };
+
+        let mut abandoned = send().await;
+        step.wait().await;
+        abandoned.shutdown().await.unwrap();
+        let mut response = String::new();
+        assert_eq!(abandoned.read_to_string(&mut response).await.unwrap(), 0, "the server has disconnected");
+        send().await.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.0 503"), "{response}");
+        step.wait().await;
+        drop(limit.acquire().await.unwrap());
+    }
+}
