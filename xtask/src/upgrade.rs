@@ -1,4 +1,4 @@
-//! The upgrade of a cluster from the release that every later one must live with.
+//! Rolling upgrades from the releases that every later one must stay compatible with.
 
 use std::env::{self, consts::EXE_SUFFIX};
 use std::fs;
@@ -9,60 +9,81 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::cargo;
 
-/// Its commit.
-const RELEASED: &str = "a623301d9a28e57dd01942ae0f23d382ea1c5391";
+/// A release, built from the history of this repository.
+struct Release {
+    commit: &'static str,
+    /// The environment variable that gives the tests the path of its server.
+    variable: &'static str,
+    /// Its fastest Cargo profile, and the directory of that profile's output.
+    profile: (&'static str, &'static str),
+}
 
-/// Where the tests find its server.
-const SERVER: &str = "TICKETING_RELEASED_SERVER";
+const RELEASES: [Release; 2] = [
+    Release {
+        commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
+        variable: "TICKETING_LEVEL_1_SERVER",
+        profile: ("quick", "quick"),
+    },
+    Release {
+        commit: "b8d98caa4e3464ca26a14ea0634f7126b5e48257",
+        variable: "TICKETING_LEVEL_2_SERVER",
+        profile: ("dev", "debug"),
+    },
+];
 
-/// Whether this clone has the release in its history.
+/// Checks that this clone has the releases in its history.
 pub(crate) fn find() -> Result<()> {
-    let mut git = git(&["cat-file", "-e", RELEASED]);
-    let found = git.stderr(Stdio::null()).status().is_ok_and(|status| status.success());
-    ensure!(found, "{RELEASED} is not in this clone (git fetch --unshallow)");
+    for Release { commit, .. } in RELEASES {
+        let mut git = git(&["cat-file", "-e", commit]);
+        let found = git.stderr(Stdio::null()).status().is_ok_and(|status| status.success());
+        ensure!(found, "{commit} is not in this clone (git fetch --unshallow)");
+    }
     Ok(())
 }
 
-/// Builds its server, which takes longer than the tests do.
+/// Builds their servers, which takes longer than the tests do.
 pub(crate) fn build() -> Result<()> {
-    let server = server()?;
-    if server.is_file() {
-        return Ok(());
-    }
-    let source = folder()?.join("source");
-    fs::create_dir_all(&source)?;
-    let mut archive = git(&["archive", RELEASED]).stdout(Stdio::piped()).spawn()?;
-    let files = archive.stdout.take().context("git writes to nowhere")?;
-    cargo::run(Command::new("tar").arg("-x").current_dir(&source).stdin(files))?;
-    ensure!(archive.wait()?.success(), "git could not write out {RELEASED}");
-    let mut build = cargo::command([
-        "build",
-        "--quiet",
-        "--locked",
-        "--profile",
-        "quick",
-        "--package",
-        "ticketing-server",
-    ]);
-    cargo::reuse_allocator(&mut build)?;
-    cargo::run(build.current_dir(source).arg("--target-dir").arg(folder()?))
+    RELEASES.iter().try_for_each(Release::build)
 }
 
 /// Upgrades clusters under load.
 pub(crate) fn test() -> Result<()> {
     build()?;
-    let test = ["test", "--workspace", "--test", "cluster", "chaos::upgrade::", "--", "--ignored"];
-    cargo::run(cargo::command(test).env(SERVER, server()?))
+    let mut test =
+        cargo::command(["test", "--workspace", "--test", "cluster", "chaos::upgrade::", "--", "--ignored"]);
+    for release in &RELEASES {
+        test.env(release.variable, release.server()?);
+    }
+    cargo::run(&mut test)
 }
 
-fn server() -> Result<PathBuf> {
-    Ok(folder()?.join("quick").join(format!("ticketing-server{EXE_SUFFIX}")))
-}
+impl Release {
+    fn build(&self) -> Result<()> {
+        if self.server()?.is_file() {
+            return Ok(());
+        }
+        let source = self.directory()?.join("source");
+        fs::create_dir_all(&source)?;
+        let mut archive = git(&["archive", self.commit]).stdout(Stdio::piped()).spawn()?;
+        let files = archive.stdout.take().context("git has no standard output")?;
+        cargo::run(Command::new("tar").arg("-x").current_dir(&source).stdin(files))?;
+        ensure!(archive.wait()?.success(), "git could not export {}", self.commit);
+        let mut build = cargo::command(["build", "--quiet", "--locked", "--package", "ticketing-server"]);
+        build.args(["--profile", self.profile.0]);
+        cargo::reuse_allocator(&mut build)?;
+        cargo::run(build.current_dir(source).arg("--target-dir").arg(self.directory()?))
+    }
 
-/// Beside what this workspace builds.
-fn folder() -> Result<PathBuf> {
-    let built = env::current_exe()?.parent().context("this program lies nowhere")?.with_file_name("released");
-    Ok(built.join(RELEASED))
+    fn server(&self) -> Result<PathBuf> {
+        Ok(self.directory()?.join(self.profile.1).join(format!("ticketing-server{EXE_SUFFIX}")))
+    }
+
+    /// Inside the workspace's target directory.
+    fn directory(&self) -> Result<PathBuf> {
+        let program = env::current_exe()?;
+        let profile = program.parent().context("this program has no parent directory")?;
+        Ok(profile.with_file_name("released").join(self.commit))
+    }
 }
 
 fn git(args: &[&str]) -> Command {

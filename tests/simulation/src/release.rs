@@ -42,7 +42,7 @@ pub(crate) struct Operator {
 impl Operator {
     /// With an upgrade, perhaps there and back; without one, the cluster began with this release.
     pub(crate) fn new(nodes: u8, goals: &[u8]) -> Self {
-        let first = if goals.is_empty() { Readers::ALL } else { Readers::FIRST };
+        let first = if goals.is_empty() { Readers::RENEWALS } else { Readers::FIRST };
         Self { goals: goals.to_vec(), installed: vec![first; usize::from(nodes)], has_gone_back: false }
     }
 
@@ -57,7 +57,7 @@ impl Operator {
     }
 
     pub(crate) fn install(&mut self, slot: u8, release: u8) {
-        self.has_gone_back |= release < Readers::ALL;
+        self.has_gone_back |= release < Readers::RENEWALS;
         if let Some(installed) = self.installed.get_mut(usize::from(slot)) {
             *installed = release;
         }

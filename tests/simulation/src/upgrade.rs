@@ -3,6 +3,8 @@
 //!
 //! A process of the release before is one of this release that writes no more than that one did, and says
 //! that it reads no more. What it would make of a record that it cannot read is for the ledger to say.
+//!
+//! This models the gossiped step from feature level 1 to 2. The replicated level is tested in `tests/chaos`.
 
 use ticketing_cluster::Readers;
 
@@ -58,12 +60,12 @@ impl World {
     fn finish_upgrade(&mut self) {
         let index = self.ctx.random.index(self.nodes.len());
         let Some(node) = self.nodes.get_mut(index).filter(|node| node.runs()) else { return };
-        if node.release.readable < Readers::ALL {
+        if node.release.readable < Readers::RENEWALS {
             return;
         }
         node.release.is_upgraded = true;
         // From here on there is no way back.
-        self.ctx.operator.goals = vec![Readers::ALL];
+        self.ctx.operator.goals = vec![Readers::RENEWALS];
         let (slot, life) = (node.slot, node.life);
         self.agree(slot, life);
         let knows = |node: &&Node| node.release.is_upgraded && self.ctx.members.is_voter(node.id);
@@ -77,10 +79,10 @@ impl World {
     /// A node asks the others what they can read, and the next time soon.
     pub(crate) fn look_at_readers(&mut self, slot: u8, life: u32) {
         let Some(node) = self.nodes.get(usize::from(slot)) else { return };
-        if !node.is_up() || node.life != life || node.release.reads < Readers::ALL {
+        if !node.is_up() || node.life != life || node.release.reads < Readers::RENEWALS {
             return;
         }
-        let pause = if node.release.records < Readers::ALL { INTERVAL } else { QUIET_INTERVAL };
+        let pause = if node.release.records < Readers::RENEWALS { INTERVAL } else { QUIET_INTERVAL };
         self.ctx.world_in(pause, WorldEvent::Agree(slot, life));
         self.agree(slot, life);
     }
@@ -94,14 +96,14 @@ impl World {
         else {
             return;
         };
-        let mut told = vec![(id, Readers::ALL)];
+        let mut told = vec![(id, Readers::RENEWALS)];
         for other in self.nodes.iter_mut().filter(|other| other.runs() && other.slot != slot) {
             let (this, that) = (Endpoint::Node(slot), Endpoint::Node(other.slot));
             if !ctx.network.connected(this, that) || !ctx.network.connected(that, this) {
                 continue;
             }
             told.push((other.id, other.release.reads));
-            if other.release.reads == Readers::ALL {
+            if other.release.reads == Readers::RENEWALS {
                 other.release.is_upgraded |= is_upgraded;
                 is_upgraded |= other.release.is_upgraded;
             }

@@ -60,7 +60,7 @@ impl Members {
 
     /// A member of the release before, if there is one.
     pub(crate) fn lagging(&self) -> Option<u64> {
-        self.all().find(|id| self.reads.get(id).is_none_or(|&reads| reads < Readers::ALL))
+        self.all().find(|id| self.reads.get(id).is_none_or(|&reads| reads < Readers::RENEWALS))
     }
 
     pub(crate) fn place(&self, id: u64) -> Option<(u8, u32)> {

@@ -7,7 +7,7 @@ use super::PATIENCE;
 use super::client::Client;
 
 /// Whether the current leader renews the lease. The new lease must be the longer one.
-pub(super) fn is_renewed(cluster: &Cluster, key: &str, token: u64) -> bool {
+fn is_renewed(cluster: &Cluster, key: &str, token: u64) -> bool {
     let addr = cluster.address(cluster.wait_leader());
     let mut session = cluster.as_client(|| Raw::open_renewing(addr));
     session.send(wire::renew(key, token, 250));
@@ -18,15 +18,15 @@ pub(super) fn is_renewed(cluster: &Cluster, key: &str, token: u64) -> bool {
 }
 
 /// A new cluster has its level shortly after its first election.
-fn start(cluster: Cluster) -> Cluster {
-    let token = Client::new(&cluster).take("first", 0, 100);
-    wait_until("renewals", PATIENCE, || is_renewed(&cluster, "first", token));
-    cluster
+pub(super) fn wait_for_features(cluster: &Cluster) {
+    let token = Client::new(cluster).take("probe", 0, 100);
+    wait_until("renewals", PATIENCE, || is_renewed(cluster, "probe", token));
+    Client::new(cluster).release("probe", token);
 }
 
 /// The first renewal succeeds, without a delay in which the leader could poll the members.
 #[track_caller]
-fn assert_features_work(cluster: &Cluster, key: &str) {
+pub(super) fn assert_features_work(cluster: &Cluster, key: &str) {
     let token = Client::new(cluster).take(key, 0, 100);
     assert!(is_renewed(cluster, key, token), "renewals are disabled");
     let leader = cluster.wait_leader();
@@ -40,7 +40,8 @@ fn assert_features_work(cluster: &Cluster, key: &str) {
 
 #[test]
 fn after_restarts_from_disk_with_each_member_down() {
-    let mut cluster = start(Cluster::builder().patient().durable().start());
+    let mut cluster = Cluster::builder().patient().durable().start();
+    wait_for_features(&cluster);
     for down in cluster.hosts() {
         cluster.hosts().for_each(|host| cluster.node(host).kill());
         let up = cluster.hosts().filter(|&host| host != down).collect::<Vec<_>>();
@@ -56,7 +57,8 @@ fn after_restarts_from_disk_with_each_member_down() {
 
 #[test]
 fn on_a_leader_that_joined_while_a_member_was_down() {
-    let mut cluster = start(Cluster::builder().patient().nodes(5).start());
+    let mut cluster = Cluster::builder().patient().nodes(5).start();
+    wait_for_features(&cluster);
     let (restarted, down) = (Host(0), Host(4));
     cluster.node(down).kill();
     cluster.wait_leader_but(down);

@@ -55,7 +55,7 @@ fn causes_no_errors(is_durable: bool) {
     }
 
     let leader = cluster.wait_leader();
-    let data_dir = format!("--data-dir={}", cluster.data_dir(4).display());
+    let data_dir = format!("--data-dir={}", cluster.data_dir(0).with_file_name("replacement").display());
     let builder = if is_durable { builder.arg(&data_dir) } else { builder };
     let mut replacement = builder.successor(&cluster, leader, Host(4));
     replacement.start();

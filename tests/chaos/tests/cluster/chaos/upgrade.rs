@@ -6,10 +6,13 @@ use std::time::Duration;
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running};
 use ticketing_test_support::{Raw, Reply, wait_until, wire};
 
-use super::{PATIENCE, judge_all, load};
+use super::client::Client;
+use super::levels::{assert_features_work, wait_for_features};
+use super::{PATIENCE, judge, judge_all, load};
 
-fn released() -> PathBuf {
-    std::env::var_os("TICKETING_RELEASED_SERVER").expect("the server of that release").into()
+/// The server of the release whose highest feature level is this one.
+fn released(level: u8) -> PathBuf {
+    std::env::var_os(format!("TICKETING_LEVEL_{level}_SERVER")).expect("set by cargo xtask upgrade").into()
 }
 
 /// Replaces the servers by those of another release, the leader last, while clients go on.
@@ -42,7 +45,7 @@ fn is_renewed(renewing: &mut Raw, held: u64) -> bool {
 
 /// A cluster is upgraded under load, goes back, is upgraded again, and then the upgrade is finished.
 fn upgrade(builder: ClusterBuilder) -> (Cluster, u64) {
-    let mut cluster = builder.program(released()).start();
+    let mut cluster = builder.program(released(1)).start();
     let mut raw = cluster.session(cluster.wait_leader());
     assert!(!raw.greeting().contains(";ext=3"), "an earlier release");
     let held = raw.take("held", 1, 250);
@@ -63,7 +66,7 @@ fn upgrade(builder: ClusterBuilder) -> (Cluster, u64) {
     std::thread::sleep(Duration::from_secs(3));
     assert!(!is_renewed(&mut renewing, held));
 
-    exchange(&mut cluster, &running, Some(&released()));
+    exchange(&mut cluster, &running, Some(&released(1)));
     exchange(&mut cluster, &running, None);
     wait_until("all nodes are known to be upgraded", PATIENCE, || cluster.finish_upgrade(first).0);
     // The others know it before it is said to be done: it is not lost with the node that was asked.
@@ -98,4 +101,51 @@ fn a_released_cluster_with_data_directories_is_upgraded_under_load() {
     hosts.iter().for_each(|&host| cluster.node(host).start());
     // They know from their disks that nobody goes back.
     wait_renewed(&cluster, held);
+}
+
+/// A cluster that already has renewals is upgraded under load, rolled back, and upgraded again. Its features
+/// work at every step.
+fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
+    let mut cluster = builder.patient().program(released(2)).start();
+    wait_for_features(&cluster);
+    let held = Client::new(&cluster).take("held", 0, 250);
+    let running = cluster.load(&load());
+    exchange(&mut cluster, &running, None);
+    wait_for_features(&cluster);
+    exchange(&mut cluster, &running, Some(&released(2)));
+
+    cluster.node(Host(0)).exchange(None);
+    cluster.wait_whole();
+    let (is_finished, output) = cluster.finish_upgrade(Host(0));
+    assert!(!is_finished && output.contains("not every node runs this release"), "{output}");
+    exchange(&mut cluster, &running, None);
+    judge(running, &cluster);
+    Client::new(&cluster).release("held", held);
+    cluster
+}
+
+#[test]
+#[ignore = "cargo xtask upgrade builds the release and names its server"]
+fn a_cluster_at_level_2_is_upgraded_under_load_and_then_rejects_that_release() {
+    let mut cluster = upgrade_from_level_2(Cluster::builder());
+    wait_until("the upgrade is finished", PATIENCE, || cluster.finish_upgrade(Host(0)).0);
+    cluster.node(Host(0)).exchange(Some(released(2)));
+    wait_until("the old release is rejected", PATIENCE, || {
+        cluster.server(Host(0)).log().contains("this node supports at most 2: upgrade it")
+    });
+    assert_features_work(&cluster, "finished");
+}
+
+#[test]
+#[ignore = "cargo xtask upgrade builds the release and names its server"]
+fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_down() {
+    let mut cluster = upgrade_from_level_2(Cluster::builder().durable());
+    cluster.hosts().for_each(|host| cluster.node(host).kill());
+    [Host(0), Host(1)].into_iter().for_each(|host| cluster.node(host).start());
+    assert_features_work(&cluster, "unfinished");
+    let (is_finished, output) = cluster.finish_upgrade(Host(0));
+    assert!(!is_finished && output.contains("c, which is unreachable"), "{output}");
+    cluster.node(Host(2)).start();
+    wait_until("the upgrade is finished", PATIENCE, || cluster.finish_upgrade(Host(0)).0);
+    assert_features_work(&cluster, "finished");
 }
