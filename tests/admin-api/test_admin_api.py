@@ -97,8 +97,8 @@ def test_every_answer_comes(alone: str, in_grace: str, cluster: list[str], sessi
         for status in operation["responses"]
     }
     assert documented - client.met == OVERDUE | OVERLOADED
-    # What would be in it has the schema of what is in `voters`.
-    assert client.always_empty == {"learners"}
+    # Learners have the schema of `voters`. The chaos tests check the strings in `degraded`.
+    assert client.always_empty == {"learners", "degraded"}
 
 
 def test_every_route_is_in_the_document() -> None:
