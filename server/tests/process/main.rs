@@ -5,6 +5,7 @@ mod admin;
 mod cluster;
 mod locks;
 mod log;
+mod package;
 mod released_names;
 mod restart;
 mod rotation;
