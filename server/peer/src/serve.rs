@@ -48,7 +48,7 @@ pub async fn serve(
     let slots = Arc::new(Semaphore::new(config.limits.connections.min(Semaphore::MAX_PERMITS)));
     let door = Arc::new(Door { service, config, slots, log: Mutex::default() });
     let mut connections = JoinSet::new();
-    let mut half_open = HalfOpen::default();
+    let mut half_open = HalfOpen::new(door.config.limits.half_open);
     let mut failing = false;
     let mut shutdown = pin!(shutdown);
     loop {
@@ -69,9 +69,10 @@ pub async fn serve(
                     info!("peers can connect again");
                     failing = false;
                 }
-                let evicted = half_open.admit(&door);
+                let Some((permit, evicted)) = half_open.admit(&door).await else { continue };
                 let accepted = Instant::now();
-                connections.spawn(Newcomer { door: Arc::clone(&door), peer, accepted }.live(tcp, evicted));
+                let newcomer = Newcomer { door: Arc::clone(&door), peer, accepted };
+                connections.spawn(newcomer.live(tcp, permit, evicted));
             }
             // The dialler gave up before its turn came.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -103,23 +104,33 @@ impl Door {
 }
 
 /// The connections that have not proved the secret yet, the oldest first.
-#[derive(Default)]
-struct HalfOpen(VecDeque<oneshot::Sender<()>>);
+struct HalfOpen {
+    evictions: VecDeque<oneshot::Sender<()>>,
+    /// One for each socket. An evicted connection keeps its descriptor until its task runs.
+    permits: Arc<Semaphore>,
+}
 
 impl HalfOpen {
+    fn new(limit: usize) -> Self {
+        let permits = Arc::new(Semaphore::new(limit.clamp(1, Semaphore::MAX_PERMITS)));
+        Self { evictions: VecDeque::new(), permits }
+    }
+
     /// Makes place for one more. What is returned completes when it must make
     /// place itself.
-    fn admit(&mut self, door: &Door) -> oneshot::Receiver<()> {
-        self.0.retain(|waiting| !waiting.is_closed());
-        while self.0.len() >= door.config.limits.half_open.max(1) {
-            self.0.pop_front();
+    async fn admit(&mut self, door: &Door) -> Option<(OwnedSemaphorePermit, oneshot::Receiver<()>)> {
+        self.evictions.retain(|waiting| !waiting.is_closed());
+        while self.evictions.len() >= door.config.limits.half_open.max(1) {
+            self.evictions.pop_front();
             if let Some(left_out) = door.may_say("half-open") {
                 warn!(left_out, "too many connections have not authenticated yet: the oldest makes place");
             }
         }
+        // The semaphore is never closed.
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
         let (place, evicted) = oneshot::channel();
-        self.0.push_back(place);
-        evicted
+        self.evictions.push_back(place);
+        Some((permit, evicted))
     }
 }
 
@@ -131,11 +142,12 @@ struct Newcomer {
 }
 
 impl Newcomer {
-    async fn live(self, tcp: TcpStream, evicted: oneshot::Receiver<()>) {
+    async fn live(self, tcp: TcpStream, half_open: OwnedSemaphorePermit, evicted: oneshot::Receiver<()>) {
         let admitted = tokio::select! {
             admitted = self.admit(tcp) => admitted,
             _ = evicted => None,
         };
+        drop(half_open);
         let Some((stream, Welcomed { link, place })) = admitted else { return };
         let Self { door, peer, .. } = self;
         debug!(%peer, from = %link.from, "a peer is connected");
