@@ -111,6 +111,7 @@ spec:
             timeoutSeconds: 2
           resources:
             requests: { cpu: 250m, memory: 128Mi }
+            # The default --max-* limits follow from this one: see docs/sizing.md.
             limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false

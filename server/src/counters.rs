@@ -1,7 +1,7 @@
 //! Counters of connections, requests and refusals, for the metrics page.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ticketing_protocol::Reason;
 
@@ -62,6 +62,8 @@ pub(crate) struct Counters {
     pub(crate) in_flight_pauses: Counter,
     /// Connections whose client had died without an end of its connection.
     pub(crate) silent: Counter,
+    /// The memory that all sessions hold for unanswered requests and unsent responses, in 4 KiB pages.
+    pub(crate) backlog_pages: AtomicUsize,
     errors: [Counter; Reason::ALL.len()],
 }
 

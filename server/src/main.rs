@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use ticketing_inputs::{Reader, unknown_variables};
-use ticketing_server::config::{Invocation, Operation, invocation};
+use ticketing_server::config::{Invocation, Operation, Resources, invocation_with_sources};
 use ticketing_server::{Config, Server, StopReason};
 use tokio::runtime::{Builder, Runtime};
 use tracing::{info, warn};
@@ -25,11 +25,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const WRONG_SETTING: u8 = 2;
 
 fn main() -> ExitCode {
+    // First, because it may restart the program, and a config file can be a pipe.
+    let allocator = process::tune_allocator();
     process::keep_files_private();
-    let config = match invocation() {
-        Ok(Invocation::Serve(config)) => config,
-        Ok(Invocation::Operate(operation)) => return operate(operation),
-        Ok(Invocation::Print(page)) => return print(&page),
+    let (mut config, sources) = match invocation_with_sources() {
+        Ok((Invocation::Serve(config), sources)) => (config, sources),
+        Ok((Invocation::Operate(operation), _)) => return operate(operation),
+        Ok((Invocation::Print(page), _)) => return print(&page),
         Err(error) => return refuse(&error.to_string(), WRONG_SETTING),
     };
     if config.end_with_stdin {
@@ -42,6 +44,12 @@ fn main() -> ExitCode {
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         warn!("{unknown}");
     }
+    if let Err(error) = allocator {
+        warn!(%error, "cannot configure the allocator for the memory limit: the server may exceed it");
+    }
+    sources.log_paths();
+    process::raise_open_files(u64::from(config.limits.connections) + config.reserved_descriptors());
+    sources.fit_limits(&mut config, Resources::detect());
     let outcome = run(*config);
     if let Err(problem) = &outcome {
         log.line(&format!("error: {problem}"));
@@ -51,7 +59,6 @@ fn main() -> ExitCode {
 }
 
 fn run(config: Config) -> Result<(), String> {
-    process::raise_open_files(config.limits.connections);
     let runtime =
         runtime(&config).map_err(|error| format!("the threads that serve could not be started: {error}"))?;
     let outcome = runtime.block_on(serve(config));

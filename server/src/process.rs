@@ -2,36 +2,59 @@
 
 use std::io;
 
-/// Descriptors beside those of connections: listeners, files, the runtime's own.
+/// Raises the soft limit of open files to `wanted`, or as far as the hard limit allows.
 #[cfg(unix)]
-const OTHER_FILES: u64 = 64;
-
-/// Takes as many open files as the connections need, where the system allows it.
-#[cfg(unix)]
-pub(crate) fn raise_open_files(connections: u32) {
+pub(crate) fn raise_open_files(wanted: u64) {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    use tracing::warn;
 
-    let wanted = u64::from(connections) + OTHER_FILES;
     let limit = getrlimit(Resource::Nofile);
-    let Some(current) = limit.current.filter(|&current| current < wanted) else {
-        return;
-    };
-    let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(reachable), ..limit });
-    let open_files = if raised.is_ok() { reachable } else { current };
-    if open_files < wanted {
-        warn!(
-            open_files,
-            wanted,
-            "the limit of open files (ulimit -n) is below --max-connections: fewer connections than that can be open"
-        );
+    if limit.current.is_some_and(|current| current < wanted) {
+        let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
+        // On failure, the connection limit is derived from the unchanged value.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(reachable), ..limit });
     }
 }
 
 /// There is no such limit.
 #[cfg(windows)]
-pub(crate) fn raise_open_files(_connections: u32) {}
+pub(crate) fn raise_open_files(_wanted: u64) {}
+
+/// Under a tight memory limit, re-executes the program with allocator settings that favour size over speed.
+///
+/// By default glibc reserves 64 MiB of address space for each thread, and jemalloc keeps several arenas,
+/// background threads and freed pages. An idle node then maps 400 MiB. Both read their settings before
+/// `main`, and built-in settings would slow down servers that have enough memory.
+#[cfg(target_os = "linux")]
+pub(crate) fn tune_allocator() -> io::Result<()> {
+    use std::env;
+    use std::os::unix::process::CommandExt as _;
+
+    use ticketing_server::config::Resources;
+
+    const TIGHT_BYTES: u64 = 512 << 20;
+    const SETTINGS: [(&str, &str); 2] = [
+        ("MALLOC_ARENA_MAX", "1"),
+        ("_RJEM_MALLOC_CONF", "narenas:1,background_thread:false,retain:false,dirty_decay_ms:0"),
+    ];
+
+    let resources = Resources::detect();
+    let is_tight =
+        resources.limits_address_space || resources.memory.is_some_and(|bytes| bytes < TIGHT_BYTES);
+    // Keeping variables that are set respects the operator's choice, and ends the recursion.
+    let missing: Vec<_> = SETTINGS.into_iter().filter(|(name, _)| env::var_os(name).is_none()).collect();
+    if !is_tight || missing.is_empty() {
+        return Ok(());
+    }
+    let mut args = env::args_os();
+    let mut command = std::process::Command::new(env::current_exe()?);
+    Err(command.arg0(args.next().unwrap_or_default()).args(args).envs(missing).exec())
+}
+
+/// Memory limits are detected only on Linux.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn tune_allocator() -> io::Result<()> {
+    Ok(())
+}
 
 /// What the server writes (keys, owners, tokens) is nobody else's to read.
 #[cfg(unix)]

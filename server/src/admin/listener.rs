@@ -2,20 +2,28 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 
-/// Connections at one time.
-const MAX_CONNECTIONS: usize = 64;
+use crate::config::ADMIN_CONNECTIONS;
+
+/// A connection that sends more without getting a response is closed. The HTTP library alone would buffer
+/// 400 KiB of headers and 2 MiB of body for each connection.
+const MAX_REQUEST_BYTES: usize = 32 * 1024;
+
+/// Response bytes that may wait for slow readers, over all connections. One page of locks can take 1 MiB.
+/// A connection that would exceed this is closed.
+const MAX_BLOCKED_BYTES: u32 = 4 << 20;
 
 /// With all permits taken, the oldest connection makes room for the next when it has
 /// had this time: whoever stalls does not keep the others out.
@@ -60,6 +68,8 @@ impl Drop for Refill {
 pub(crate) struct BoundedListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
+    /// One permit for each of [`MAX_BLOCKED_BYTES`].
+    blocked_bytes: Arc<Semaphore>,
     spare: Spare,
     /// Those that are open, the oldest first: since when, and how to cut them.
     open: VecDeque<(Instant, oneshot::Sender<()>)>,
@@ -69,7 +79,13 @@ impl BoundedListener {
     pub(crate) fn new(listener: TcpListener) -> Self {
         let spare = Spare::default();
         spare.refill();
-        Self { listener, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), spare, open: VecDeque::new() }
+        Self {
+            blocked_bytes: Arc::new(Semaphore::new(MAX_BLOCKED_BYTES as usize)),
+            listener,
+            permits: Arc::new(Semaphore::new(ADMIN_CONNECTIONS)),
+            spare,
+            open: VecDeque::new(),
+        }
     }
 
     /// A permit, if need be the oldest connection's.
@@ -103,6 +119,8 @@ impl axum::serve::Listener for BoundedListener {
                 Err(_) => sleep(RETRY).await,
             }
         };
+        // The connection works with the default buffers, too.
+        let _ = cap_buffers(&tcp);
         let permit = self.permit().await;
         let (cut, is_cut) = oneshot::channel();
         self.open.push_back((Instant::now(), cut));
@@ -111,6 +129,9 @@ impl axum::serve::Listener for BoundedListener {
                 tcp,
                 end: Box::pin(sleep(LONGEST_TIME)),
                 is_cut,
+                request_bytes: 0,
+                blocked_bytes: Arc::clone(&self.blocked_bytes),
+                blocked: None,
                 _refill: Refill(self.spare.clone()),
                 _permit: permit,
             },
@@ -123,6 +144,14 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
+/// Socket buffers can grow to megabytes, and a cgroup counts them.
+fn cap_buffers(tcp: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(tcp);
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    socket.set_tcp_notsent_lowat(32 * 1024)?;
+    socket.set_recv_buffer_size(MAX_REQUEST_BYTES)
+}
+
 /// A connection whose time is limited.
 pub(crate) struct Brief {
     // Closed before the spare descriptor is refilled.
@@ -130,6 +159,11 @@ pub(crate) struct Brief {
     _refill: Refill,
     end: Pin<Box<Sleep>>,
     is_cut: oneshot::Receiver<()>,
+    /// Read since the last write.
+    request_bytes: usize,
+    blocked_bytes: Arc<Semaphore>,
+    /// Held from the first write that blocks until the response is flushed.
+    blocked: Option<OwnedSemaphorePermit>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -151,17 +185,45 @@ impl AsyncRead for Brief {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
-        Pin::new(&mut self.tcp).poll_read(cx, buf)
+        if self.request_bytes > MAX_REQUEST_BYTES {
+            return Poll::Ready(Err(io::Error::other("request too large")));
+        }
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.tcp).poll_read(cx, buf))?;
+        self.request_bytes += buf.filled().len() - before;
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Brief {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         self.check(cx)?;
-        Pin::new(&mut self.tcp).poll_write(cx, buf)
+        let written = Pin::new(&mut self.tcp).poll_write_vectored(cx, bufs);
+        if written.is_ready() {
+            self.request_bytes = 0;
+        } else if self.blocked.is_none() {
+            let bytes = u32::try_from(bufs.iter().map(|buf| buf.len()).sum::<usize>()).unwrap_or(u32::MAX);
+            let permit = Arc::clone(&self.blocked_bytes).try_acquire_many_owned(bytes.min(MAX_BLOCKED_BYTES));
+            self.blocked = Some(permit.map_err(|_| io::Error::other("too many unread responses"))?);
+        }
+        written
+    }
+
+    /// Otherwise the HTTP library copies each response into a buffer that never shrinks.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.blocked = None;
         Pin::new(&mut self.tcp).poll_flush(cx)
     }
 

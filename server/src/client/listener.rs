@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use socket2::SockRef;
 use ticketing_protocol::{Reason, ServerFrame};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep};
@@ -13,6 +14,7 @@ use tracing::{info, warn};
 use crate::client::admission::AdmissionQueue;
 use crate::client::connection::{Accepted, serve};
 use crate::client::refusals::RefusalKind;
+use crate::config::Options;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
@@ -41,8 +43,21 @@ pub(crate) fn bind(
     listen().map_err(|source| StartError::Listen { setting, address, source })
 }
 
+/// Linux grows the receive buffer of a busy socket to megabytes, and charges it to the cgroup. With a
+/// reduced `--max-unread-output`, accepted sockets inherit a small fixed buffer instead.
+fn cap_receive_buffers(listener: &TcpListener, unread_output: usize) {
+    const MIN_BYTES: usize = 16 * 1024;
+
+    if Options::defaults().max_unread_output.is_some_and(|default| unread_output < default as usize)
+        && let Err(error) = SockRef::from(listener).set_recv_buffer_size((unread_output / 4).max(MIN_BYTES))
+    {
+        warn!(%error, "cannot limit the receive buffers of client sockets");
+    }
+}
+
 /// Accepts connections for ever.
 pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
+    cap_receive_buffers(&listener, shared.limits.unread_output);
     let mut queue = AdmissionQueue::new(shared.limits.unauthenticated);
     let mut failing = false;
     loop {

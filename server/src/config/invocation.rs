@@ -12,7 +12,10 @@ use super::environment::Secrets;
 use super::error::ConfigError;
 use super::options::Options;
 use super::page::settings_page;
+use super::paths::{Resolved, resolve};
+use super::resources::Resources;
 use super::server::Config;
+use super::sizing::fit;
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -25,20 +28,53 @@ pub enum Invocation {
     Print(String),
 }
 
+/// Where the settings of a server came from, which its [`Config`] does not record.
+#[derive(Debug, Default)]
+pub struct Sources {
+    explicit: Options,
+    paths: Vec<Resolved>,
+}
+
+impl Sources {
+    /// Logs the absolute path of every file and directory, with a warning for each ambiguous one.
+    pub fn log_paths(&self) {
+        self.paths.iter().for_each(Resolved::log);
+    }
+
+    /// Lowers the default limits in `config` to what `resources` can sustain, and logs them. Warns about
+    /// explicit limits that exceed the resources.
+    pub fn fit_limits(&self, config: &mut Config, resources: Resources) {
+        fit(config, &self.explicit, resources);
+    }
+}
+
 /// Reads the command line, the environment and the file that they name.
 /// `--help`, `--version` and a command line that makes no sense end the process.
 ///
 /// # Errors
 /// [`ConfigError`] says which setting is wrong and what to do about it.
 pub fn invocation() -> Result<Invocation, ConfigError> {
+    let (invocation, sources) = invocation_with_sources()?;
+    sources.log_paths();
+    Ok(invocation)
+}
+
+/// Like [`invocation`], but logs nothing, for a caller that configures logging from the result.
+///
+/// # Errors
+/// As for [`invocation`].
+pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
     let matches = matches().unwrap_or_else(|error| error.exit());
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let operation = match line.command {
         Some(Command::Docs { page: Page::Settings }) => {
-            return Ok(Invocation::Print(settings_page()));
+            return Ok((Invocation::Print(settings_page()), Sources::default()));
         }
         Some(Command::Init(args)) => {
-            let file = read(args.config.as_deref().or(line.config.as_deref()))?;
+            let path = args.config.as_deref().or(line.config.as_deref());
+            // This command opens no directory, so their paths need not be valid from here.
+            let mut file = Options { data_dir: None, state_dir: None, ..read(path)? };
+            resolve(&mut file, path, &Options::default())?;
             Some(Operation::init(args, file, Secrets::read())?)
         }
         Some(Command::Status(args)) => Some(Operation::status(args)),
@@ -49,10 +85,14 @@ pub fn invocation() -> Result<Invocation, ConfigError> {
         None => None,
     };
     if let Some(operation) = operation {
-        return Ok(Invocation::Operate(operation));
+        return Ok((Invocation::Operate(operation), Sources::default()));
     }
-    let config = Config::new(line.options.or(read(line.config.as_deref())?), Secrets::read())?;
-    Ok(Invocation::Serve(Box::new(config)))
+    let (mut flags, mut file) = (line.options, read(line.config.as_deref())?);
+    let mut paths = resolve(&mut flags, None, &Options::default())?;
+    paths.extend(resolve(&mut file, line.config.as_deref(), &flags)?);
+    let explicit = flags.or(file);
+    let config = Config::new(explicit.clone(), Secrets::read())?;
+    Ok((Invocation::Serve(Box::new(config)), Sources { explicit, paths }))
 }
 
 /// A command beside serving does not read the variables of the server's own settings: what is wrong with one

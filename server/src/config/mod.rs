@@ -16,6 +16,8 @@
 //!    for one that is misspelt. A test finds what is missing there.
 //! 5. `tests.rs`: `every_setting_is_passed_on_from_the_file` has a line for each.
 //!
+//! A path also goes into the list in `paths.rs`, and a limit that costs memory into `sizing.rs`.
+//!
 //! `cargo xtask docs` writes `docs/settings.md` from the same fields. The two secrets that a
 //! variable can hold are no fields, so that no flag shows them in a process list
 //! (`environment.rs`).
@@ -29,17 +31,23 @@ mod invocation;
 mod membership;
 mod options;
 mod page;
+mod paths;
+mod resources;
 mod server;
+mod sizing;
 
 pub use client_secrets::{BadSecret, ClientSecrets};
 pub use command::{AdminAddress, InitSettings, Operation};
 pub use command_line::command;
 pub use environment::{CLIENT_SECRET_VARIABLE, PEER_SECRET_VARIABLE, Secrets};
 pub use error::ConfigError;
-pub use invocation::{Invocation, invocation};
+pub use invocation::{Invocation, Sources, invocation, invocation_with_sources};
 pub use membership::{Membership, PeerConfigError, PeerFiles, PeerSecret};
 pub use options::{LogFormat, LogLevel, Options};
 pub use page::settings_page;
+pub use resources::Resources;
+#[cfg(feature = "full")]
+pub(crate) use server::ADMIN_CONNECTIONS;
 pub use server::{Config, Limits, SecretSource, TlsFiles};
 
 // Older names, for programs that use them.

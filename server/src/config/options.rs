@@ -246,7 +246,8 @@ pub struct Options {
     #[arg(long, env = "TICKETING_MAX_TOMBSTONES", value_name = "N")]
     pub max_tombstones: Option<u32>,
     /// Bytes of answers that a connection may leave unread; above, the server stops reading it, and after
-    /// 5 seconds without progress ends it as `overloaded`
+    /// 5 seconds without progress ends it as `overloaded`. A value below the default also shrinks the
+    /// socket's receive buffer
     #[arg(long, env = "TICKETING_MAX_UNREAD_OUTPUT", value_name = "BYTES")]
     pub max_unread_output: Option<u32>,
 }

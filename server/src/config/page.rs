@@ -43,6 +43,13 @@ file is the flag without the two dashes (`max-held = 5000`). Where a setting is 
 over the environment, and both over the file. A key that is not in this table stops the start. An environment
 variable that is not in it sets nothing; if it looks like one that is, as `TICKETING_DATA` does, the log says which.
 
+A relative path in the file is relative to the file's directory; in a flag or variable, to the working directory.
+The server expands neither `~` nor `$NAME`, and rejects a path that starts with one of them. It logs every path in
+absolute form. Two cases log a warning and use the working directory instead: a `data-dir` or `state-dir` that already
+holds a server's files there, and a secret or certificate that exists only there.
+
+With little memory or few file descriptors, the `--max-*` defaults are [lower than listed](sizing.md#default-limits).
+
 The client secret has an older name, which goes on working in all three: `--client-token-file`,
 `TICKETING_CLIENT_TOKEN_FILE`, `TICKETING_CLIENT_TOKEN`.
 

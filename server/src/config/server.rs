@@ -5,13 +5,19 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_cluster::is_address;
+use ticketing_cluster::{LOG_MEMORY, is_address};
 
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
 use super::error::{ConfigError, MAX_PLACE_GRACE_SECS, MAX_THREADS};
 use super::membership::Membership;
 use super::options::{LogFormat, LogLevel, Options};
+
+/// Concurrent connections to the admin address.
+pub(crate) const ADMIN_CONNECTIONS: usize = 64;
+
+/// A shorter log would cause constant snapshots.
+const MIN_LOG_MEMORY: usize = 1 << 20;
 
 /// What the server is told to do.
 #[derive(Clone, Debug)]
@@ -81,6 +87,16 @@ pub struct Limits {
     pub unread_output: usize,
     /// Those that the engine keeps.
     pub engine: ticketing_engine::Limits,
+}
+
+impl Limits {
+    /// Bytes of the Raft log to retain after a snapshot: in proportion to the maximum size of the lock
+    /// table, up to [`LOG_MEMORY`].
+    pub(crate) fn log_memory(&self) -> usize {
+        let default = u64::from(ticketing_engine::Limits::default().held);
+        let bytes = LOG_MEMORY as u64 * u64::from(self.engine.held) / default;
+        usize::try_from(bytes).unwrap_or(LOG_MEMORY).clamp(MIN_LOG_MEMORY, LOG_MEMORY)
+    }
 }
 
 impl Config {

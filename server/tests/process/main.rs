@@ -6,6 +6,7 @@ mod cluster;
 mod locks;
 mod log;
 mod package;
+mod paths;
 mod released_names;
 mod restart;
 mod rotation;

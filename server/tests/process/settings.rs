@@ -193,6 +193,23 @@ fn flag_over_environment_over_file_over_default() {
 }
 
 #[test]
+fn explicit_limits_beyond_the_resources_are_reported() {
+    let server = Server::builder()
+        .admin()
+        .open_files(256)
+        .under(&["sh", "-c", r#"ulimit -d 131072 && exec "$0" "$@""#])
+        .args(["--max-connections", "5000", "--max-held", "1000000"])
+        .start();
+    let log = server.log();
+    let has = |parts: [&str; 2]| log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+    assert!(has(["exceeds the available memory", "max-held"]), "{log}");
+    assert!(has(["exceeds the available file descriptors", "max-connections"]), "{log}");
+    assert!(has(["effective limits", "max_held=1000000"]), "{log}");
+    assert!(server.metric("ticketing_connections_max").unwrap() < 256.0);
+    assert!(server.metric("ticketing_waiters_max").unwrap() < 100_000.0);
+}
+
+#[test]
 fn log_lines_can_be_json() {
     let mut child = Command::new(binary("ticketing-server", "ticketing-server"))
         .args(["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--log-format", "json"])

@@ -3,6 +3,7 @@
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, Rlimit, prlimit};
 use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
 
 use crate::bulk::{pipelined, scaled, token_of};
@@ -41,7 +42,10 @@ fn thousands_of_idle_connections() {
 
 #[test]
 fn no_more_descriptors() {
-    let server = Server::builder().open_files(256).admin().start();
+    let server = Server::builder().admin().start();
+    // Lowered after the start, so that the server could not reserve any.
+    let limit = Rlimit { current: Some(256), maximum: Some(256) };
+    prlimit(Some(server.pid()), Resource::Nofile, limit).unwrap();
     let addr = server.addr();
     let mut early = Raw::open(addr);
     let mut raws: Vec<Raw> = (0..400).map(|_| Raw::connect(addr)).collect();

@@ -1,0 +1,111 @@
+//! Bounds the memory that all connections together hold in unanswered requests and unsent responses.
+//!
+//! `--max-in-flight` and `--max-unread-output` apply to one connection, and their product with
+//! `--max-connections` exceeds any machine. So all sessions also share one budget. While it is exhausted, a
+//! session reads in small pieces, and only while its own backlog has not grown. Clients that read their
+//! responses are still served, and waiters can still release.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::client::requests::Owed;
+use crate::client::scratch::READ_BYTES;
+use crate::config::Limits;
+use crate::counters::Counters;
+
+/// The unit of accounting. A connection with less does not touch the shared counter.
+const PAGE: usize = 4096;
+
+/// What an unanswered request is charged: its pending response, with the longest key.
+const REQUEST_BYTES: usize = 256;
+
+/// What each allowed connection adds to the budget.
+const CONNECTION_BYTES: usize = 8 * 1024;
+
+/// The size of a read while the budget is exhausted.
+const SMALL_READ_BYTES: usize = 1024;
+
+/// The share of one session in the budget, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    counters: Arc<Counters>,
+    pages: usize,
+    /// The lowest `pages` since the budget was exhausted; `None`: it is not exhausted.
+    ceiling: Option<usize>,
+}
+
+impl Backlog {
+    pub(crate) const fn new(counters: Arc<Counters>) -> Self {
+        Self { counters, pages: 0, ceiling: None }
+    }
+
+    /// Records what the session holds now, and returns whether it may read more requests.
+    pub(crate) fn update(&mut self, limits: &Limits, owed: Owed, output_bytes: usize) -> bool {
+        let requests = owed.acquires as usize + owed.others as usize;
+        let pages = (requests * REQUEST_BYTES + output_bytes) / PAGE;
+        let previous = self.pages;
+        self.set(pages);
+        // Waiters alone must never exhaust it: they stay for minutes.
+        let budget = u64::from(limits.engine.waiters) * REQUEST_BYTES as u64
+            + u64::from(limits.connections) * CONNECTION_BYTES as u64
+            + 2 * limits.unread_output as u64;
+        let is_exhausted = self.counters.backlog_pages.load(Ordering::Relaxed) as u64 > budget / PAGE as u64;
+        self.ceiling = is_exhausted.then(|| self.ceiling.unwrap_or(previous).min(pages));
+        self.ceiling.is_none_or(|ceiling| pages <= ceiling)
+    }
+
+    /// The maximum size of the next read.
+    pub(crate) const fn read_bytes(&self) -> usize {
+        if self.ceiling.is_some() { SMALL_READ_BYTES } else { READ_BYTES }
+    }
+
+    fn set(&mut self, pages: usize) {
+        if pages != self.pages {
+            // Wrapping addition also subtracts.
+            self.counters.backlog_pages.fetch_add(pages.wrapping_sub(self.pages), Ordering::Relaxed);
+            self.pages = pages;
+        }
+    }
+}
+
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::config;
+
+    fn waiting(acquires: u32) -> Owed {
+        Owed { acquires, others: 0 }
+    }
+
+    #[test]
+    fn waiters_alone_do_not_exhaust_the_budget() {
+        let (limits, mut backlog) = (config().limits, Backlog::new(Arc::default()));
+        assert!(backlog.update(&limits, waiting(limits.engine.waiters), 0));
+        assert_eq!(backlog.read_bytes(), READ_BYTES);
+    }
+
+    #[test]
+    fn an_exhausted_budget_pauses_only_sessions_whose_backlog_grows() {
+        let (limits, counters) = (config().limits, Arc::<Counters>::default());
+        let [mut flooding, mut other] = [(); 2].map(|()| Backlog::new(Arc::clone(&counters)));
+        assert!(other.update(&limits, waiting(100), 0));
+        assert!(!flooding.update(&limits, waiting(0), 1 << 30));
+
+        assert!(other.update(&limits, waiting(101), 0));
+        assert_eq!(other.read_bytes(), SMALL_READ_BYTES);
+        assert!(!other.update(&limits, waiting(200), 0));
+        assert!(other.update(&limits, waiting(0), 0));
+        assert!(!other.update(&limits, waiting(100), 0), "what it has returned is not its own any more");
+
+        drop(flooding);
+        assert!(other.update(&limits, waiting(200), 0));
+        drop(other);
+        assert_eq!(counters.backlog_pages.load(Ordering::Relaxed), 0);
+    }
+}

@@ -1,0 +1,156 @@
+//! Resolves the settings that are paths.
+//!
+//! A relative path in the config file is relative to that file, so that the working directory does not
+//! decide which data a server opens. Earlier releases used the working directory. What they left there
+//! stays in use, because a server that starts on an empty directory grants held locks again.
+
+use std::path::{Path, PathBuf};
+
+use tracing::{info, warn};
+
+use super::error::ConfigError;
+use super::options::Options;
+
+/// What a path setting names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    File,
+    DataDir,
+    StateDir,
+}
+
+impl Kind {
+    /// Whether a server can have used this path. An unrelated directory of the same name does not count.
+    fn is_in_use(self, path: &Path) -> bool {
+        match self {
+            Self::File => path.exists(),
+            Self::DataDir => path.join("lock").is_file() || path.join("node").is_dir(),
+            Self::StateDir => path.join("marker.lock").is_file() || path.join("marker").is_file(),
+        }
+    }
+}
+
+/// The outcome for one setting, kept until logging has started.
+#[derive(Debug)]
+pub(super) struct Resolved {
+    setting: &'static str,
+    path: PathBuf,
+    warning: Option<&'static str>,
+    /// The other interpretation, if that exists too.
+    ignored: Option<PathBuf>,
+}
+
+impl Resolved {
+    pub(super) fn log(&self) {
+        let (setting, path) = (self.setting, self.path.display());
+        let ignored = self.ignored.as_ref().map(|path| tracing::field::display(path.display()));
+        match self.warning {
+            Some(warning) => warn!(setting, %path, ignored, "{warning}: set an absolute path"),
+            None => info!(setting, %path, "using path"),
+        }
+    }
+}
+
+fn settings(options: &mut Options) -> [(&'static str, Kind, &mut Option<PathBuf>); 10] {
+    [
+        ("data-dir", Kind::DataDir, &mut options.data_dir),
+        ("state-dir", Kind::StateDir, &mut options.state_dir),
+        ("client-secret-file", Kind::File, &mut options.client_token_file),
+        ("tls-cert", Kind::File, &mut options.tls_cert),
+        ("tls-key", Kind::File, &mut options.tls_key),
+        ("peer-secret-file", Kind::File, &mut options.peer_secret_file),
+        ("peer-tls-cert", Kind::File, &mut options.peer_tls_cert),
+        ("peer-tls-key", Kind::File, &mut options.peer_tls_key),
+        ("peer-tls-ca", Kind::File, &mut options.peer_tls_ca),
+        ("admin-secret-file", Kind::File, &mut options.admin_secret_file),
+    ]
+}
+
+/// Makes the paths of `options` absolute. They come from the config file `file`, or else from flags and
+/// the environment. Paths that `overriding` sets are skipped.
+pub(super) fn resolve(
+    options: &mut Options,
+    file: Option<&Path>,
+    overriding: &Options,
+) -> Result<Vec<Resolved>, ConfigError> {
+    let base = file.and_then(directory_of).unwrap_or(Path::new(""));
+    let mut overriding = overriding.clone();
+    let mut all = Vec::new();
+    for ((setting, kind, value), (.., overridden)) in
+        settings(options).into_iter().zip(settings(&mut overriding))
+    {
+        let Some(value) = value.as_mut().filter(|_| overridden.is_none()) else { continue };
+        let resolved = resolve_one(setting, kind, value, base).map_err(|problem| match file {
+            Some(file) => {
+                ConfigError::File { path: file.to_owned(), problem: format!("{setting}: {problem}") }
+            }
+            None => ConfigError::File { path: value.clone(), problem: format!("--{setting}: {problem}") },
+        })?;
+        // Errors quote the file that a flag names as it was typed.
+        if file.is_some() || kind != Kind::File {
+            value.clone_from(&resolved.path);
+        }
+        all.push(resolved);
+    }
+    Ok(all)
+}
+
+/// `None` for a pipe or an inherited descriptor, which is in no meaningful directory. A symbolic link is
+/// not followed: the target of one in a Kubernetes volume moves with every update.
+fn directory_of(file: &Path) -> Option<&Path> {
+    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|prefix| file.starts_with(prefix));
+    file.parent().filter(|_| file.is_file() && !is_descriptor)
+}
+
+fn resolve_one(setting: &'static str, kind: Kind, value: &Path, base: &Path) -> Result<Resolved, String> {
+    let first = match value.as_os_str().as_encoded_bytes().first() {
+        Some(first) => char::from(*first),
+        None => return Err("the path is empty: set a path, or remove the setting".to_owned()),
+    };
+    let absolute = |path: &Path| {
+        std::path::absolute(path).map_err(|error| format!("cannot resolve {}: {error}", path.display()))
+    };
+    let resolved = |path, warning, ignored| Ok(Resolved { setting, path, warning, ignored });
+    let legacy = absolute(value).ok().filter(|legacy| kind.is_in_use(legacy));
+
+    // Expanding these would make the path depend on the user and environment that start the server.
+    if matches!(first, '~' | '$') {
+        return match legacy {
+            Some(legacy) => resolved(legacy, Some("path is not expanded, using its literal name"), None),
+            None => Err(format!("`{first}` is not expanded in {}: set an absolute path", value.display())),
+        };
+    }
+    let path = absolute(&base.join(value))?;
+    let Some(legacy) = legacy.filter(|legacy| legacy.canonicalize().ok() != path.canonicalize().ok()) else {
+        return resolved(path, None, None);
+    };
+    let both = kind.is_in_use(&path);
+    if both && kind == Kind::File {
+        let warning = "ambiguous path, using the file next to the config file";
+        return resolved(path, Some(warning), Some(legacy));
+    }
+    let warning = "using the existing path relative to the working directory, not to the config file";
+    resolved(legacy, Some(warning), both.then_some(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::command_line::command;
+
+    #[test]
+    fn every_path_setting_is_resolved() {
+        let command = command();
+        let is_path = |arg: &&clap::Arg| {
+            arg.get_value_names()
+                .is_some_and(|names| names.iter().any(|name| name == "FILE" || name == "DIR"))
+        };
+        let mut flags: Vec<_> =
+            command.get_arguments().filter(is_path).filter_map(clap::Arg::get_long).collect();
+        flags.retain(|flag| *flag != "config");
+        let mut resolved = settings(&mut Options::default()).map(|(setting, ..)| setting);
+        flags.sort_unstable();
+        resolved.sort_unstable();
+        assert_eq!(flags, resolved);
+    }
+}

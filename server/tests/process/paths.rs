@@ -1,0 +1,140 @@
+//! Paths in the config file do not depend on the working directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ticketing_test_support::{Authority, Raw, Reply, Server, ServerBuilder};
+
+const SECRET: &str = "a secret of many bytes";
+
+const SETTINGS: [&str; 10] = [
+    "data-dir",
+    "state-dir",
+    "client-secret-file",
+    "tls-cert",
+    "tls-key",
+    "peer-secret-file",
+    "peer-tls-cert",
+    "peer-tls-key",
+    "peer-tls-ca",
+    "admin-secret-file",
+];
+
+/// The directory `etc` with a config file, and the working directories `one` and `two`.
+struct Machine(tempfile::TempDir);
+
+impl Machine {
+    fn new(config: &str) -> Self {
+        let machine = Self(tempfile::tempdir().unwrap());
+        ["etc", "one", "two"].iter().for_each(|name| fs::create_dir(machine.path(name)).unwrap());
+        fs::write(machine.path("etc/server.toml"), config).unwrap();
+        machine
+    }
+
+    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.0.path().canonicalize().unwrap().join(name)
+    }
+
+    fn server_in(&self, directory: &str) -> ServerBuilder {
+        let script = r#"cd "$DIRECTORY" && exec "$0" "$@""#;
+        let builder = Server::builder().env("DIRECTORY", self.path(directory)).under(&["sh", "-c", script]);
+        builder.args(["--config", "../etc/server.toml"])
+    }
+}
+
+fn take_lock(server: &Server) {
+    let _ = Raw::open(server.addr()).take("k", 1, 250);
+}
+
+#[track_caller]
+fn assert_lock_is_held(server: &Server) {
+    let mut client = Raw::open(server.addr());
+    client.acquire("k", 2, 0, 1);
+    client.expect(&Reply::timed_out(2, "k"));
+}
+
+#[test]
+fn a_relative_data_dir_is_the_same_from_every_working_directory() {
+    let machine = Machine::new("data-dir = 'locks'");
+    // A server has never used this one.
+    fs::create_dir(machine.path("two/locks")).unwrap();
+    take_lock(&machine.server_in("one").start());
+    for directory in ["two", "etc"] {
+        let server = machine.server_in(directory).start();
+        assert_lock_is_held(&server);
+        assert!(!server.log().contains("set an absolute path"), "{}", server.log());
+    }
+    assert!(machine.path("etc/locks/node").exists() && !machine.path("one/locks").exists());
+}
+
+#[test]
+fn a_data_dir_of_an_earlier_release_stays_in_use() {
+    for name in ["locks", "~/locks", "$HOME/locks"] {
+        let machine = Machine::new(&format!("data-dir = '{name}'"));
+        let legacy = machine.path("one").join(name);
+        take_lock(&Server::builder().data_dir(&legacy).start());
+        let server = machine.server_in("one").start();
+        assert_lock_is_held(&server);
+        let log = server.log();
+        let warning = log.lines().find(|line| line.contains("WARN") && line.contains("data-dir"));
+        assert!(warning.is_some_and(|line| line.contains(legacy.to_str().unwrap())), "{log}");
+        assert!(!machine.path("etc").join(name).exists());
+    }
+}
+
+#[test]
+fn empty_and_unexpanded_paths_are_rejected_with_their_setting() {
+    for (setting, value) in
+        SETTINGS.into_iter().flat_map(|it| ["", "~/x", "~root", "$HOME/x"].map(|v| (it, v)))
+    {
+        let machine = Machine::new(&format!("{setting} = '{value}'"));
+        let (status, log) = machine.server_in("one").try_start().unwrap_err();
+        assert!(status.code() == Some(2) && log.contains(&format!("server.toml: {setting}: ")), "{log}");
+        assert_eq!(fs::read_dir(machine.path("one")).unwrap().count(), 0);
+    }
+    let machine = Machine::new("data-dir = ''");
+    let (_, log) = machine.server_in("one").env("TICKETING_DATA_DIR", "~/x").try_start().unwrap_err();
+    assert!(log.contains("--data-dir: `~` is not expanded"), "{log}");
+    // A flag overrides the file, and is relative to the working directory.
+    machine
+        .server_in("one")
+        .args(["--data-dir", "x"])
+        .start()
+        .wait_log(machine.path("one/x").to_str().unwrap());
+}
+
+#[test]
+fn every_file_of_a_node_is_found_next_to_the_config_file() {
+    let paths = SETTINGS.map(|setting| format!("{setting} = '{setting}'\n")).concat();
+    let node = "cluster = 'a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6'\n\
+                slot = 'a'\npeer-listen = '127.0.0.1:0'\n";
+    let machine = Machine::new(&(paths + node));
+    let authority = Authority::new();
+    let identity = authority.issue_self_signed("node", &["127.0.0.1"]);
+    for setting in SETTINGS {
+        let content = match setting.rsplit('-').next().unwrap() {
+            "file" => format!("{SECRET} for {setting}").into_bytes(),
+            "cert" | "ca" => fs::read(&identity.certificate).unwrap(),
+            "key" => fs::read(&identity.key).unwrap(),
+            _ => continue,
+        };
+        fs::write(machine.path("etc").join(setting), content).unwrap();
+    }
+    let log = machine.server_in("one").admin().start().log();
+    for setting in SETTINGS {
+        assert!(log.contains(machine.path("one/../etc").join(setting).to_str().unwrap()), "{setting}: {log}");
+    }
+    assert_eq!(fs::read_dir(machine.path("one")).unwrap().count(), 0);
+}
+
+#[test]
+fn a_secret_in_the_working_directory_is_used_only_if_there_is_no_other() {
+    let machine = Machine::new("client-secret-file = 'secret'");
+    for directory in ["one", "etc"] {
+        let secret = format!("{SECRET} in {directory}");
+        fs::write(machine.path(directory).join("secret"), &secret).unwrap();
+        let server = machine.server_in("one").start();
+        let _ = Raw::open_with(server.addr(), secret.as_bytes(), false);
+        server.wait_log("set an absolute path");
+    }
+}
