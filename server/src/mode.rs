@@ -40,7 +40,7 @@ impl Mode {
             clock: || Clock::SYSTEM.now(),
             hash_seed: engine.hash_seed,
         };
-        Ok(Self::of(Cluster::alone(alone).await?, engine))
+        Ok(Self::of(Cluster::alone_with_log_memory(alone, config.limits.log_memory()).await?, engine))
     }
 
     /// One of several.

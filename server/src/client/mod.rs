@@ -25,6 +25,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod admission;
+pub(crate) mod backlog;
 pub(crate) mod closing;
 pub(crate) mod connection;
 pub(crate) mod handshake;

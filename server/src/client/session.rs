@@ -18,6 +18,7 @@ use ticketing_protocol::limits::PENDING_KEEP_ALIVE;
 use tokio::io::ReadBuf;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
+use crate::client::backlog::Backlog;
 use crate::client::closing::{Ending, LINGER, lingering_close};
 use crate::client::input::Input;
 use crate::client::liveness::Liveness;
@@ -43,6 +44,7 @@ pub(crate) struct Session<S> {
     notices: Notices,
     input: Input,
     output: Output,
+    backlog: Backlog,
     paused: Paused,
     /// When a byte last left, or the first request in flight came.
     quiet_since: Instant,
@@ -105,6 +107,7 @@ impl<S: Transport> Session<S> {
         Self {
             stream,
             input: Input::new(mailbox.extensions()),
+            backlog: Backlog::new(Arc::clone(&shared.counters)),
             mailbox,
             shared,
             notices,
@@ -119,29 +122,36 @@ impl<S: Transport> Session<S> {
 
     /// Serves the connection until it ends. `pipelined` was read before;
     /// `stopping` completes when the server ends all connections.
-    pub(crate) async fn run(mut self, pipelined: Vec<u8>, stopping: impl Future<Output = ()>) {
-        self.take_in(&pipelined, false, Instant::now());
-        drop(pipelined);
-        let mut stopping = pin!(stopping);
-        let ending = loop {
-            let step = {
-                let mut changes = self.notices.changes.clone();
-                let mut changed = pin!(changes.changed());
-                poll_fn(|cx| match self.poll(cx, stopping.as_mut()) {
-                    Poll::Pending => changed.as_mut().poll(cx).map(|_| Step::Announce),
-                    step => step,
-                })
-                .await
+    #[allow(clippy::manual_async_fn, reason = "an async fn would store the session twice")]
+    pub(crate) fn run(
+        mut self,
+        pipelined: Vec<u8>,
+        stopping: impl Future<Output = ()>,
+    ) -> impl Future<Output = ()> {
+        async move {
+            self.take_in(&pipelined, false, Instant::now());
+            drop(pipelined);
+            let mut stopping = pin!(stopping);
+            let ending = loop {
+                let step = {
+                    let mut changes = self.notices.changes.clone();
+                    let mut changed = pin!(changes.changed());
+                    poll_fn(|cx| match self.poll(cx, stopping.as_mut()) {
+                        Poll::Pending => changed.as_mut().poll(cx).map(|_| Step::Announce),
+                        step => step,
+                    })
+                    .await
+                };
+                match step {
+                    Step::Announce => self.announce(),
+                    Step::HandOver if self.hand_over().await => {}
+                    Step::HalfClose if self.half_close().await => {}
+                    Step::HandOver | Step::HalfClose => break Ending::Broken,
+                    Step::Finish(ending) => break ending,
+                }
             };
-            match step {
-                Step::Announce => self.announce(),
-                Step::HandOver if self.hand_over().await => {}
-                Step::HalfClose if self.half_close().await => {}
-                Step::HandOver | Step::HalfClose => break Ending::Broken,
-                Step::Finish(ending) => break ending,
-            }
-        };
-        self.finish(ending).await;
+            self.finish(ending).await;
+        }
     }
 
     /// Tells the client what has changed.
@@ -239,14 +249,16 @@ impl<S: Transport> Session<S> {
     /// Whether more may be read now; keeps count of why not.
     fn may_read(&mut self, state: &State, now: Instant) -> bool {
         let (limits, counters) = (&self.shared.limits, &self.shared.counters);
-        let full = self.output.rest().len() + state.queued > limits.unread_output;
+        let has_room = self.backlog.update(limits, state.owed, self.output.frames().len() + state.queued);
+        let unread = self.output.rest().len() + state.queued;
+        let full = unread > if has_room { limits.unread_output } else { 0 };
         if !full {
             self.paused.output_since = None;
         } else if self.paused.output_since.is_none() {
             self.paused.output_since = Some(now);
             counters.output_pauses.add(1);
         }
-        let crowded = state.owed.others >= limits.engine.in_flight_per_connection;
+        let crowded = !has_room || state.owed.others >= limits.engine.in_flight_per_connection;
         if crowded && !self.paused.in_flight {
             counters.in_flight_pauses.add(1);
         }
@@ -261,7 +273,7 @@ impl<S: Transport> Session<S> {
     /// `pending`: an answer is owed to the client.
     fn read(&mut self, cx: &mut Context<'_>, pending: bool, now: Instant) -> Poll<()> {
         SCRATCH.with_borrow_mut(|scratch| {
-            let mut buffer = ReadBuf::new(scratch);
+            let mut buffer = ReadBuf::new(&mut scratch[..self.backlog.read_bytes()]);
             match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer)) {
                 Ok(()) if buffer.filled().is_empty() => self.drain(Ending::Quiet),
                 Ok(()) => self.take_in(buffer.filled(), pending, now),

@@ -40,6 +40,14 @@ impl Cluster {
     /// # Errors
     /// [`StartError`]: what is on disk cannot be used, and was not changed.
     pub async fn alone(alone: Alone) -> Result<Self, StartError> {
+        Self::alone_with_log_memory(alone, crate::types::config::LOG_MEMORY).await
+    }
+
+    /// Like [`Cluster::alone`], but retains `log_memory` bytes of the log after a snapshot.
+    ///
+    /// # Errors
+    /// As for [`Cluster::alone`].
+    pub async fn alone_with_log_memory(alone: Alone, log_memory: usize) -> Result<Self, StartError> {
         let Alone { data_dir, client, clock, hash_seed } = alone;
         let config = Config {
             slots: Slots::alone(client),
@@ -50,7 +58,7 @@ impl Cluster {
             hash_seed,
             data_dir: Some(data_dir),
             state_dir: None,
-            log_memory: crate::types::config::LOG_MEMORY,
+            log_memory,
         };
         let (config, disk) = on_disk(config, find_or_begin).await?;
         let (cluster, lifecycle) = Self::with(config, disk)?;

@@ -11,9 +11,13 @@ use tracing::warn;
 
 use crate::node::{Inner, Running};
 use crate::storage::log::STALL_TIMEOUT;
+use crate::types::config::LOG_MEMORY;
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The same when memory is short: at full load, the log grows by tens of MiB within [`INTERVAL`].
+const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Entries after which a snapshot is worth its while, however small they are.
 const SNAPSHOT_AFTER: u64 = 500_000;
@@ -24,7 +28,8 @@ const SNAPSHOT_TIME_PER_ITEM: Duration = Duration::from_micros(20);
 
 /// Runs until it is dropped.
 pub(crate) async fn keep(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut ticks = interval(INTERVAL);
+    let mut ticks =
+        interval(if inner.config.log_memory < LOG_MEMORY / 4 { SHORT_INTERVAL } else { INTERVAL });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut asked_at = 0;
     let mut told = false;
