@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use ticketing_inputs::{Reader, unknown_variables};
 use ticketing_server::config::{Invocation, Operation, Resources, invocation_with_sources};
 use ticketing_server::{Config, Server, StopReason};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 use tracing::{info, warn};
 
 use process::{Signal, Signals};
@@ -59,18 +59,13 @@ fn main() -> ExitCode {
 }
 
 fn run(config: Config) -> Result<(), String> {
-    let runtime =
-        runtime(&config).map_err(|error| format!("the threads that serve could not be started: {error}"))?;
+    // It only waits for signals: the server has threads of its own.
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let outcome = runtime.block_on(serve(config));
     // A write to a disk that hangs holds nobody up.
     runtime.shutdown_background();
     outcome
-}
-
-fn runtime(config: &Config) -> std::io::Result<Runtime> {
-    let threads = config.threads.get().into();
-    let mut builder = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
-    builder.worker_threads(threads).max_blocking_threads(4).enable_all().build()
 }
 
 async fn serve(config: Config) -> Result<(), String> {

@@ -203,11 +203,15 @@ impl Instance {
         };
         tokio::spawn(expired_leases::tell(to_tell, Arc::clone(&shared), published.clone()));
         let driver = tokio::spawn(driver.run());
-        if cluster.is_some() && !has_peers {
+        if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {
             // It has only itself to wait for: nobody is turned away meanwhile.
             let mut statuses = shared.status.subscribe();
             let serving = statuses.wait_for(|status| status.leader == Leader::Local);
-            if timeout(LONGEST_RECOVERY, serving).await.is_err() {
+            let is_serving = tokio::select! {
+                serving = timeout(LONGEST_RECOVERY, serving) => serving.is_ok(),
+                () = cluster.ended() => false,
+            };
+            if !is_serving {
                 return Err(StartError::NoRecovery);
             }
         }

@@ -27,9 +27,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The log is there and cannot be gone on with.
-    #[error(
-        "--data-dir: the log could be read, but not gone on with within a minute; see the log lines above"
-    )]
+    #[error("--data-dir: the log was read, but recovery did not complete; see the log lines above")]
     NoRecovery,
     /// The secret or the certificates of the peers.
     #[error(transparent)]

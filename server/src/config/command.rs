@@ -38,8 +38,7 @@ A node that is restarted in its place needs none of this: it comes back by itsel
     Replace(ReplaceArgs),
     /// Have another node lead, before you stop the one that does
     #[command(after_help = "\
-Nobody loses a lock or a place in a queue. Acquires that come during the handover are answered \"busy\", and can be \
-tried again. A leader that is stopped (SIGTERM) hands over by itself: this is for machines \
+Locks and queue positions are kept, and clients hold new acquires until the successor is elected. A leader that is stopped (SIGTERM) hands over by itself: this is for machines \
 that vanish without a word, or are slow.")]
     Transfer(TransferArgs),
     /// Let the nodes of an upgraded cluster use all that this release can

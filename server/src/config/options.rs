@@ -132,7 +132,7 @@ pub struct Options {
     #[arg(long, env = "TICKETING_PLACE_GRACE", value_name = "SECS")]
     pub place_grace: Option<u8>,
 
-    /// Seconds for which a lock can be held under one token, over all renewals of its lease; 0: no
+    /// Seconds for which a lock can be held by one acquire, over all renewals and reattaches; 0: no
     /// lease is renewed
     #[arg(long, env = "TICKETING_MAX_HOLD", value_name = "SECS")]
     pub max_hold: Option<u32>,

@@ -81,6 +81,8 @@ pub(crate) struct Noted {
 pub(crate) struct Marker {
     folder: PathBuf,
     noted: Mutex<Noted>,
+    /// Held during a write. `noted` is not, because async tasks read it and a disk can hang.
+    writing: Mutex<()>,
     /// The system gives the lock up with the file, however the process ends.
     _lock: File,
 }
@@ -105,7 +107,7 @@ impl Marker {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Noted::default(),
             Err(error) => return Err(failed(&path, "read")(error)),
         };
-        Ok(Self { folder: folder.to_owned(), noted: Mutex::new(noted), _lock: lock })
+        Ok(Self { folder: folder.to_owned(), noted: Mutex::new(noted), writing: Mutex::new(()), _lock: lock })
     }
 
     pub(crate) fn noted(&self) -> Noted {
@@ -131,11 +133,12 @@ impl Marker {
     }
 
     fn change(&self, change: impl FnOnce(Noted) -> Noted) -> Result<(), StateDirError> {
-        let mut noted = self.lock();
-        let next = change(*noted);
-        if next != *noted {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = self.noted();
+        let next = change(noted);
+        if next != noted {
             self.write(next).map_err(failed(&self.folder.join("marker"), "write"))?;
-            *noted = next;
+            *self.lock() = next;
         }
         Ok(())
     }

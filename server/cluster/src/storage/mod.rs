@@ -7,6 +7,8 @@
 //! DATA_DIR/node/journal-N          what was written since the server began, from commit N on
 //! DATA_DIR/node/acknowledged       how many commits were acknowledged
 //! DATA_DIR/node/snapshot-N         the state that the entries before N have made
+//! DATA_DIR/node/regressed          the node has lost acknowledged entries and must not vote
+//! DATA_DIR/regressed-NODE-TIME/    the files of such a node, after it has rejoined under a new ID
 //! DATA_DIR/ended-IDENTITY/         what a node of an identity that has ended has left
 //! ```
 //!

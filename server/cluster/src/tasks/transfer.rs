@@ -95,7 +95,7 @@ impl Inner {
                 "that node does not answer, or has not caught up: see `ticketing-server status`".to_owned()
             );
         };
-        info!(node, "an operator moves the leadership");
+        info!(node, "transferring leadership");
         running.hand_over(TIME, heir).await;
         if running.leads() {
             return Err(format!("no other node has begun to lead within {} s", TIME.as_secs()));

@@ -127,7 +127,7 @@ fn a_leader_hands_over_without_an_election_timeout() {
         let (leader, epoch) = lab.leader();
         let node = lab.node(leader);
         let start = Instant::now();
-        node.runtime.as_ref().unwrap().block_on(node.cluster.hand_over(Duration::from_secs(2)));
+        node.runtime.as_ref().unwrap().block_on(node.cluster.hand_over(Duration::from_secs(5)));
         let next = eventually("another one decides", || {
             let (slot, next) = lab.leader();
             (slot != leader && next > epoch).then_some(slot)

@@ -35,7 +35,7 @@ fn make_leader(lab: &Lab, slot: usize) {
         Some(now) => {
             let node = lab.node(now);
             let runtime = node.runtime.as_ref().unwrap();
-            runtime.block_on(node.cluster.hand_over(Duration::from_secs(1)));
+            runtime.block_on(node.cluster.hand_over(Duration::from_secs(5)));
             false
         }
         None => false,

@@ -45,7 +45,14 @@ impl Interceptor for Tap {
     fn batch(&mut self, epoch: Epoch, batch: &Batch) {
         with(self.0, |ctx, node| {
             node.server.has_decided = true;
-            batch.effects().for_each(|effect| node.note_effect(ctx, epoch, effect));
+            let mut handed_off = None;
+            for effect in batch.effects() {
+                // The renewal record that follows a claim only carries the hold time; no client requested it.
+                if !matches!(effect, Effect::Renew { token, .. } if handed_off == Some(token)) {
+                    node.note_effect(ctx, epoch, effect);
+                }
+                handed_off = if let Effect::HandOff { token, .. } = effect { Some(token) } else { None };
+            }
         });
     }
 

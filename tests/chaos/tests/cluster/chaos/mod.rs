@@ -22,7 +22,6 @@ mod maintenance;
 mod matrix;
 mod partitions;
 mod queues;
-mod recovery;
 mod replacements;
 mod rotation;
 mod routes;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running};
+use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running, Scrapes};
 use ticketing_test_support::{Raw, Reply, wait_until, wire};
 
 use super::client::Client;
@@ -52,8 +52,15 @@ fn upgrade(builder: ClusterBuilder) -> (Cluster, u64) {
     let running = cluster.load(&load());
     let leader = cluster.wait_leader();
     let first = cluster.hosts().find(|&host| host != leader).unwrap();
+    let mut scrapes = Scrapes::if_available();
+    scrapes.iter_mut().for_each(|scrapes| scrapes.scrape_cluster(&cluster));
     running.remarking("the first one is upgraded", || cluster.node(first).exchange(None));
     cluster.wait_whole();
+    cluster.wait_degraded(first, "features_disabled");
+    if let Some(scrapes) = &mut scrapes {
+        scrapes.scrape_cluster(&cluster);
+        scrapes.assert_fires_at_once("TicketingFeaturesDisabled");
+    }
     let (is_finished, said) = cluster.finish_upgrade(first);
     assert!(!is_finished && said.contains("not every node runs this release"), "{said}");
     exchange(&mut cluster, &running, None);

@@ -1,1 +1,0 @@
-//! Nodes restored from old copies, and disaster recovery.
