@@ -131,7 +131,7 @@ impl DataDir {
             sync(folder).map_err(DataDirError::io(folder, "sync"))?;
         }
         let place = Place { checkpoint, folder: Box::new(node.clone()), watermark, acknowledged };
-        let (store, identity, kept) = Store::open(place, (config.clock, self.uptime))?;
+        let (store, identity, kept) = Store::open(place, config.clock, self.uptime)?;
         let writer = Writer::start(store).map_err(DataDirError::io(&path, "start a thread to write"))?;
         let writer = Arc::new(writer);
         let snapshots = Snapshots::new(node, identity.cluster, identity.node, Arc::clone(&writer));

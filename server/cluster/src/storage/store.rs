@@ -89,7 +89,8 @@ impl Store {
     /// Reads all that is there.
     pub(super) fn open(
         place: Place,
-        (clock, uptime): (fn() -> Nanos, fn() -> Option<Uptime>),
+        clock: fn() -> Nanos,
+        uptime: fn() -> Option<Uptime>,
     ) -> Result<(Self, Identity, Kept), DataDirError> {
         let Place { checkpoint, folder, watermark, acknowledged } = place;
         let mut contents = checkpoint.read()?;

@@ -313,7 +313,7 @@ pub(super) fn open_with(
     let database = database.map_err(|error| Problem::from(error).at(path, "open"))?;
     let (checkpoint, folder) = (Checkpoint::of(database, path), Box::new(disk.clone()));
     let place = Place { checkpoint, folder, watermark, acknowledged };
-    Store::open(place, (clock, || None))
+    Store::open(place, clock, || None)
 }
 
 /// What a node finds on a disk that holds this, if so many commits were acknowledged.
