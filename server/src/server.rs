@@ -127,7 +127,7 @@ impl Server {
         let relay_hurry = async {
             hurry.await;
             drop(is_patient);
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             _ = timeout_at(start + LONGEST_SHUTDOWN, stopped) => {}
