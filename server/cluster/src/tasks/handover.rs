@@ -75,7 +75,7 @@ impl Running {
                 if let Some(drained) = drained.take() {
                     if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
                         warn!(
-                            "transferring leadership with requests still in flight: they did not commit in time"
+                            "requests in flight did not commit in time; attempting the leadership transfer anyway"
                         );
                     }
                     // The best successor may have changed meanwhile.

@@ -49,10 +49,10 @@ async fn report(inner: &Inner, running: &Running) {
         if inner.set_degraded(Degradation::QuorumLost, is_lost) {
             if is_lost {
                 warn!(
-                    "no majority of the nodes is in reach: nothing is granted, released or expired until one is"
+                    "quorum lost, no majority of the nodes is in reach: nothing is granted, released or expired until one is"
                 );
             } else {
-                info!("a majority of the nodes is in reach again");
+                info!("quorum restored, a majority of the nodes is in reach again");
             }
         }
     }
