@@ -47,6 +47,13 @@ pub(crate) struct Opened {
     pub(crate) is_upgraded: bool,
 }
 
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that is being spawned holds a copy of the descriptor.
+        let _ = self.lock.unlock();
+    }
+}
+
 impl DataDir {
     /// Takes the folder, made if it is not there.
     pub(crate) fn take(folder: &Path) -> Result<Self, DataDirError> {

@@ -84,7 +84,14 @@ pub(crate) struct Marker {
     /// Held during a write. `noted` is not, because async tasks read it and a disk can hang.
     writing: Mutex<()>,
     /// The system gives the lock up with the file, however the process ends.
-    _lock: File,
+    lock_file: File,
+}
+
+impl Drop for Marker {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that is being spawned holds a copy of the descriptor.
+        let _ = self.lock_file.unlock();
+    }
 }
 
 impl Marker {
@@ -107,7 +114,12 @@ impl Marker {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Noted::default(),
             Err(error) => return Err(failed(&path, "read")(error)),
         };
-        Ok(Self { folder: folder.to_owned(), noted: Mutex::new(noted), writing: Mutex::new(()), _lock: lock })
+        Ok(Self {
+            folder: folder.to_owned(),
+            noted: Mutex::new(noted),
+            writing: Mutex::new(()),
+            lock_file: lock,
+        })
     }
 
     pub(crate) fn noted(&self) -> Noted {
