@@ -33,7 +33,7 @@ lintian --allow-root --fail-on warning --suppress-tags initial-upload-closes-no-
 root=$work/root
 dpkg-deb --extract "$package" "$root"
 mkdir "$root/bin"
-cp /bin/kill "$root/bin"
+cp /bin/sh "$root/bin"
 cp /lib/systemd/system/*.target "$root/usr/lib/systemd/system"
 for unit in ticketing-server.service ticketing-server@a.service; do
     # It warns of a misspelt setting, and goes on.
