@@ -16,7 +16,7 @@ const ROOTS: &[&str] = &[
     "bindings/uniffi/src/lib.rs",
     "cli/src/main.rs",
     "client-core/src/lib.rs",
-    "inputs/src/lib.rs",
+    "common/inputs/src/lib.rs",
     "protocol/src/lib.rs",
     "server/cluster/src/lib.rs",
     "server/engine/src/lib.rs",
@@ -25,7 +25,7 @@ const ROOTS: &[&str] = &[
     "server/src/main.rs",
     "tests/history/src/lib.rs",
     "tests/simulation/src/lib.rs",
-    "timers/src/lib.rs",
+    "common/timers/src/lib.rs",
     "xtask/src/main.rs",
 ];
 

@@ -12,7 +12,7 @@
 //!    that is forgotten does not compile. Those of a cluster are read in `membership.rs`.
 //! 3. `server/src/server.rs`: `Server::start` gives each value to the part that needs it; those of
 //!    the log are used in `server/src/main.rs`.
-//! 4. `inputs/src/variables.rs`: the variable is in `SERVER_VARIABLES`, so that clients do not take it
+//! 4. `common/inputs/src/variables.rs`: the variable is in `SERVER_VARIABLES`, so that clients do not take it
 //!    for one that is misspelt. A test finds what is missing there.
 //! 5. `tests.rs`: `every_setting_is_passed_on_from_the_file` has a line for each.
 //!
