@@ -113,6 +113,7 @@ impl Tls {
                 name(host)?;
             }
         }
+        #[allow(deprecated)] // Since rustls 0.23.48. Cargo.toml explains the choice of `ring`.
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
