@@ -1,5 +1,5 @@
-//! Where a library may not be linked with symbols that are missing, it is told
-//! that the interpreter brings those of Python.
+//! On platforms whose linker rejects undefined symbols, declares that the interpreter provides the
+//! Python symbols.
 
 fn main() {
     pyo3_build_config::add_extension_module_link_args();
