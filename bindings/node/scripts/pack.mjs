@@ -1,8 +1,8 @@
-// Packs what is published: the package itself, and one with the compiled addon of
-// this machine, into `dist` or another folder: `node scripts/pack.mjs [FOLDER]`
+// Packs the main package and this platform's addon package for publishing, into `dist` by default:
+// `node scripts/pack.mjs [DIRECTORY]`
 //
-// Only here do the packages of the platforms become dependencies of the package:
-// in the repository they would be asked for before they exist.
+// The platform packages are added as dependencies only here. If the repository's package.json listed them,
+// npm would try to fetch them before they are published.
 
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -15,19 +15,19 @@ const require = createRequire(import.meta.url);
 const { PREBUILT, platform } = require('../lib/platforms.js');
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const [wanted] = process.argv.slice(2);
-const folder = wanted === undefined ? path.join(root, 'dist') : path.resolve(wanted);
+const [requested] = process.argv.slice(2);
+const destination = requested === undefined ? path.join(root, 'dist') : path.resolve(requested);
 const here = platform();
 if (!PREBUILT.includes(here)) {
-  console.error(`there is no package for ${here}; those of ${PREBUILT.join(', ')} can be packed, each on its own platform`);
+  console.error(`unsupported platform ${here}; each of these must be packed on its own platform: ${PREBUILT.join(', ')}`);
   process.exit(1);
 }
 
 const stage = mkdtempSync(path.join(tmpdir(), 'ticketing-pack-'));
 try {
-  // `npm install dist/*.tgz` shall not meet packages of an earlier version.
-  if (wanted === undefined) rmSync(folder, { recursive: true, force: true });
-  mkdirSync(folder, { recursive: true });
+  // Remove earlier versions, which `npm install dist/*.tgz` would also match.
+  if (requested === undefined) rmSync(destination, { recursive: true, force: true });
+  mkdirSync(destination, { recursive: true });
 
   const main = path.join(stage, 'ticketing');
   const manifest = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
@@ -35,7 +35,7 @@ try {
   cpSync(path.join(root, '..', '..', 'LICENSE'), path.join(main, 'LICENSE'));
   const { devDependencies, scripts, ...published } = manifest;
   published.optionalDependencies = Object.fromEntries(PREBUILT.map((name) => [`ticketing-${name}`, manifest.version]));
-  // For `ticketing/testing`, where somebody wants that: any version speaks the protocol.
+  // Optional, for `ticketing/testing`. Every server version speaks the protocol.
   published.peerDependencies = { 'ticketing-server': '*' };
   published.peerDependenciesMeta = { 'ticketing-server': { optional: true } };
   writeFileSync(path.join(main, 'package.json'), `${JSON.stringify(published, undefined, 2)}\n`);
@@ -46,8 +46,8 @@ try {
   cpSync(path.join(root, '..', '..', 'LICENSE'), path.join(native, 'LICENSE'));
   const addon = path.join(native, `ticketing.${here}.node`);
   cpSync(path.join(root, `ticketing.${here}.node`), addon);
-  // What debuggers read of it is twice as large as the rest.
-  execFileSync('strip', ['-S', addon]);
+  // A release builds the addon with symbols and ships them separately.
+  execFileSync('strip', [addon]);
   pack(native);
 } finally {
   rmSync(stage, { recursive: true });
@@ -55,5 +55,5 @@ try {
 
 function pack(from) {
   const command = process.platform === 'win32' ? 'npm.cmd' : 'npm';
-  process.stdout.write(execFileSync(command, ['pack', '--pack-destination', folder], { cwd: from, stdio: ['ignore', 'pipe', 'ignore'] }));
+  process.stdout.write(execFileSync(command, ['pack', '--pack-destination', destination], { cwd: from, stdio: ['ignore', 'pipe', 'ignore'] }));
 }

@@ -1,4 +1,4 @@
-// Puts the addon that cargo built into its place, and runs all tests.
+// Copies an addon built by cargo into the package, and runs all tests.
 // `node scripts/test.mjs [ADDON]`
 
 import { spawnSync } from 'node:child_process';
