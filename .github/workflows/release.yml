@@ -1,6 +1,6 @@
 name: Release
 
-# A tag makes a draft with everything in it. A person reads it through, and publishes it.
+# Pushing a tag creates a draft release with all artifacts. A maintainer reviews and publishes it.
 on:
   push:
     tags: ["v*"]
@@ -13,7 +13,7 @@ jobs:
     strategy:
       matrix:
         include:
-          # Of two machines the older one: what is linked to its glibc runs on all later ones.
+          # Use the older Ubuntu runners: a binary linked against their glibc runs on all later versions.
           - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04 }
           - { target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm }
           - { target: x86_64-unknown-linux-musl, runner: ubuntu-22.04 }
@@ -38,13 +38,13 @@ jobs:
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: "3.12"
-      - name: The tag names the version
+      - name: Check that the tag matches the version
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package ticketing-server | sed 's/.*[#@]//')"
-      - name: Tools
+      - name: Install tools
         run: |
           rustup toolchain install 1.95 --profile minimal --target "$TARGET"
           rustup default 1.95
-          pip install 'maturin[zig]==1.16.0'
+          pip install 'maturin[zig]==1.16.0' wheel
           if [ "$RUNNER_OS" = macOS ]; then
               brew install help2man gnu-tar
           elif [ "$RUNNER_OS" = Linux ]; then
@@ -54,7 +54,7 @@ jobs:
           fi
       - run: deploy/release/build.sh "$TARGET"
       - run: deploy/release/try.sh "target/$TARGET/release"
-      - name: Install as the manual says
+      - name: Test the documented installation
         if: endsWith(matrix.target, '-linux-gnu')
         run: |
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring mmdebstrap systemd-container
@@ -66,12 +66,12 @@ jobs:
           path: dist/*
           if-no-files-found: error
 
-  # The parts of the manual that take too long for each change.
+  # Documentation tests that are too slow to run on every change.
   manual:
     strategy:
       fail-fast: false
       matrix:
-        part: [rust, kotlin, swift, containers, kubernetes, from-source, packages]
+        part: [rust, kotlin, swift, containers, kubernetes, install, from-source, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
@@ -80,13 +80,13 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - name: Tools
+      - name: Install tools
         run: |
           rustup toolchain install 1.95 --profile minimal
           rustup default 1.95
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
-      - name: What installs Kubernetes
+      - name: Install micromamba, which provides Kubernetes
         if: matrix.part == 'kubernetes'
         run: |
           "$CONDA/bin/conda" create --yes --prefix ~/mamba --override-channels --channel conda-forge micromamba
@@ -98,7 +98,7 @@ jobs:
     runs-on: ubuntu-latest
     permissions:
       contents: write
-      # To sign what was built.
+      # Required to sign the attestations.
       id-token: write
       attestations: write
     steps:
@@ -109,7 +109,7 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - name: Bill of materials
+      - name: Generate SBOMs
         run: |
           cargo install --locked cargo-cyclonedx@0.5.10
           cargo cyclonedx --quiet --format json --describe binaries --target all
@@ -117,15 +117,15 @@ jobs:
           mv cli/ticketing_bin.cdx.json dist/ticketing.cdx.json
           mv bindings/python/_ticketing_cdylib.cdx.json dist/ticketing-python.cdx.json
           mv bindings/node/ticketing_node_cdylib.cdx.json dist/ticketing-node.cdx.json
-      - name: Checksums
+      - name: Generate checksums
         working-directory: dist
         run: sha256sum -- * > SHA256SUMS
       - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0
         with:
           subject-path: dist/*
-      - name: Draft
+      - name: Create the draft release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --title "Ticketing ${GITHUB_REF_NAME#v}" \
-              --notes "What is in it: [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)"
+              --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)"

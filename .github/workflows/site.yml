@@ -10,7 +10,7 @@ permissions:
 
 concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
-  # A site that is half published helps nobody.
+  # Cancelling could leave the site partially published.
   cancel-in-progress: false
 
 jobs:
@@ -23,13 +23,13 @@ jobs:
         with:
           tool: mdbook@0.5.2,mdbook-permalinks@2.0.1,lychee@0.23.0
       - run: mdbook build docs
-      # Links of 404.html begin at the address of the site.
+      # 404.html uses absolute links, which cannot be checked offline.
       - run: lychee --offline --include-fragments --no-progress --exclude-path 404.html target/site
       - uses: actions/upload-pages-artifact@v3
         with:
           path: target/site
 
-  # In the settings of the repository, the source of its pages must be "GitHub Actions".
+  # The repository's Pages source must be set to "GitHub Actions".
   publish:
     if: github.event_name == 'push'
     needs: build

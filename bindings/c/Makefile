@@ -1,6 +1,6 @@
 # Installs the C library: make install PREFIX=/usr/local DESTDIR=
 #
-# LIBS names the folder of libraries that are built already; without it cargo builds them.
+# Set LIBS to a directory of prebuilt libraries. Otherwise cargo builds them.
 
 PREFIX = /usr/local
 DESTDIR =

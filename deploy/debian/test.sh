@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# Installs, uses, upgrades, removes and purges the Debian package, and sets a server up from the archive, by
-# the commands of the manual. All that on a Debian of its own, with its systemd, in a container without a
-# network:
+# Installs, uses, upgrades, removes and purges the Debian package, then sets up a server from the archive,
+# using the documented commands. Runs in a Debian container that has systemd and no network:
 #
-#   deploy/debian/test.sh FOLDER_OF_PACKAGES [ROOT.tar]
+#   deploy/debian/test.sh PACKAGE_DIR [ROOT.tar]
 #
-# Needs root, mmdebstrap and systemd-container. ROOT.tar is kept between runs: it is made if it is
-# missing. The steps themselves are in test-inside.sh.
+# Requires root, mmdebstrap and systemd-container. ROOT.tar caches the root file system and is created if
+# it is missing. The test steps are in test-inside.sh.
 set -euo pipefail
 dist=$(realpath "$1")
 work=$(mktemp -d)
@@ -22,7 +21,7 @@ fi
 root=$work/root
 mkdir "$root"
 tar -C "$root" --exclude='./dev/*' -xf "$tar"
-# Services shall start here.
+# Allow packages to start services.
 rm -f "$root/usr/sbin/policy-rc.d"
 
 mkdir -p "$root/test/dist"
@@ -31,7 +30,7 @@ cp -r "$here/../../docs" "$here/../../tests/manual/blocks.sh" "$root/test"
 echo localhost >"$root/etc/hostname"
 echo 127.0.0.1 localhost >"$root/etc/hosts"
 
-# The same package as a later version.
+# Repack the package with a higher version, for the upgrade test.
 dpkg-deb --raw-extract "$dist"/*.deb "$work/next"
 sed -i 's/^Version: .*/&.1/' "$work/next/DEBIAN/control"
 dpkg-deb --root-owner-group -Znone --build "$work/next" "$root/test/next.deb" >/dev/null
@@ -40,7 +39,7 @@ install -m 755 "$here/test-inside.sh" "$root/test/steps"
 cat >"$root/etc/systemd/system/test.service" <<'EOF'
 [Unit]
 After=multi-user.target
-# The container ends with the steps, and with their exit code.
+# The container exits when the test does, with the same exit code.
 SuccessAction=exit
 FailureAction=exit
 

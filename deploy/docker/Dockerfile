@@ -1,4 +1,4 @@
-# The server and the command line. From the root of the repository:
+# The server and the CLI. Build from the repository root:
 #
 #   docker build --file deploy/docker/Dockerfile --tag ticketing .
 
@@ -6,16 +6,24 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
-# What was compiled before is kept between builds, outside of the image. On arm64 a page of memory has
-# up to 64 KiB, depending on the kernel, and jemalloc must know the largest.
+# The cache mounts preserve compiler output between builds, outside the image. On arm64 the page size is up
+# to 64 KiB, depending on the kernel, and jemalloc must be built for the largest.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     if [ "$TARGETARCH" = arm64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
-    && cargo build --release --locked --package ticketing-server --package ticketing-cli \
+    && CARGO_PROFILE_RELEASE_STRIP=false CARGO_PROFILE_RELEASE_DEBUG=line-tables-only \
+        cargo build --release --locked --package ticketing-server --package ticketing-cli \
     && install -D --strip --target-directory /out/bin target/release/ticketing-server target/release/ticketing \
+    && install -d /out/debug \
+    && strip --only-keep-debug -o /out/debug/ticketing-server.debug target/release/ticketing-server \
+    && strip --only-keep-debug -o /out/debug/ticketing.debug target/release/ticketing \
     && install -d --mode 700 /out/data
 
-# The C library and nothing else, no shell either. It runs as the user 65532.
+# The symbols that were stripped from the image's binaries. Export them with `--target debug --output DIR`.
+FROM scratch AS debug
+COPY --from=build /out/debug /
+
+# Contains only the C runtime, with no shell. Runs as UID 65532.
 FROM gcr.io/distroless/cc-debian12:nonroot
 COPY --from=build /out/bin /usr/bin
 COPY --from=build --chown=65532:65532 /out/data /var/lib/ticketing

@@ -1,18 +1,18 @@
-# A cluster of three, for the other containers of one machine. In this folder, once:
+# A three-node cluster for other containers on the same host. Run once, in this directory:
 #
 #   mkdir --mode 700 secrets
 #   openssl rand -hex 32 > secrets/client-secret
 #   openssl rand -hex 32 > secrets/peer-secret
 #
 #   docker compose up --detach --wait   # starts the nodes
-#   docker compose run --rm init        # once, for the first start: begins the cluster
+#   docker compose run --rm init        # initializes the cluster, after the first start only
 #
-# Clients in the network `ticketing` connect to ticketing-a:5225,ticketing-b:5225,ticketing-c:5225.
+# Clients on the network `ticketing` connect to ticketing-a:5225,ticketing-b:5225,ticketing-c:5225.
 name: ticketing
 
 x-node: &node
   image: ticketing
-  # It is built here. What a registry has under that name is not ours.
+  # The image is built locally. An image of this name in a registry is not ours.
   pull_policy: never
   build:
     context: ../..
@@ -54,12 +54,12 @@ services:
     profiles: [init]
     restart: "no"
     environment: *environment
-    # 0: no client can hold a lock of an earlier cluster.
+    # No grace period is needed, because no client can hold a lock from an earlier cluster.
     command: [init, --restart-grace, "0"]
 
 networks:
   ticketing:
-    # Compose would call it ticketing_ticketing.
+    # Compose would otherwise name it ticketing_ticketing.
     name: ticketing
 
 volumes:

@@ -1,5 +1,5 @@
-# A cluster of three nodes, each with a disk and on a machine of its own. docs/install.md says how to
-# start it. Clients in any namespace connect to all of:
+# A three-node cluster, with one machine and one persistent volume per node. See docs/install.md for
+# setup. Clients in any namespace connect to all of these addresses:
 #
 #   ticketing-0.ticketing.ticketing.svc:5225
 #   ticketing-1.ticketing.ticketing.svc:5225
@@ -11,7 +11,7 @@ metadata:
   name: ticketing
   labels: { pod-security.kubernetes.io/enforce: restricted }
 ---
-# The list of all nodes, for the nodes and for `init`. The names stay while the addresses change.
+# The member list, used by the nodes and by `init`. DNS names are stable, whereas pod IPs change.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -23,7 +23,7 @@ data:
   TICKETING_CLIENT_SECRET_FILE: /etc/ticketing/secrets/client-secret
   TICKETING_PEER_SECRET_FILE: /etc/ticketing/secrets/peer-secret
 ---
-# Gives each node its name. A service that spreads connections is of no use: only one node grants.
+# Headless, to give each node a DNS name. Load balancing would not work: only the leader grants locks.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,7 +32,7 @@ metadata:
   labels: { app.kubernetes.io/name: ticketing }
 spec:
   clusterIP: None
-  # Nodes must find each other before any of them is ready.
+  # Nodes must resolve each other before any of them is ready.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: ticketing }
   ports:
@@ -49,7 +49,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: ticketing
-  # Together, as none is ready without the others. An update still goes from node to node.
+  # Start all pods at once, because none is ready without a quorum. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: ticketing }
@@ -89,7 +89,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: TICKETING_PEER_LISTEN, value: "0.0.0.0:5235" }
-            # For the probes, and for Prometheus. It asks for no secret: see the NetworkPolicy.
+            # For the probes and Prometheus. The admin API is unauthenticated here: see the NetworkPolicy.
             - { name: TICKETING_ADMIN, value: "0.0.0.0:9225" }
             - { name: TICKETING_ADMIN_ALLOW_REMOTE, value: "true" }
             - { name: TICKETING_LOG_FORMAT, value: json }
@@ -104,14 +104,14 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
-            # A new pod has a new address, and DNS commonly tells the old one for 30 seconds more. If an
-            # update or a drain took the next pod by then, no majority would find each other.
+            # A new pod has a new IP, and DNS commonly caches the old one for 30 seconds. If an update or a
+            # drain stopped the next pod within that time, the cluster would lose its quorum.
             initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
             requests: { cpu: 250m, memory: 128Mi }
-            # The default --max-* limits follow from this one: see docs/sizing.md.
+            # The default --max-* limits are derived from this limit: see docs/sizing.md.
             limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -131,7 +131,7 @@ spec:
         resources:
           requests: { storage: 1Gi }
 ---
-# Two of three must live, whatever is drained.
+# Preserves a quorum (two of three nodes) during drains.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -142,7 +142,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: ticketing }
 ---
-# Clients from everywhere, peers from the cluster alone, and the admin address for monitoring.
+# Allows clients from anywhere, peers from this namespace, and admin requests from `monitoring`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# Begins the cluster, once. Where there is one already, it changes nothing and fails.
+# Initializes the cluster. If it is already initialized, the job fails without changing anything.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -20,7 +20,7 @@ spec:
       containers:
         - name: init
           image: ticketing
-          # --restart-grace 0: no client can hold a lock of an earlier cluster.
+          # No grace period is needed, because no client can hold a lock from an earlier cluster.
           args: [init, --wait, "120", --restart-grace, "0"]
           envFrom:
             - configMapRef: { name: ticketing }

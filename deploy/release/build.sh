@@ -1,43 +1,58 @@
 #!/usr/bin/env bash
-# Builds both commands for a target that runs on this machine, and packs them into dist/: an archive
-# that is unpacked into any prefix, and for glibc the Debian package.
+# Builds the server and the CLI for a target that runs on this machine. Writes to dist/ an archive that can
+# be extracted into any prefix, an archive of debug files, and for glibc targets the Debian package.
 #
 #   deploy/release/build.sh x86_64-unknown-linux-gnu
 #
-# Needs a C compiler, make, help2man and GNU tar; for glibc cargo-deb and dpkg-dev, for musl its C compiler
-# (Debian: musl-tools).
+# Requires a C compiler, make, help2man and GNU tar. glibc targets also require cargo-deb and dpkg-dev, and
+# musl targets a musl C compiler (Debian: musl-tools).
 #
-# Windows gets the two commands in a zip file. Linux can build it, too: x86_64-pc-windows-gnu, with
+# Windows targets produce zip files. To cross-compile x86_64-pc-windows-gnu on Linux, install
 # gcc-mingw-w64-x86-64 and python3.
 set -euo pipefail
 target=$1
 cd "$(dirname "$0")/../.."
+# shellcheck source=deploy/release/common.sh
+. deploy/release/common.sh
 
 case $target in
-# A page of memory has up to 64 KiB there, depending on the kernel, and jemalloc must know the largest.
+# The page size is up to 64 KiB, depending on the kernel, and jemalloc must be built for the largest.
 aarch64-*-linux-*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
-# So that nobody has to install Microsoft's runtime first.
+# Link the C runtime statically, so that users do not need the Visual C++ redistributable.
 *-windows-msvc) export RUSTFLAGS="-C target-feature=+crt-static" ;;
 esac
+enable_debug_info "$target"
 cargo build --release --locked --target "$target" --package ticketing-server --package ticketing-cli
-commands=target/$target/release
+bin_dir=target/$target/release
 
-version=$(cargo pkgid --package ticketing-server | sed 's/.*[#@]//')
-name=ticketing-$version-$target
+name=ticketing-$(workspace_version)-$target
+debug=dist/$name-debug
+rm -rf "dist/$name" "$debug"
 if [[ $target == *-windows-* ]]; then
-    mkdir -p "dist/$name"
-    cp "$commands/ticketing.exe" "$commands/ticketing-server.exe" CHANGELOG.md LICENSE "dist/$name"
+    mkdir -p "dist/$name" "$debug"
+    cp "$bin_dir"/ticketing{,-server}.exe CHANGELOG.md LICENSE "dist/$name"
+    if [[ $target == *-msvc ]]; then
+        cp "$bin_dir"/ticketing{,_server}.pdb "$debug"
+    else
+        objcopy=${target%%-*}-w64-mingw32-objcopy
+        for file in ticketing{,-server}.exe; do
+            "$objcopy" --only-keep-debug "$bin_dir/$file" "$debug/$file.debug"
+            "$objcopy" --strip-all --add-gnu-debuglink="$debug/$file.debug" "dist/$name/$file"
+        done
+    fi
     cd dist
-    python3 -m zipfile --create "$name.zip" "$name"
-    rm -r "$name"
+    for directory in "$name" "$name-debug"; do
+        python3 -m zipfile --create "$directory.zip" "$directory"
+        rm -r "$directory"
+    done
     exit
 fi
-deploy/release/stage.sh "$commands" "dist/$name"
-# The same bytes, whoever packs them when; and nobody's files, once root unpacks them.
-"$(command -v gtar || command -v tar)" --directory dist --sort=name --mtime="@$(git log -1 --format=%ct)" \
-    --owner=0 --group=0 --numeric-owner --create "$name" | gzip -9n >"dist/$name.tar.gz"
-rm -r "dist/$name"
+deploy/release/stage.sh "$bin_dir" "dist/$name"
+archive "$name" dist "$name"
+save_debug_info "$target" "$debug" "$bin_dir"/ticketing{,-server}
+archive "$name-debug" "$debug" .
+rm -r "dist/$name" "$debug"
 
 case $target in
-*-linux-gnu) deploy/debian/build.sh "$commands" dist ;;
+*-linux-gnu) deploy/debian/build.sh "$bin_dir" dist ;;
 esac

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Checks in seconds what operators get: deploy/release/check.sh FOLDER_OF_COMMANDS
+# Quick checks of the deployment files: deploy/release/check.sh BIN_DIR
 #
-# Builds the Debian package from commands that are built, in any profile. The long test, with a
-# systemd that runs it, is deploy/debian/test.sh. Needs what is looked for here; actionlint and
-# docker-compose, which Debian does not have, only add to it.
+# Builds the Debian package from prebuilt, unstripped binaries. deploy/debian/test.sh is the longer test,
+# which runs the package under systemd. Requires the tools listed below. actionlint and docker-compose,
+# which Debian does not package, are used if they are installed.
 set -euo pipefail
 for tool in cargo-deb dpkg-deb help2man lintian shellcheck systemd-analyze; do
     if ! command -v "$tool" >/dev/null; then
@@ -11,7 +11,7 @@ for tool in cargo-deb dpkg-deb help2man lintian shellcheck systemd-analyze; do
         exit 1
     fi
 done
-commands=$(realpath "$1")
+bin_dir=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
@@ -22,26 +22,39 @@ if command -v docker-compose >/dev/null; then
     docker-compose --file deploy/docker/compose.yaml --profile init config --quiet
 fi
 
-# Both services are fenced in alike.
-common() { sed '1,/^# From here on/d' "deploy/debian/$1"; }
+# Both services must have the same sandbox settings.
+common() { sed '1,/^# The rest of this file/d' "deploy/debian/$1"; }
 diff <(common ticketing-server.service) <(common ticketing-server@.service)
 
-package=$(deploy/debian/build.sh "$commands" "$work" --fast)
+package=$(deploy/debian/build.sh "$bin_dir" "$work" --fast)
 lintian --allow-root --fail-on warning --suppress-tags initial-upload-closes-no-bugs "$package"
 
-# The services as the package lays them out, and beside them what they want of a system.
 root=$work/root
 dpkg-deb --extract "$package" "$root"
+
+# The packaged binaries are stripped, and their build IDs lead to the separate symbols.
+# shellcheck source=deploy/release/common.sh
+. deploy/release/common.sh
+save_debug_info linux "$work/debug" "$bin_dir"/ticketing{,-server}
+has_symbols() { [[ $(readelf --section-headers "$1" 2>/dev/null) == *.symtab* ]]; }
+for binary in "$root"/usr/bin/*; do
+    if has_symbols "$binary" || ! has_symbols "$work/debug/$(debug_path "$binary")"; then
+        echo "${binary#"$root"} is not stripped or has no matching debug file" >&2
+        exit 1
+    fi
+done
+
+# Verify the units as packaged, together with the system files that they depend on.
 mkdir "$root/bin"
 cp /bin/sh "$root/bin"
 cp /lib/systemd/system/*.target "$root/usr/lib/systemd/system"
 for unit in ticketing-server.service ticketing-server@a.service; do
-    # It warns of a misspelt setting, and goes on.
+    # A misspelled setting causes only a warning, not a failure.
     warnings=$(systemd-analyze verify --man=no --recursive-errors=no --root="$root" "$unit" 2>&1)
     if [ -n "$warnings" ]; then
         echo "$warnings" >&2
         exit 1
     fi
-    # 2.0 is OK; a unit without any fence has 9.6.
+    # An exposure of 2.0 is rated OK. A unit without sandboxing scores 9.6.
     systemd-analyze security --no-pager --offline=yes --root="$root" --threshold=20 "$unit" | tail -n 1
 done

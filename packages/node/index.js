@@ -4,7 +4,7 @@ const { spawn } = require('node:child_process');
 
 const { optionalDependencies, version } = require('./package.json');
 
-/** The file of a program, `ticketing-server` or `ticketing`. npm installs the package of one platform: this one. */
+/** Returns the path of `ticketing-server` or `ticketing`. npm installs only the current platform's package. */
 function find(program) {
   const platforms = Object.keys(optionalDependencies);
   for (const platform of platforms) {
@@ -15,19 +15,19 @@ function find(program) {
     }
   }
   throw new Error(
-    `ticketing-server ${version} has no ${program} for ${process.platform} on ${process.arch}. It is in an optional dependency ` +
-      `(${platforms.join(', ')}): install without --omit=optional, on the platform that runs it`,
+    `ticketing-server ${version} has no ${program} binary for ${process.platform} on ${process.arch}. The binary is in an optional ` +
+      `dependency (${platforms.join(', ')}): install on the target platform, without --omit=optional`,
   );
 }
 
-/** Runs a program in place of this one: with its arguments, its terminal, its signals and its end. */
+/** Runs a binary with this process's arguments and terminal, forwards signals to it, and exits as it does. */
 function run(program) {
   const child = spawn(find(program), process.argv.slice(2), { stdio: 'inherit' });
   for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
-  // Ctrl-C reaches both, and twice would mean more to the server than once.
+  // Ctrl-C already reaches the child, and the server treats a second SIGINT differently from the first.
   process.on('SIGINT', () => {});
   child.on('error', (error) => {
-    console.error(`error: ${program} cannot be run: ${error.message}`);
+    console.error(`error: cannot run ${program}: ${error.message}`);
     process.exit(1);
   });
   child.on('exit', (code, signal) => {

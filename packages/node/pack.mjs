@@ -1,7 +1,6 @@
-// Packs what is published: the package itself, and one with the compiled programs of this machine,
-// into a folder: `node pack.mjs FOLDER`
+// Packs the main package and this platform's binary package for publishing: `node pack.mjs DIRECTORY`
 //
-// Builds the programs in release, or takes those in the folder that TICKETING_PROGRAMS names.
+// Uses the binaries in the directory TICKETING_PROGRAMS if it is set, and otherwise builds them in release mode.
 
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -15,16 +14,16 @@ const { platform } = require('../../bindings/node/lib/platforms.js');
 
 const here = fileURLToPath(new URL('.', import.meta.url));
 const root = path.join(here, '..', '..');
-const [folder] = process.argv.slice(2);
-if (folder === undefined) fail('say where to: node pack.mjs FOLDER');
+const [destination] = process.argv.slice(2);
+if (destination === undefined) fail('usage: node pack.mjs DIRECTORY');
 
 const manifest = JSON.parse(readFileSync(path.join(here, 'package.json'), 'utf8'));
 const target = platform();
 if (!(`${manifest.name}-${target}` in manifest.optionalDependencies)) {
-  fail(`there is no package for ${target}; there are ${Object.keys(manifest.optionalDependencies).join(', ')}, each packed on its own platform`);
+  fail(`unsupported platform ${target}; each of these must be packed on its own platform: ${Object.keys(manifest.optionalDependencies).join(', ')}`);
 }
 
-mkdirSync(folder, { recursive: true });
+mkdirSync(destination, { recursive: true });
 const stage = mkdtempSync(path.join(tmpdir(), 'ticketing-pack-'));
 try {
   const main = path.join(stage, 'main');
@@ -36,15 +35,15 @@ try {
   mkdirSync(path.join(native, 'bin'));
   const built = process.env.TICKETING_PROGRAMS || build();
   for (const program of Object.keys(manifest.bin)) {
-    // What debuggers read of it is four times as large as the rest.
-    execFileSync('strip', ['-S', '-o', path.join(native, 'bin', program), path.join(built, program)]);
+    // Prebuilt binaries may contain symbols, which a release ships separately.
+    execFileSync('strip', ['-o', path.join(native, 'bin', program), path.join(built, program)]);
   }
   pack(native);
 } finally {
   rmSync(stage, { recursive: true });
 }
 
-/** Compiles them; the folder in which they are. */
+/** Builds the binaries and returns their directory. */
 function build() {
   const cargo = (...args) => execFileSync('cargo', args, { cwd: root, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
   cargo('build', '--release', '--locked', '--package', 'ticketing-server', '--package', 'ticketing-cli');
@@ -53,10 +52,10 @@ function build() {
 
 function pack(from) {
   cpSync(path.join(root, 'LICENSE'), path.join(from, 'LICENSE'));
-  process.stdout.write(execFileSync('npm', ['pack', '--pack-destination', path.resolve(folder)], { cwd: from, stdio: ['ignore', 'pipe', 'ignore'] }));
+  process.stdout.write(execFileSync('npm', ['pack', '--pack-destination', path.resolve(destination)], { cwd: from, stdio: ['ignore', 'pipe', 'ignore'] }));
 }
 
-function fail(why) {
-  console.error(why);
+function fail(message) {
+  console.error(message);
   process.exit(1);
 }

@@ -1,4 +1,4 @@
-"""Puts the compiled programs into the wheel."""
+"""Hatch build hook that adds the server and CLI binaries to the wheel."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from packaging.tags import platform_tags
 
 ROOT = Path(__file__).resolve().parents[2]
 
-#: Each program, and the crate that it is built from.
+#: Maps each binary to its crate.
 PROGRAMS = {"ticketing-server": "ticketing-server", "ticketing": "ticketing-cli"}
 
 
 class ProgramsHook(BuildHookInterface):  # type: ignore[type-arg]
-    """Builds them in release, or takes those in the folder that `TICKETING_PROGRAMS` names."""
+    """Uses the binaries in the directory `TICKETING_PROGRAMS` if it is set, and otherwise builds them in release mode."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        folder = Path(os.environ.get("TICKETING_PROGRAMS") or build())
+        directory = Path(os.environ.get("TICKETING_PROGRAMS") or build())
         self._stripped = TemporaryDirectory()
         programs = [Path(self._stripped.name, name) for name in PROGRAMS]
         for program in programs:
-            # What debuggers read of it is four times as large as the rest.
-            subprocess.run(["strip", "-S", "-o", program, folder / program.name], check=True)
+            # Prebuilt binaries may contain symbols, which a release ships separately.
+            subprocess.run(["strip", "-o", program, directory / program.name], check=True)
         build_data["shared_scripts"] = {str(program): program.name for program in programs}
         build_data["pure_python"] = False
         build_data["tag"] = f"py3-none-{platform(programs)}"
@@ -38,17 +38,17 @@ class ProgramsHook(BuildHookInterface):  # type: ignore[type-arg]
 
 
 def build() -> Path:
-    """Compiles them; the folder in which they are."""
-    crates = [word for crate in PROGRAMS.values() for word in ("--package", crate)]
+    """Builds the binaries and returns their directory."""
+    crates = [arg for crate in PROGRAMS.values() for arg in ("--package", crate)]
     subprocess.run(["cargo", "build", "--release", "--locked", *crates], check=True, cwd=ROOT)
-    asked = ["cargo", "metadata", "--no-deps", "--format-version", "1"]
-    answer = subprocess.run(asked, check=True, cwd=ROOT, stdout=subprocess.PIPE)
-    return Path(json.loads(answer.stdout)["target_directory"], "release")
+    command = ["cargo", "metadata", "--no-deps", "--format-version", "1"]
+    metadata = subprocess.run(command, check=True, cwd=ROOT, stdout=subprocess.PIPE)
+    return Path(json.loads(metadata.stdout)["target_directory"], "release")
 
 
 def platform(programs: list[Path]) -> str:
-    """Where they run, as wheels name it: with glibc, from its oldest version on that has all they need."""
+    """Returns the wheel's platform tag. With glibc, it names the newest symbol version that the binaries require."""
     found = [re.findall(rb"GLIBC_2\.(\d+)", program.read_bytes()) for program in programs]
     minors = [int(minor) for program in found for minor in program]
-    wanted = f"manylinux_2_{max(minors)}_" if minors else ("musllinux_", "macosx_")
-    return next(tag for tag in platform_tags() if tag.startswith(wanted))
+    prefix = f"manylinux_2_{max(minors)}_" if minors else ("musllinux_", "macosx_")
+    return next(tag for tag in platform_tags() if tag.startswith(prefix))

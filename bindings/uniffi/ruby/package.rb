@@ -1,14 +1,14 @@
 # frozen_string_literal: true
 
-# Makes the gem: `ruby package.rb [FOLDER [LIBRARY]]`. Without a library cargo builds it.
+# Builds the gem: `ruby package.rb [DIRECTORY [LIBRARY]]`. Without LIBRARY, cargo builds the library.
 
 require 'fileutils'
 require 'rubygems/package'
 
 HERE = __dir__
 ROOT = File.expand_path('../../..', HERE)
-folder, library = ARGV
-folder &&= File.expand_path(folder)
+directory, library = ARGV
+directory &&= File.expand_path(directory)
 
 unless library
   Dir.chdir(ROOT) do
@@ -19,7 +19,7 @@ unless library
 end
 
 FileUtils.cp(library, File.join(HERE, 'lib/ticketing'))
-# What debuggers read of it is twice as large as the rest.
+# A prebuilt library may contain debug information, which triples its size.
 system('strip', '-S', File.join(HERE, 'lib/ticketing', File.basename(library)), exception: true)
 FileUtils.cp(File.join(HERE, '../generated/ruby/ticketing_uniffi.rb'), File.join(HERE, 'lib/ticketing'))
 FileUtils.cp(File.join(ROOT, 'LICENSE'), HERE)
@@ -28,7 +28,7 @@ Dir.chdir(HERE) do
   Gem::DefaultUserInteraction.ui = Gem::SilentUI.new
   spec = Gem::Specification.load('ticketing.gemspec')
   packed = File.expand_path(Gem::Package.build(spec, false, true))
-  FileUtils.mkdir_p(folder) if folder
-  FileUtils.mv(packed, folder) if folder
-  puts File.join(folder || HERE, File.basename(packed))
+  FileUtils.mkdir_p(directory) if directory
+  FileUtils.mv(packed, directory) if directory
+  puts File.join(directory || HERE, File.basename(packed))
 end

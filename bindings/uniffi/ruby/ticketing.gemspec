@@ -1,11 +1,11 @@
 # frozen_string_literal: true
 
-# What is packed must lie here first: see package.rb.
+# package.rb copies the packaged files into this directory first.
 Gem::Specification.new do |spec|
   workspace = File.read(File.expand_path('../../../Cargo.toml', __dir__))
   spec.name = 'ticketing'
   spec.version = workspace[/^\[workspace\.package\]\nversion = "(.+)"$/, 1]
-  spec.summary = 'Distributed locks: first come, first served, with fencing tokens'
+  spec.summary = 'FIFO distributed locks with fencing tokens'
   spec.description = 'The client of Ticketing, a distributed lock service.'
   spec.authors = ['The Ticketing authors']
   spec.license = 'MIT'

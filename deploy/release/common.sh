@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# Functions shared by the release scripts, which source this file in the repository root.
+
+workspace_version() { cargo pkgid --package ticketing-server | sed 's/.*[#@]//'; }
+
+# enable_debug_info TARGET: makes subsequent release builds emit symbols and line tables.
+enable_debug_info() {
+    export CARGO_PROFILE_RELEASE_DEBUG=line-tables-only
+    case $1 in
+    # rustc writes a .dSYM bundle and then strips the binary.
+    *-apple-*) export CARGO_PROFILE_RELEASE_STRIP=true CARGO_PROFILE_RELEASE_SPLIT_DEBUGINFO=packed ;;
+    # Each package strips its own copy of the binary.
+    *) export CARGO_PROFILE_RELEASE_STRIP=false ;;
+    esac
+}
+
+# debug_path ELF_FILE: prints where debuggers look for the file's symbols, relative to /usr/lib/debug.
+debug_path() {
+    readelf --notes "$1" | sed -n 's|.*Build ID: \(..\)\(.*\)|.build-id/\1/\2.debug|p' | grep . ||
+        { echo "$1 has no build ID: link it with -Wl,--build-id" >&2; return 1; }
+}
+
+# save_debug_info TARGET DIRECTORY FILE...: copies the debug information of Linux or macOS binaries.
+save_debug_info() {
+    local file path
+    mkdir -p "$2"
+    for file in "${@:3}"; do
+        if [[ $1 == *-apple-* ]]; then
+            cp -RL "$file.dSYM" "$2"
+        else
+            path=$2/$(debug_path "$file")
+            mkdir -p "${path%/*}"
+            objcopy --only-keep-debug "$file" "$path"
+            chmod 644 "$path"
+        fi
+    done
+}
+
+# archive NAME DIRECTORY MEMBER: writes dist/NAME.tar.gz. The output is reproducible, and its files belong
+# to root.
+archive() {
+    "$(command -v gtar || command -v tar)" --directory "$2" --sort=name --mtime="@$(git log -1 --format=%ct)" \
+        --owner=0 --group=0 --numeric-owner --create "$3" | gzip -9n >"dist/$1.tar.gz"
+}
