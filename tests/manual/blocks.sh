@@ -1,19 +1,19 @@
 # shellcheck shell=bash
-# For scripts that do what the manual says. They set `pages` to the folder that has README.md and docs/.
+# Helpers that run code blocks from the documentation. Set `pages` to the directory with README.md and docs/.
 
 step() { echo "== $*"; }
 
-# block PAGE LANGUAGE WORDS: prints the first block in that language in which the words stand.
+# block PAGE LANGUAGE WORDS: prints the first code block in LANGUAGE that contains WORDS.
 block() {
     awk -v fence="\`\`\`$2" -v words="$3" '
         $0 == fence { inside = 1; text = ""; next }
         inside && $0 == "```" { inside = 0; if (index(text, words)) { printf "%s", text; found = 1; exit } }
         inside { text = text $0 "\n" }
-        END { if (!found) { print FILENAME " has no block with: " words > "/dev/stderr"; exit 1 } }
+        END { if (!found) { print FILENAME " has no code block containing: " words > "/dev/stderr"; exit 1 } }
     ' "${pages:?}/$1"
 }
 
-# follow PAGE WORDS [SED]: runs those commands, in this shell. SED changes what a reader would change.
+# follow PAGE WORDS [SED]: runs an `sh` block in this shell. SED makes the edits that a reader would make.
 follow() {
     local commands
     commands=$(block "$1" sh "$2" | sed "${3:-}")
@@ -21,7 +21,7 @@ follow() {
     eval "$commands"
 }
 
-# serve PAGE WORDS [SED]: the same, where the last command is a server. It runs until `stop`.
+# serve PAGE WORDS [SED]: like `follow`, but runs the last command in the background until `stop`.
 serve() {
     follow "$1" "$2" "${3:-}; \$s/\( *#.*\)\?\$/ \&/"
     server=$!
@@ -29,17 +29,17 @@ serve() {
 
 stop() {
     kill "$server"
-    # What runs a server as another user tells of the signal.
+    # A wrapper that runs the server as another user reports SIGTERM as exit code 143.
     wait "$server" || [ $? = 143 ]
     server=
 }
 
-# Runs a command until it succeeds.
+# Polls a command until it succeeds, for up to 60 seconds.
 await() {
     local end=$((SECONDS + 60))
     until "$@" >/dev/null 2>&1; do
         if [ $SECONDS -ge $end ]; then
-            echo "for a minute, without success: $*" >&2
+            echo "timed out after 60 s waiting for: $*" >&2
             return 1
         fi
         sleep 0.2

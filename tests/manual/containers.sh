@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Builds the image, and runs one server and a cluster of three, by the commands of the manual:
+# Builds the image and runs a standalone server and a three-node cluster, using the documented commands:
 #
-#   tests/manual/containers.sh FOLDER_OF_COMMANDS [ROOT.tar]
+#   tests/manual/containers.sh BIN_DIR [ROOT.tar]
 #
-# Docker and Compose are real, on a machine of their own: machine.sh says what that needs. The base images
-# are the stand-ins of docker.sh, so nothing is compiled.
+# Docker and Compose run in an isolated system: see machine.sh for the requirements. The base images are the
+# stubs from docker.sh, so nothing is compiled.
 set -euo pipefail
 [ "${1:-}" = --inside ] || exec "$(dirname "$0")/machine.sh" "$0" "$@"
 pages=/clone
@@ -19,14 +19,14 @@ has() { [ "$(docker inspect --format "{{$1}}" ticketing)" = "$2" ]; }
 outside() { ticketing --secret-file client-secret "$@"; }
 in_node() { docker compose exec "ticketing-$1" ticketing "${@:2}"; }
 
-step "one server is healthy, and serves those who know the secret"
+step "a standalone server is healthy and requires the client secret"
 follow docs/install.md "docker build"
 await has .State.Health.Status healthy
 has .Config.User 65532
 token=$(outside acquire payroll --lease 4m --token-only)
 TICKETING_CLIENT_SECRET=$(openssl rand -hex 32) exits 110 ticketing ping
 
-step "it stops in order, and a new container has its lock"
+step "the server stops gracefully, and a new container recovers its lock"
 docker stop ticketing
 has .State.ExitCode 0
 docker rm ticketing
@@ -35,17 +35,17 @@ exits 102 outside acquire payroll --wait 1
 outside release payroll --token "$token"
 docker rm --force ticketing
 
-step "a cluster of three, for a reader who has no image yet"
+step "a three-node cluster starts without an existing image"
 docker rmi ticketing
 follow docs/install.md "docker compose up"
 token=$(in_node a acquire payroll --lease 4m --token-only)
 
-step "another container reaches it, as compose.yaml says"
+step "another container connects as compose.yaml describes"
 exits 102 docker run --rm --network ticketing --volume "$PWD/secrets/client-secret:/secret:ro" \
     --entrypoint ticketing ticketing --server ticketing-a:5225,ticketing-b:5225,ticketing-c:5225 \
     --secret-file /secret acquire payroll --wait 1
 
-step "the lock outlives a second init, all containers, and the death of a node"
+step "the lock survives a second init, recreating all containers, and a node crash"
 exits 1 docker compose run --rm init
 docker compose down
 docker compose up --detach --wait
@@ -55,9 +55,13 @@ exits 102 in_node b acquire payroll --wait 1
 in_node b release payroll --token "$token"
 [ "$(in_node c acquire payroll --token-only)" -gt "$token" ]
 
-step "no secret gets into a later build"
+step "secrets do not leak into a later build"
 docker build --quiet --file Dockerfile --target build --output /built ../..
 [ -e /built/src/Cargo.toml ]
 exits 1 grep -rlF -f ../../client-secret -f secrets/client-secret -f secrets/peer-secret /built/src
 
-step "all is well"
+step "the debug files can be exported"
+docker build --quiet --file Dockerfile --target debug --output /debug ../..
+readelf --section-headers /debug/ticketing-server.debug | grep -F .symtab
+
+step passed

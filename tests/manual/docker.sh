@@ -1,21 +1,21 @@
 # shellcheck shell=bash
-# For scripts on the machine of machine.sh, which reaches no registry.
+# Helpers for scripts that run under machine.sh, where no registry is reachable.
 
-# image NAME PROGRAM...: prints an archive of /images/NAME, with those programs and their libraries.
+# image NAME PROGRAM...: writes a tar archive of /images/NAME, plus the programs and their libraries, to stdout.
 image() {
-    local folder=/images/$1
+    local directory=/images/$1
     shift
-    mkdir -p "$folder"
-    { printf '%s\n' "$@"; ldd "$@" | grep -o '/[^ ]* '; } | sort -u | xargs cp --parents -t "$folder"
-    tar -C "$folder" -c .
+    mkdir -p "$directory"
+    { printf '%s\n' "$@"; ldd "$@" | grep -o '/[^ ]* '; } | sort -u | xargs cp --parents -t "$directory"
+    tar -C "$directory" -c .
 }
 
-# Starts Docker, with stand-ins for the two images that the Dockerfile builds on.
+# Starts Docker and imports stubs of the Dockerfile's two base images.
 start_docker() {
     dockerd &>/log/docker &
     await docker info
 
-    # This cargo compiles nothing: it hands over the command of each package that it is asked for.
+    # This stub of cargo copies the prebuilt binary of each requested package.
     install -D /dev/stdin /images/rust/usr/bin/cargo <<'END'
 #!/bin/sh -e
 [ -e Cargo.lock ]
@@ -33,9 +33,9 @@ END
         docker import --change "USER 65532" --change "ENV PATH=/usr/bin" - gcr.io/distroless/cc-debian12:nonroot
 }
 
-# exits CODE COMMAND...: the command must end with that code.
+# exits CODE COMMAND...: asserts the command's exit code.
 exits() {
     local status=0
     "${@:2}" || status=$?
-    [ "$status" = "$1" ] || { echo "exit code $status, not $1: ${*:2}" >&2; return 1; }
+    [ "$status" = "$1" ] || { echo "exit code $status, expected $1: ${*:2}" >&2; return 1; }
 }

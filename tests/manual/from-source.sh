@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds and installs the server and each client from this clone by the commands of the manual, as a user
-# with an empty home, and takes a lock with the first program of each language.
+# Builds and installs the server and every client from this clone, using the documented commands and an empty
+# home directory. Then acquires a lock with each language's first example.
 #
-# These are release builds: half an hour on two cores the first time. Needs Rust, Python, Node.js, Ruby
-# with ffi, make, cmake and pkg-config, and the port 5225. Leaves dist/ and wheels/ in the clone.
+# These are release builds, so the first run takes half an hour on two cores. Requires Rust, Python, Node.js,
+# Ruby with ffi, make, cmake, pkg-config and port 5225. Leaves dist/ and wheels/ in the clone.
 set -euo pipefail
 pages=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/manual/blocks.sh
@@ -15,32 +15,32 @@ trap '[ -z "$server" ] || stop; rm -rf "$work"' EXIT
 python3 -m venv "$work/client"
 python3 -m venv "$work/wheels"
 python3 -m venv "$work/tests"
-# The toolchain and the ways to the registries stay.
+# Preserve the toolchain and the registry configuration.
 export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
 export NPM_CONFIG_USERCONFIG=${NPM_CONFIG_USERCONFIG:-$HOME/.npmrc}
 export HOME=$work CARGO_INSTALL_ROOT=$work/cargo GEM_HOME=$work/gems PATH=$work/cargo/bin:$PATH
 unset "${!TICKETING_@}"
 
-has_its_turn() { "$@" | grep 'turn, token [0-9]'; }
+acquires_lock() { "$@" | grep 'turn, token [0-9]'; }
 
-# By its own word: somebody else's server may have that port.
+# Wait for the server's own log line, because another server may be using the port.
 start() {
     serve "$1" "$2" "\$s|^ticketing-server|& 2>'$work/log'|"
     await grep listening "$work/log"
 }
 
-step "the wheels, for machines without Rust"
+step "wheels, for machines without Rust"
 cd "$pages"
 PATH=$work/wheels/bin:$PATH start docs/python.md "pip wheel"
-has_its_turn "$work/wheels/bin/python" -c "$(block docs/python.md python "our turn")"
+acquires_lock "$work/wheels/bin/python" -c "$(block docs/python.md python "our turn")"
 stop
 rm "$work/log"
 PATH=$work/tests/bin:$PATH follow docs/testing.md "pip wheel"
 "$work/tests/bin/ticketing-server" --version
 
-step "the server and the command line"
+step "the server and the CLI"
 start README.md "cargo install"
-has_its_turn follow README.md "ticketing lock"
+acquires_lock follow README.md "ticketing lock"
 follow docs/install.md "--path server"
 follow docs/operations.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version
@@ -50,12 +50,12 @@ follow docs/sizing.md sizing.py "s/^sudo chrt -r 1 //"
 
 step Python
 PATH=$work/client/bin:$PATH follow README.md "pip install"
-has_its_turn "$work/client/bin/python" -c "$(block README.md python "our turn")"
+acquires_lock "$work/client/bin/python" -c "$(block README.md python "our turn")"
 PATH=$work/client/bin:$PATH follow docs/python.md "pip install ./bindings"
 
 step Ruby
 follow docs/languages.md "gem install"
-has_its_turn ruby -e "$(block docs/languages.md ruby "our turn")"
+acquires_lock ruby -e "$(block docs/languages.md ruby "our turn")"
 
 step C
 follow docs/c.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
@@ -63,18 +63,18 @@ follow docs/c.md PKG_CONFIG_PATH
 cd "$work"
 block docs/c.md c "our turn" >program.c
 follow docs/c.md "cc -static"
-has_its_turn ./program
+acquires_lock ./program
 printf '%s\n' "cmake_minimum_required(VERSION 3.16)" "project(program C)" "add_executable(program program.c)" >CMakeLists.txt
 block docs/c.md cmake find_package >>CMakeLists.txt
 cmake -B build -DCMAKE_PREFIX_PATH="$HOME/.local"
 cmake --build build
-has_its_turn build/program
+acquires_lock build/program
 
 step Node.js
 echo '{}' >package.json
 follow docs/node.md "npm run pack" "s|PATH/|'$pages'/|"
 block docs/node.md js "our turn" >first.mjs
-has_its_turn node first.mjs
+acquires_lock node first.mjs
 follow docs/testing.md "npm run pack" "s|PATH/|'$pages'/|g"
 node_modules/.bin/ticketing-server --version
 
@@ -83,6 +83,6 @@ npm install "esbuild@$(node -p "require('$pages/bindings/node/package.json').dev
 sed "1s/.*/const { TicketBroker } = require('ticketing'); (async () => {/; \$a })();" first.mjs >app.js
 PATH=$work/node_modules/.bin:$PATH follow docs/node.md "esbuild app.js"
 rm -r node_modules
-has_its_turn node dist/app.js
+acquires_lock node dist/app.js
 
-step "all is well"
+step passed

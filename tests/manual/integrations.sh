@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Gives what the manual has for PostgreSQL and Prometheus to the real programs:
+# Runs the documented PostgreSQL and Prometheus examples against the real programs:
 #
-#   tests/manual/integrations.sh FOLDER_OF_COMMANDS
+#   tests/manual/integrations.sh BIN_DIR
 #
-# Needs root, for a network of its own with the addresses of the manual, and Debian's postgresql, prometheus
-# and iproute2.
+# Requires root, for a network namespace with the documented addresses, and the Debian packages postgresql,
+# prometheus and iproute2.
 set -euo pipefail
 if [ "${2:-}" != inside ]; then
     exec unshare --net sh -c 'ip link set lo up && exec "$@"' - pg_virtualenv -t "$0" "$1" inside
@@ -22,14 +22,14 @@ for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
 TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/operations.md "this machine alone"
 await ticketing ping
 
-step "psql: the holder writes, unless a newer one has"
+step "psql: a write succeeds unless its fencing token is stale"
 block docs/cli.md sql "report.sql" >report.sql
 psql --command "CREATE TABLE report AS SELECT 1 AS id, '' AS body, 0::numeric(20) AS token"
 follow docs/cli.md "report.sql" | grep -x "UPDATE 1"
 psql --command "UPDATE report SET token = 2 * token"
 follow docs/cli.md "report.sql" | grep -x "UPDATE 0"
 
-step "Prometheus: loads the rules, and scrapes each address"
+step "Prometheus: loads the rules and scrapes every target"
 cp "$pages/deploy/monitoring/alerts.yml" .
 block docs/operations.md yaml "scrape_configs" >prometheus.yml
 echo "global: { scrape_interval: 2s }" >>prometheus.yml
@@ -38,4 +38,4 @@ prometheus --config.file prometheus.yml --storage.tsdb.path metrics --log.level 
 has_scraped() { promtool query instant http://127.0.0.1:9090 'count(ticketing_build_info)' | grep '=> 3 '; }
 await has_scraped
 
-step "all is well"
+step passed

@@ -1,23 +1,23 @@
 # shellcheck shell=bash
-# Kubernetes with three nodes, on the machine of machine.sh. Each node has its own kubelet, containerd
-# and disk. They share one network, which enforces no policies, and all parts share one identity.
+# Starts a three-node Kubernetes cluster under machine.sh. Each node has its own kubelet, containerd and
+# volume. The nodes share one network, which enforces no policies, and all components share one certificate.
 
 registry=localhost:5000
 export KUBECONFIG=/k8s/config
 
 start_kubernetes() {
     mkdir /k8s
-    spare_the_kernel
+    stub_kernel_files
     start_registry
     start_network
     start_control_plane
-    start_names
+    start_dns
     for number in 1 2 3; do start_node "$number"; done
     await kubectl wait --for condition=Ready node/node-{1,2,3}
 }
 
-# A kubelet insists on reading the kernel's log, and on tuning it. It gets plain files for both.
-spare_the_kernel() {
+# The kubelet reads the kernel log and writes sysctls. Substitute regular files for both.
+stub_kernel_files() {
     touch /dev/kmsg
     for setting in kernel/{panic,panic_on_oops,keys/root_max{keys,bytes}} vm/{overcommit_memory,panic_on_oom}; do
         install -D "/proc/sys/$setting" "/k8s/$setting"
@@ -35,7 +35,7 @@ start_registry() {
 start_network() {
     ip link add pods address 02:00:00:00:00:01 up type bridge
     ip address add 10.1.0.1/24 dev pods
-    # Docker has closed it.
+    # Docker sets this policy to DROP.
     iptables --policy FORWARD ACCEPT
     install -D /dev/stdin /etc/cni/net.d/pods.conf <<END
 { "cniVersion": "1.0.0", "name": "pods", "type": "bridge", "bridge": "pods",
@@ -57,13 +57,13 @@ start_control_plane() {
         --{tls-cert-file,client-ca-file,kubelet-client-certificate}=/k8s/cert \
         --{tls-private-key-file,kubelet-client-key}=/k8s/key &>/log/apiserver &
     await kubectl get --raw /readyz
-    for part in controller-manager scheduler; do
-        "kube-$part" --kubeconfig $KUBECONFIG --leader-elect=false --secure-port 0 &>"/log/$part" &
+    for component in controller-manager scheduler; do
+        "kube-$component" --kubeconfig $KUBECONFIG --leader-elect=false --secure-port 0 &>"/log/$component" &
     done
 }
 
-# Answers are kept for as long as clusters commonly keep them.
-start_names() {
+# Cache DNS responses for 30 seconds, as clusters commonly do.
+start_dns() {
     cat >/k8s/Corefile <<END
 . {
     kubernetes cluster.local {
@@ -77,41 +77,41 @@ END
 }
 
 start_node() {
-    local name=node-$1 folder=/k8s/node-$1
-    mkdir -p "$folder/disk"
+    local name=node-$1 directory=/k8s/node-$1
+    mkdir -p "$directory/disk"
     findmnt --list --noheadings --types cgroup,cgroup2 --output TARGET | xargs -I{} mkdir "{}/$name"
-    cat >"$folder/containerd.toml" <<END
+    cat >"$directory/containerd.toml" <<END
 version = 2
-root = "$folder/containerd"
+root = "$directory/containerd"
 state = "/run/$name"
 grpc.address = "/run/$name/socket"
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "$registry/pause:1"
 cni.bin_dir = "/usr/lib/cni"
-# A test takes no precedence over other processes when memory runs out.
+# Do not give the test priority over other processes when memory is exhausted.
 restrict_oom_score_adj = true
 END
-    cat >"$folder/kubelet.yaml" <<END
+    cat >"$directory/kubelet.yaml" <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 containerRuntimeEndpoint: unix:///run/$name/socket
 cgroupRoot: /$name
-podLogsDir: $folder/logs
+podLogsDir: $directory/logs
 port: 1025$1
 healthzPort: 0
 authentication: { x509: { clientCAFile: /k8s/cert } }
 clusterDNS: [10.1.0.1]
 clusterDomain: cluster.local
-# It takes the memory and the disk as they are.
+# Accept the host's swap configuration and disk usage.
 oomScoreAdj: 0
 failSwapOn: false
 evictionHard: { nodefs.available: "0%" }
 imageGCHighThresholdPercent: 100
 END
-    containerd --config "$folder/containerd.toml" &>"/log/containerd-$1" &
+    containerd --config "$directory/containerd.toml" &>"/log/containerd-$1" &
     await test -S "/run/$name/socket"
-    kubelet --config "$folder/kubelet.yaml" --kubeconfig $KUBECONFIG --hostname-override "$name" \
-        --node-ip 10.1.0.1 --root-dir "$folder/kubelet" --cert-dir "$folder" &>"/log/kubelet-$1" &
+    kubelet --config "$directory/kubelet.yaml" --kubeconfig $KUBECONFIG --hostname-override "$name" \
+        --node-ip 10.1.0.1 --root-dir "$directory/kubelet" --cert-dir "$directory" &>"/log/kubelet-$1" &
     await kubectl get node "$name"
     kubectl create --filename - <<END
 apiVersion: v1
@@ -120,7 +120,7 @@ metadata: { name: $name }
 spec:
   capacity: { storage: 1Gi }
   accessModes: [ReadWriteOnce]
-  local: { path: $folder/disk }
+  local: { path: $directory/disk }
   nodeAffinity:
     required:
       nodeSelectorTerms:

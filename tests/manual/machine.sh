@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Runs a script of this clone on a Debian of its own, which has Docker and no way to any network:
+# Runs a script from this clone in an isolated Debian system that has Docker and no external network:
 #
-#   tests/manual/machine.sh SCRIPT FOLDER_OF_COMMANDS [ROOT.tar]
+#   tests/manual/machine.sh SCRIPT BIN_DIR [ROOT.tar]
 #
-# There the script gets the argument --inside, a copy of the clone in /clone, and the commands in
-# /usr/local/bin. All that it starts ends with it. What it has in /log is shown if it fails.
+# The script gets the argument --inside, a copy of the clone in /clone, and the binaries in /usr/local/bin.
+# All of its processes are killed when it exits. If it fails, the files in /log are printed.
 #
-# Needs root and mmdebstrap. ROOT.tar is kept between runs: it is made if it is missing. Packages of
-# conda-forge in CONDA_PACKAGES are installed too, which needs micromamba.
+# Requires root and mmdebstrap. ROOT.tar caches the root file system and is created if it is missing. The
+# conda-forge packages in CONDA_PACKAGES are also installed, which requires micromamba.
 set -euo pipefail
 umask 022
 clone=$(realpath "$(dirname "$0")/../..")
 script=$(realpath --relative-to "$clone" "$1")
-commands=${2:?name the folder with ticketing and ticketing-server}
+bin_dir=${2:?specify the directory that contains ticketing and ticketing-server}
 work=$(mktemp -d)
-# On a disk, making and deleting all these files takes minutes.
+# On disk, creating and deleting this many files takes minutes.
 mount -t tmpfs -o mode=711 tmpfs "$work"
 root=$work/root
 tar=${3:-$work/root.tar}
@@ -24,7 +24,7 @@ machine=
 clean_up() {
     if [ -n "$machine" ]; then kill -KILL "$machine" || true; fi
     for cgroup in "${cgroups[@]}"; do
-        # It is busy until its last process is gone.
+        # A cgroup is busy until its last process has exited.
         await find "$cgroup" -depth -type d -delete || true
     done
     umount --lazy "$work"
@@ -34,7 +34,7 @@ clean_up() {
 . "$clone/tests/manual/blocks.sh"
 trap clean_up EXIT
 
-step "a machine"
+step "create the isolated system"
 if [ ! -e "$tar" ]; then
     TMPDIR=$work mmdebstrap --quiet --variant=apt --include=docker.io,docker-cli,docker-buildx,docker-compose \
         --include=docker-registry,etcd-server,containernetworking-plugins,binutils,iproute2,mount,openssl,tini \
@@ -48,15 +48,15 @@ if [ -n "${CONDA_PACKAGES:-}" ]; then
     xargs micromamba create --quiet --yes --root-prefix "$work/conda" --prefix "$root/opt/conda" \
         --override-channels --channel conda-forge <<<"$CONDA_PACKAGES"
 fi
-cp "$commands"/ticketing{,-server} "$root/usr/local/bin"
+cp "$bin_dir"/ticketing{,-server} "$root/usr/local/bin"
 git -C "$clone" ls-files -z --cached --others --exclude-standard |
     tar -C "$clone" --null --files-from - --ignore-failed-read -c | tar -C "$root/clone" -x
 echo 127.0.0.1 localhost machine >"$root/etc/hosts"
 echo nameserver 127.0.0.1 >"$root/etc/resolv.conf"
 
-# A control group in each hierarchy, which is all that the machine sees of it.
+# Create a cgroup in each hierarchy. The isolated system sees it as the root.
 if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
-    # In version 2 a group with processes, as ours is, hands no controllers down.
+    # In cgroup v2, a group that has processes, such as ours, cannot delegate controllers.
     cgroups=("/sys/fs/cgroup/ticketing-$$")
 else
     while IFS=: read -r _ controllers ours; do
@@ -65,11 +65,11 @@ else
 fi
 mkdir "${cgroups[@]}"
 
-# The first process of the machine. systemd-nspawn would not let it write to control groups of version 1.
+# PID 1 of the isolated system. systemd-nspawn would not allow writes to cgroup v1 hierarchies.
 boot() {
     mount --bind "$1" "$1"
     cd "$1"
-    # Docker and the kubelet would tune the kernel. They may tune their network alone.
+    # Docker and the kubelet write sysctls. Allow only those of their network namespace.
     mount -t proc proc proc
     mount --bind proc/sys/net proc/sys/net
     mount --rbind proc/sys proc/sys

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Makes a new project with the dependencies that the manual names, and runs all its Rust against a real server:
+# Creates a project with the documented dependencies and runs every Rust example against a real server:
 #
-#   tests/manual/rust.sh FOLDER_OF_COMMANDS
+#   tests/manual/rust.sh BIN_DIR
 #
-# The client is that of the last commit. Needs Debian's postgresql.
+# Uses the client from the last commit. Requires the Debian package postgresql.
 set -euo pipefail
 PATH=$(realpath "$1"):$PATH
 pages=$(realpath "$(dirname "$0")/../..")
@@ -25,13 +25,13 @@ sed -i '/^\[dependencies\]/d' Cargo.toml
 block docs/rust.md toml "ticketing =" | sed "s|https://[^\"]*|file://$pages|" >>Cargo.toml
 export CARGO_PROFILE_DEV_DEBUG=false
 
-# run [WRAPPER…]: runs the program on standard input.
+# run [WRAPPER]...: compiles and runs the program read from stdin.
 run() {
     sed "s/127.0.0.1:5225/$address/" >src/main.rs
     "$@" cargo run --quiet
 }
 
-# called_by STATEMENTS: makes a program of the functions on standard input.
+# called_by STATEMENTS: adds a `main` with these statements to the functions read from stdin.
 called_by() {
     cat <<EOF
 #![allow(unused_variables)]
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 EOF
 }
 
-step "whole programs"
+step "complete programs"
 block docs/rust.md rust,no_run "tokio::main" | run | grep 'our turn, token [0-9]'
 block docs/rust.md rust,no_run "blocking" | run | grep 'our turn, token [0-9]'
 
@@ -62,7 +62,7 @@ block docs/rust.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{f
     move_money(&broker, "b", "a").await?;
     let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
 
-step "a fence"
+step fencing
 cargo add --quiet ticketing --features fencing-postgres
 cargo add --quiet sqlx@0.9 --no-default-features --features runtime-tokio
 block docs/fencing.md rust,no_run "fn sell" | called_by '
@@ -73,4 +73,4 @@ block docs/fencing.md rust,no_run "fn sell" | called_by '
     let buyer: String = sqlx::query_scalar("SELECT buyer FROM seats").fetch_one(&pool).await?;
     assert_eq!(buyer, "Ada");' | run pg_virtualenv -t
 
-step "all is well"
+step passed

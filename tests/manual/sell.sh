@@ -1,19 +1,19 @@
 # shellcheck shell=bash
-# What kotlin.sh and swift.sh share. They set `pages`, and `built` to the folder of the commands and the library.
+# Shared by kotlin.sh and swift.sh. They set `pages`, and `built` to the directory with the binaries and the library.
 # shellcheck source=tests/manual/blocks.sh
 . "${pages:?}/tests/manual/blocks.sh"
 
-# need PACKAGE…: installs those of Debian.
+# need PACKAGE...: installs Debian packages.
 need() {
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-        echo "missing, and installed only as root on Debian: $*" >&2
+        echo "install these packages, or run as root on Debian to install them automatically: $*" >&2
         return 1
     fi
     await apt-get update
     DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=600 install -qq --no-install-recommends "$@"
 }
 
-# Goes to a folder that looks like a clone after its build, and starts a server. Both end with the script.
+# Changes to a temporary directory laid out like a built clone, and starts a server. Both are cleaned up on exit.
 set_up() {
     work=$(mktemp -d)
     server=
@@ -30,23 +30,23 @@ set_up() {
     address=$(sed -n 's/.*listening client=\([^ ]*\).*/\1/p' log)
 }
 
-# Gives a program our server, a shorter wait, and a lease that does not free the lock in its place.
+# Rewrites an example to use the test server, a shorter wait, and a lease too long to hide a missing release.
 adapt() { sed -E "s/127.0.0.1:5225/$address/; s/(wait( =|:)) 30/\1 5/; s/(lease( =|:)) 10/\1 250/"; }
 
-# sells COMMAND…: checks the program that the command runs.
-sells() {
+# check_example COMMAND...: checks the behavior of the example that COMMAND runs.
+check_example() {
     local token next
-    step "it has its turn"
-    "$@" | tee said
-    token=$(grep -x 'our turn, token [0-9]\+' said)
+    step "the example acquires the lock"
+    "$@" | tee output
+    token=$(grep -x 'our turn, token [0-9]\+' output)
 
-    step "the lock is free afterwards, and the next token is a greater one"
+    step "the example released the lock, and the next token is greater"
     next=$("$built/ticketing" --server "$address" acquire seat:12 --wait 0 --lease 250 --token-only)
     [ "$next" -gt "${token##* }" ]
 
-    step "it gives up while somebody else holds the lock"
-    "$@" | tee said
-    [ "$(tail -n 1 said)" = "sold to somebody else" ]
+    step "the example times out while another client holds the lock"
+    "$@" | tee output
+    [ "$(tail -n 1 output)" = "sold to somebody else" ]
 
-    step "all is well"
+    step passed
 }

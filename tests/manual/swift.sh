@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Compiles the Swift of the manual with the generated sources, by its commands, and runs it against a server.
+# Compiles the documented Swift example with the generated bindings and runs it against a server.
 #
-# Needs swiftc. Without it, as root on Debian, it runs itself in a Debian 13 that it makes in target/tools:
-# Debian 12 has no Swift.
+# Requires swiftc. If it is missing and the script runs as root on Debian, the script creates a Debian 13
+# chroot in target/tools and runs there, because Debian 12 does not package Swift.
 set -euo pipefail
-built=$(realpath "${1:?usage: swift.sh FOLDER, with ticketing, ticketing-server and libticketing_uniffi.so}")
+built=$(realpath "${1:?usage: swift.sh BIN_DIR, which contains ticketing, ticketing-server and libticketing_uniffi.so}")
 pages=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/manual/sell.sh
 . "$pages/tests/manual/sell.sh"
 
 if ! command -v swiftc >/dev/null; then
-    step "the compiler"
+    step "install the compiler"
     [ "$(id -u)" = 0 ] || need swiftlang swiftlang-dev
     root=$pages/target/tools/swift
-    # All mounts are in namespaces of their own, so that none is left in target/, however this ends.
+    # Mount only in private namespaces, so that no mount is left in target/ even after a crash.
     if [ ! -d "$root" ]; then
         command -v mmdebstrap >/dev/null || need mmdebstrap
         rm -rf "$root.part"
@@ -29,9 +29,9 @@ if ! command -v swiftc >/dev/null; then
 END
 fi
 
-step "it compiles"
+step "compile the example"
 set_up
 block docs/languages.md swift "our turn" | adapt >main.swift
 follow docs/languages.md "swiftc"
 
-sells follow docs/languages.md "./sell" "s|\./sell|timeout 120 &|"
+check_example follow docs/languages.md "./sell" "s|\./sell|timeout 120 &|"
