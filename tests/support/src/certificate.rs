@@ -1,4 +1,4 @@
-//! Certificates for tests.
+//! Test certificates.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,20 +10,20 @@ use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 
-/// A certificate authority that lives as long as its test, with its files.
+/// A certificate authority whose files are deleted when it is dropped.
 #[derive(Debug)]
 pub struct Authority {
-    folder: TempDir,
+    dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
     root: CertificateDer<'static>,
 }
 
-/// Files of a server certificate.
+/// The certificate and key files of a server.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The chain, PEM.
+    /// The certificate chain, in PEM format.
     pub certificate: PathBuf,
-    /// The private key, PEM.
+    /// The private key, in PEM format.
     pub key: PathBuf,
 }
 
@@ -34,32 +34,32 @@ impl Default for Authority {
 }
 
 impl Authority {
-    /// A new root.
+    /// Generates a root certificate.
     #[must_use]
     pub fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder for certificates");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let root = params.self_signed(&key).expect("a root certificate");
-        fs::write(folder.path().join("ca.pem"), root.pem()).expect("room for the root certificate");
-        Self { folder, root: root.der().clone(), issuer: Issuer::new(params, key) }
+        fs::write(dir.path().join("ca.pem"), root.pem()).expect("write the root certificate");
+        Self { dir, root: root.der().clone(), issuer: Issuer::new(params, key) }
     }
 
-    /// The root certificate, PEM.
+    /// The path of the root certificate, in PEM format.
     #[must_use]
     pub fn root_file(&self) -> PathBuf {
-        self.folder.path().join("ca.pem")
+        self.dir.path().join("ca.pem")
     }
 
-    /// A server certificate for these names (host names or IP addresses), in
-    /// files named after `name`; an earlier one of that name is replaced.
+    /// Issues a server certificate for `hosts` (host names or IP addresses). The files are named after
+    /// `name` and replace any earlier files of that name.
     #[must_use]
     pub fn issue(&self, name: &str, hosts: &[&str]) -> Identity {
         self.issue_with(name, hosts, |_| ())
     }
 
-    /// The same, of a certificate that ends in so long.
+    /// Like [`Self::issue`], but the certificate expires after `time`.
     #[must_use]
     pub fn issue_for(&self, name: &str, hosts: &[&str], time: Duration) -> Identity {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
@@ -72,7 +72,7 @@ impl Authority {
         hosts: &[&str],
         change: impl FnOnce(&mut CertificateParams),
     ) -> Identity {
-        let file = |extension: &str| self.folder.path().join(format!("{name}.{extension}"));
+        let file = |extension: &str| self.dir.path().join(format!("{name}.{extension}"));
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(hosts.iter().map(|&host| host.to_owned()).collect::<Vec<_>>());
         let mut params = params.expect("host names");
@@ -83,11 +83,11 @@ impl Authority {
         Identity { certificate: file("pem"), key: file("key") }
     }
 
-    /// A certificate that is a CA and a server's at once, signed by itself, as
-    /// `openssl req -x509` makes it.
+    /// Creates a self-signed certificate that is both a CA and a server certificate, as `openssl req
+    /// -x509` does.
     #[must_use]
     pub fn issue_self_signed(&self, name: &str, hosts: &[&str]) -> Identity {
-        let file = |extension: &str| self.folder.path().join(format!("{name}.{extension}"));
+        let file = |extension: &str| self.dir.path().join(format!("{name}.{extension}"));
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(hosts.iter().map(|&host| host.to_owned()).collect::<Vec<_>>());
         let mut params = params.expect("host names");
@@ -97,7 +97,7 @@ impl Authority {
         Identity { certificate: file("pem"), key: file("key") }
     }
 
-    /// A client configuration that trusts this authority alone.
+    /// A client configuration that trusts only this authority.
     #[must_use]
     pub fn client_config(&self) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();

@@ -1,15 +1,15 @@
-//! Starts real Ticketing processes for tests and speaks raw bytes to them.
+//! Test harness: starts Ticketing processes and provides a raw protocol client.
 //!
-//! * [`Server`]: a real `ticketing-server` process on free ports.
-//! * [`Raw`]: a blocking client that sends exactly the bytes it is told to, good or bad.
-//! * [`wire`]: those bytes, and [`Reply`]: what comes back. Written from the protocol's
-//!   text alone, so that a mistake in the product's own codec cannot hide itself.
-//! * [`Authority`]: certificates for tests.
-//! * [`play_matrix`]: every request against every state of its key.
-//! * [`wait_until`]: waits for a condition instead of sleeping and hoping.
-//! * [`binary`]: a built binary of this workspace, made if it is missing or stale.
+//! * [`Server`]: a `ticketing-server` process on free ports.
+//! * [`Raw`]: a blocking client that sends arbitrary bytes, valid or not.
+//! * [`wire`] and [`Reply`]: request encoding and response decoding. They are written from the protocol
+//!   specification, so that they cannot share a bug with the product's codec.
+//! * [`Authority`]: test certificates.
+//! * [`play_matrix`]: runs every request against every key state.
+//! * [`wait_until`]: polls for a condition, in place of a fixed sleep.
+//! * [`binary`]: the path of a workspace binary, rebuilt if it is missing or stale.
 //!
-//! Everything panics with a message where a test should fail: this is for tests only.
+//! This crate is for tests only: its functions panic on failure.
 //!
 //! ```
 //! use ticketing_test_support::{Raw, Reply, Server};
@@ -21,7 +21,7 @@
 //! client.release("seat:12", token);
 //! client.expect(&Reply::released(token, "seat:12"));
 //! ```
-// A panic is how a test fails, and how it tells what came instead of the one right answer.
+// Panics fail the calling test, and wildcard arms report an unexpected response.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -56,17 +56,16 @@ pub use rustix::process::Signal;
 pub use server::{Server, ServerBuilder, metric};
 pub use wire::Reply;
 
-/// How long anything may take that should happen "at once": generous, because
-/// the machines that run tests are busy.
+/// The timeout for operations that normally complete immediately. It is generous because test machines
+/// are often overloaded.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Waits until `condition` holds, but no longer than `patience`; the message of a failure
-/// names `what` was waited for.
+/// Polls until `condition` holds. Panics after `timeout` with a message that names `what`.
 #[track_caller]
-pub fn wait_until(what: &str, patience: Duration, mut condition: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < patience, "not within {patience:?}: {what}");
+        assert!(start.elapsed() < timeout, "timed out after {timeout:?} waiting for: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

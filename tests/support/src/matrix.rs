@@ -1,29 +1,29 @@
-//! Every request against every state of its key, at whatever serves.
+//! A table of every request against every key state, for a standalone server or a cluster.
 
 use std::net::SocketAddr;
 use std::thread;
 
 use crate::{Raw, Reply, wait_for_queue, wire};
 
-/// How a server must be started for the table: its queues are of the length that is full.
+/// Server arguments that the table requires: three waiters fill a queue.
 pub const MATRIX_ARGS: [&str; 2] = ["--max-waiters-per-key", "3"];
 
-/// What I do, in the order of the table's columns.
+/// The action of the client under test (`me`), in column order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     AcquireNow,
     AcquireWaiting,
-    /// Under the last token that was given out for the key, whoever got it.
+    /// Releases with the key's latest token, regardless of which client received it.
     ReleaseLast,
-    /// Under a token that nobody ever got.
+    /// Releases with a token that was never issued.
     ReleaseWrong,
-    /// Under a token that was current once.
+    /// Releases with an earlier token of the key.
     ReleaseStale,
-    /// Nothing: the holder's lease runs out.
+    /// Sends nothing and lets the holder's lease expire.
     Expire,
-    /// Of the acquire with which I may be queued.
+    /// Cancels the queued acquire of `me`, if there is one.
     Cancel,
-    HangUp,
+    Disconnect,
 }
 
 const ACTIONS: [Action; 8] = [
@@ -34,7 +34,7 @@ const ACTIONS: [Action; 8] = [
     Action::ReleaseStale,
     Action::Expire,
     Action::Cancel,
-    Action::HangUp,
+    Action::Disconnect,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,18 +47,18 @@ enum State {
     QueueFull,
     JustExpired,
     JustReleased,
-    JustHandedOver,
+    JustHandedOff,
 }
 
-/// My acquire of the action, mine that is queued, and those of the third.
+/// Owner IDs: the acquire under test, the queued acquire of `me`, and the acquires of `third`.
 const MINE: u64 = 50;
 const QUEUED: u64 = 11;
 const THIRDS: [u64; 3] = [30, 31, 32];
 
-/// `what I am told / what the third is told : who holds then > who is next > …`
+/// Each cell is `replies to me / replies to third : resulting holder > first waiter > …`.
 #[rustfmt::skip]
 const TABLE: [(State, [&str; 8]); 9] = [
-    //                         acquire 0       acquire waiting       release last             release wrong  release stale  expire                  cancel            hang up
+    //                         acquire 0       acquire waiting       release last             release wrong  release stale  expire                  cancel            disconnect
     (State::Free,              ["A50/:me",     "A50/:me",            "N/:",                   "N/:",         "N/:",         "/:",                   "/:",             "/:"]),
     (State::HeldByMe,          ["T50/:me",     "/:me>me",            "R/:",                   "N/:me",       "N/:me",       "/:",                   "/:me",           "/:me"]),
     (State::HeldByOther,       ["T50/:other",  "/:other>me",         "R/:",                   "N/:other",    "N/:other",    "/:",                   "/:other",        "/:other"]),
@@ -69,24 +69,24 @@ const TABLE: [(State, [&str; 8]); 9] = [
                                 "/:other>third>third>third", "/:other>third>third>third"]),
     (State::JustExpired,       ["A50/:me",     "A50/:me",            "N/:",                   "N/:",         "N/:",         "/:",                   "/:",             "/:"]),
     (State::JustReleased,      ["A50/:me",     "A50/:me",            "N/:",                   "N/:",         "N/:",         "/:",                   "/:",             "/:"]),
-    (State::JustHandedOver,    ["T50/:third",  "/:third>me",         "R/:",                   "N/:third",    "N/:third",    "/:",                   "/:third",        "/:third"]),
+    (State::JustHandedOff,    ["T50/:third",  "/:third>me",         "R/:",                   "N/:third",    "N/:third",    "/:",                   "/:third",        "/:third"]),
 ];
 
-struct Scene {
+struct Scenario {
     key: String,
     me: Raw,
     other: Raw,
     third: Raw,
     probe: Raw,
-    /// The last token that was given out, and one that was current before it.
+    /// The key's latest token, and an earlier one.
     last: u64,
     stale: u64,
 }
 
-impl Scene {
+impl Scenario {
     fn new(addr: SocketAddr, extension: bool, state: State, action: Action, run: &str) -> Self {
         let open = |extension| Raw::open_with(addr, b"", extension);
-        let mut scene = Self {
+        let mut scenario = Self {
             key: format!("{run}-{state:?}-{action:?}"),
             me: open(extension),
             other: open(extension),
@@ -95,14 +95,14 @@ impl Scene {
             last: 0,
             stale: 0,
         };
-        // Every key has a past.
-        scene.stale = grant(&mut scene.other, &scene.key, 1, 0, 60);
-        scene.other.release(&scene.key, scene.stale);
-        scene.other.expect(&Reply::released(scene.stale, &scene.key));
-        scene.last = scene.stale;
-        // The queue must be there, and be seen, before the lease runs out.
-        scene.set(state, if action == Action::Expire { 3 } else { 60 });
-        scene
+        // Every key starts with one completed grant, which provides a stale token.
+        scenario.stale = grant(&mut scenario.other, &scenario.key, 1, 0, 60);
+        scenario.other.release(&scenario.key, scenario.stale);
+        scenario.other.expect(&Reply::released(scenario.stale, &scenario.key));
+        scenario.last = scenario.stale;
+        // The lease must last until the queue has been built and observed.
+        scenario.set(state, if action == Action::Expire { 3 } else { 60 });
+        scenario
     }
 
     fn set(&mut self, state: State, lease: u8) {
@@ -115,7 +115,8 @@ impl Scene {
             }
             State::JustExpired => {
                 self.last = grant(&mut self.other, &key, 20, 0, 1);
-                // Taken later, with the same lease: when it has run out, so has the first one.
+                // This lock is acquired later with the same lease, so its expiry implies that of the
+                // first.
                 let later = format!("later than {key}").replace(' ', "-");
                 let _ = grant(&mut self.other, &later, 21, 0, 1);
                 let _ = grant(&mut self.probe, &later, 22, 10, 60);
@@ -125,7 +126,7 @@ impl Scene {
                 self.other.release(&key, self.last);
                 self.other.expect(&Reply::released(self.last, &key));
             }
-            State::JustHandedOver => {
+            State::JustHandedOff => {
                 self.stale = grant(&mut self.other, &key, 20, 0, 60);
                 self.third.acquire(&key, THIRDS[0], 60, lease);
                 self.wait_for_queue(1);
@@ -159,28 +160,30 @@ impl Scene {
             Action::ReleaseStale => self.me.release(key, self.stale),
             Action::Expire => {}
             Action::Cancel => self.me.send(wire::cancel(key, QUEUED)),
-            Action::HangUp => {
+            Action::Disconnect => {
                 drop(std::mem::replace(&mut self.me, Raw::connect(self.probe.tcp().peer_addr().unwrap())));
             }
         }
     }
 
-    /// The queue is told by the probe, so that no answer of the others is lost.
+    /// Polls on the probe connection, so that no reply to another client is consumed.
     fn wait_for_queue(&mut self, waiters: usize) {
         wait_for_queue(&mut self.probe, &self.key, waiters);
     }
 
     fn check(&mut self, action: Action, expected: &str) {
-        let (told, chain) = expected.split_once(':').unwrap();
-        let (me, third) = told.split_once('/').unwrap();
-        for (raw, told) in [(&mut self.me, me), (&mut self.third, third)] {
-            let replies: Vec<String> =
-                told.split_whitespace().map(|_| short(&raw.read(), &mut self.last)).collect();
-            assert_eq!(replies.join(" "), told);
+        let (expected_replies, chain) = expected.split_once(':').unwrap();
+        let (me, third) = expected_replies.split_once('/').unwrap();
+        for (raw, expected_replies) in [(&mut self.me, me), (&mut self.third, third)] {
+            let replies: Vec<String> = expected_replies
+                .split_whitespace()
+                .map(|_| abbreviate(&raw.read(), &mut self.last))
+                .collect();
+            assert_eq!(replies.join(" "), expected_replies);
         }
         let chain: Vec<&str> = chain.split('>').filter(|name| !name.is_empty()).collect();
         self.wait_for_queue(chain.len().saturating_sub(1));
-        // The lock goes down the chain, and nobody was told more than that.
+        // Pass the lock through the queue, checking the order.
         for (number, _) in chain.iter().enumerate() {
             self.probe.acquire(&self.key, 70, 0, 60);
             self.probe.expect(&Reply::timed_out(70, &self.key));
@@ -188,15 +191,15 @@ impl Scene {
             self.probe.expect(&Reply::released(self.last, &self.key));
             if let Some(&next) = chain.get(number + 1) {
                 let raw = if next == "me" { &mut self.me } else { &mut self.third };
-                assert!(short(&raw.read(), &mut self.last).starts_with('A'));
+                assert!(abbreviate(&raw.read(), &mut self.last).starts_with('A'));
             }
         }
-        // Then it is free; an expiry may still have to come.
+        // The key is now free, possibly after a pending expiry. No client may have an extra reply.
         let wait = if action == Action::Expire { 10 } else { 0 };
         let free = grant(&mut self.probe, &self.key, 71, wait, 60);
         assert!(free > self.last);
         for raw in [&mut self.me, &mut self.other, &mut self.third] {
-            if action != Action::HangUp {
+            if action != Action::Disconnect {
                 raw.release("fence", 1);
                 raw.expect(&Reply::not_held(1, "fence"));
             }
@@ -211,15 +214,15 @@ fn grant(raw: &mut Raw, key: &str, owner: u64, wait: u8, lease: u8) -> u64 {
 
 fn granted(raw: &mut Raw, key: &str, owner: u64) -> u64 {
     let mut token = 0;
-    assert_eq!(short(&raw.read(), &mut token), format!("A{owner}"), "{key}");
+    assert_eq!(abbreviate(&raw.read(), &mut token), format!("A{owner}"), "{key}");
     token
 }
 
-/// Op and owner; a grant's token must be greater than the last one.
-fn short(reply: &Reply, last: &mut u64) -> String {
+/// Abbreviates a reply to its opcode and owner. Asserts that a grant's token exceeds `last`.
+fn abbreviate(reply: &Reply, last: &mut u64) -> String {
     match reply {
         Reply::Granted { token, owner, .. } | Reply::GrantedUntil { token, owner, .. } => {
-            assert!(token > last, "{reply:?} behind token {last}");
+            assert!(token > last, "{reply:?} after token {last}");
             *last = *token;
             format!("A{owner}")
         }
@@ -231,21 +234,20 @@ fn short(reply: &Reply, last: &mut u64) -> String {
     }
 }
 
-/// Does all that can be asked in all states that a key can be in, with base version 1 or
-/// with extension 1, and compares what happens with the table; the keys are named by
-/// `run`.
+/// Runs every action in every key state and compares the outcome with the table. Uses extension 1 if
+/// `extension` is set, and the base protocol otherwise. Keys are prefixed with `run`.
 pub fn play_matrix(addr: SocketAddr, extension: bool, run: &str) {
     thread::scope(|scope| {
         for (state, row) in TABLE {
             for (action, expected) in ACTIONS.into_iter().zip(row) {
-                // Only the extension has a cancel.
+                // Cancel requires extension 1.
                 if action != Action::Cancel || extension {
                     thread::Builder::new()
                         .name(format!("{state:?} x {action:?} = {expected}"))
                         .spawn_scoped(scope, move || {
-                            let mut scene = Scene::new(addr, extension, state, action, run);
-                            scene.act(action);
-                            scene.check(action, expected);
+                            let mut scenario = Scenario::new(addr, extension, state, action, run);
+                            scenario.act(action);
+                            scenario.check(action, expected);
                         })
                         .expect("a thread");
                 }

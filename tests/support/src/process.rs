@@ -1,28 +1,28 @@
-//! What a running process uses, as the system sees it.
+//! Resource usage of a process, read from `/proc`.
 
 use std::fs;
 
 use rustix::process::Pid;
 
-/// What a process uses.
+/// The resource usage of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     /// Resident memory, in bytes.
     pub rss: u64,
     /// Open file descriptors.
     pub descriptors: usize,
-    /// Processor time so far, in clock ticks (a hundred a second).
+    /// CPU time so far, in clock ticks of 10 ms.
     pub cpu_ticks: u64,
 }
 
 impl Usage {
-    /// What the process uses now.
+    /// Reads the current usage of a process.
     #[must_use]
     pub fn of(pid: Pid) -> Self {
-        let folder = format!("/proc/{}", pid.as_raw_pid());
+        let dir = format!("/proc/{}", pid.as_raw_pid());
         let read = |file: &str| {
-            fs::read_to_string(format!("{folder}/{file}"))
-                .unwrap_or_else(|error| panic!("{folder}/{file}: {error}"))
+            fs::read_to_string(format!("{dir}/{file}"))
+                .unwrap_or_else(|error| panic!("{dir}/{file}: {error}"))
         };
         let status = read("status");
         let rss_kib: u64 = status
@@ -31,14 +31,15 @@ impl Usage {
             .and_then(|value| value.trim().strip_suffix(" kB"))
             .map_or(0, |value| value.parse().expect("a number of KiB"));
         let stat = read("stat");
-        // The name in parentheses may hold anything; utime and stime are the 12th and 13th field after it.
+        // The name in parentheses can contain any character. utime and stime are fields 12 and 13 after
+        // it.
         let (_, after_name) = stat.rsplit_once(") ").expect("a process name");
         let ticks = after_name
             .split(' ')
             .skip(11)
             .take(2)
             .map(|field| field.parse::<u64>().expect("a number of ticks"));
-        let descriptors = fs::read_dir(format!("{folder}/fd")).expect("its descriptors").count();
+        let descriptors = fs::read_dir(format!("{dir}/fd")).expect("list the open descriptors").count();
         Self { rss: rss_kib * 1024, descriptors, cpu_ticks: ticks.sum() }
     }
 }

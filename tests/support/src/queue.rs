@@ -1,20 +1,20 @@
-//! Looking at a queue, with extension 1.
+//! Queue inspection, using extension 1.
 
 use crate::{PATIENCE, Raw, Reply, wait_until, wire};
 
-/// The place of an owner in the queue of a key, and the length of that queue.
+/// Returns the queue position of `owner` and the length of the queue.
 #[track_caller]
 pub fn place(raw: &mut Raw, key: &str, owner: u64) -> (u32, u32) {
     raw.send(wire::place(key, owner));
     match raw.read() {
-        Reply::Place { owner: told, place, waiters, key: of } if told == owner && of == key.as_bytes() => {
+        Reply::Place { owner: id, place, waiters, key: of } if id == owner && of == key.as_bytes() => {
             (place, waiters)
         }
-        other => panic!("{other:?} instead of a place"),
+        other => panic!("expected a queue position, got {other:?}"),
     }
 }
 
-/// Waits until so many wait for the key.
+/// Waits until the key has exactly `waiters` waiters.
 #[track_caller]
 pub fn wait_for_queue(raw: &mut Raw, key: &str, waiters: usize) {
     wait_until(&format!("{waiters} waiters of {key}"), PATIENCE, || {

@@ -1,4 +1,4 @@
-//! A blocking client that sends exactly the bytes it is told to.
+//! A blocking client that sends arbitrary bytes.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -12,24 +12,23 @@ use ticketing_protocol::handshake::{Greeting, digest};
 use crate::stream::Stream;
 use crate::{PATIENCE, Reply, wire};
 
-/// How a connection ended.
+/// How a connection was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// In order: everything that the server sent was read.
+    /// Gracefully: everything that the server sent was read.
     Eof,
-    /// Torn down by a reset, or under TLS without a goodbye: bytes may have been lost on the way.
+    /// By a reset, or without TLS `close_notify`. Data may have been lost.
     Cut,
 }
 
-/// One connection to a server. It does nothing by itself: no keep-alive, no retry.
+/// One connection to a server, without automatic keep-alives or retries.
 ///
-/// Empty frames of the server are skipped, and counted in [`Raw::keep_alives`].
-/// A call that waits does so for [`PATIENCE`] unless it takes a time; a call that
-/// is told of something unexpected panics.
+/// Empty frames from the server are skipped and counted in [`Raw::keep_alives`]. Blocking calls time out
+/// after [`PATIENCE`] unless they take a timeout, and panic on an unexpected response.
 #[derive(Debug)]
 pub struct Raw {
     stream: Stream,
-    /// Received, from `used` on not yet looked at.
+    /// The receive buffer. Bytes from `used` onwards have not been parsed.
     received: Vec<u8>,
     used: usize,
     greeting: String,
@@ -38,17 +37,17 @@ pub struct Raw {
 }
 
 impl Raw {
-    /// A TCP connection on which nothing has been said yet.
+    /// Opens a TCP connection without performing the handshake.
     #[must_use]
     #[track_caller]
     pub fn connect(addr: SocketAddr) -> Self {
-        Self::try_connect(addr).unwrap_or_else(|error| panic!("no connection to {addr}: {error}"))
+        Self::try_connect(addr).unwrap_or_else(|error| panic!("cannot connect to {addr}: {error}"))
     }
 
-    /// A TCP connection on which nothing has been said yet.
+    /// Opens a TCP connection without performing the handshake.
     ///
     /// # Errors
-    /// Those of the system.
+    /// If the connection cannot be established.
     pub fn try_connect(addr: SocketAddr) -> io::Result<Self> {
         let tcp = TcpStream::connect_timeout(&addr, PATIENCE)?;
         tcp.set_nodelay(true)?;
@@ -56,7 +55,7 @@ impl Raw {
         Ok(Self::over(Stream::Plain(tcp)))
     }
 
-    /// A TLS connection; the TLS handshake happens with the first byte.
+    /// Opens a TLS connection. The TLS handshake happens on the first read or write.
     #[must_use]
     #[track_caller]
     pub fn connect_tls(addr: SocketAddr, host: &str, config: Arc<ClientConfig>) -> Self {
@@ -71,39 +70,40 @@ impl Raw {
         Self { stream, received: Vec::new(), used: 0, greeting: String::new(), keep_alives: 0, closed: None }
     }
 
-    /// An open session of base version 1, with the empty secret.
+    /// Opens a base protocol session with the empty secret.
     #[must_use]
     #[track_caller]
     pub fn open(addr: SocketAddr) -> Self {
         Self::open_with(addr, b"", false)
     }
 
-    /// An open session with extension 1, with the empty secret.
+    /// Opens a session with extension 1 and the empty secret.
     #[must_use]
     #[track_caller]
     pub fn open_extended(addr: SocketAddr) -> Self {
         Self::open_with(addr, b"", true)
     }
 
-    /// An open session whose places outlive it: with extensions 1 and 2, and the empty secret.
+    /// Opens a session with extensions 1 and 2 and the empty secret. Its queue positions survive a
+    /// disconnect.
     #[must_use]
     #[track_caller]
     pub fn open_keeping_places(addr: SocketAddr) -> Self {
         let mut raw = Self::connect(addr);
-        raw.greet_with(b"", ";ext=1;ext=2").unwrap_or_else(|said| panic!("{said:?} instead of a session"));
+        raw.greet_with(b"", ";ext=1;ext=2").unwrap_or_else(|reply| panic!("handshake failed: {reply:?}"));
         raw
     }
 
-    /// An open session that can renew leases: with extensions 1 and 3, and the empty secret.
+    /// Opens a session with extensions 1 and 3 and the empty secret. It can renew leases.
     #[must_use]
     #[track_caller]
     pub fn open_renewing(addr: SocketAddr) -> Self {
         let mut raw = Self::connect(addr);
-        raw.greet_with(b"", ";ext=1;ext=3").unwrap_or_else(|said| panic!("{said:?} instead of a session"));
+        raw.greet_with(b"", ";ext=1;ext=3").unwrap_or_else(|reply| panic!("handshake failed: {reply:?}"));
         raw
     }
 
-    /// An open session.
+    /// Opens a session, with extension 1 if `extension` is set.
     #[must_use]
     #[track_caller]
     pub fn open_with(addr: SocketAddr, secret: &[u8], extension: bool) -> Self {
@@ -112,8 +112,7 @@ impl Raw {
         raw
     }
 
-    /// An open session of base version 1, with the empty secret, or `None`: the server did
-    /// not let us in, for whatever reason.
+    /// Like [`Self::open`], but returns `None` if the connection or the handshake fails.
     #[must_use]
     pub fn try_open(addr: SocketAddr) -> Option<Self> {
         let mut raw = Self::try_connect(addr).ok()?;
@@ -124,22 +123,22 @@ impl Raw {
         matches!(raw.read_within(PATIENCE)?, Reply::Leader(_)).then_some(raw)
     }
 
-    /// The whole handshake; returns the leader's address of the first frame.
+    /// Performs the handshake and returns the leader address from the first frame.
     #[track_caller]
     pub fn handshake(&mut self, secret: &[u8], extension: bool) -> String {
-        self.greet(secret, extension).unwrap_or_else(|said| panic!("{said:?} instead of a session"))
+        self.greet(secret, extension).unwrap_or_else(|reply| panic!("handshake failed: {reply:?}"))
     }
 
-    /// The whole handshake; returns the leader's address of the first frame.
+    /// Performs the handshake and returns the leader address from the first frame.
     ///
     /// # Errors
-    /// What the server says instead of its greeting or of that frame.
+    /// What the server sent in place of the greeting or the leader frame.
     #[track_caller]
     pub fn greet(&mut self, secret: &[u8], extension: bool) -> Result<String, String> {
         self.greet_with(secret, if extension { ";ext=1" } else { "" })
     }
 
-    /// `fields`: what the client wants beside its proof.
+    /// `fields` is appended to the digest to request extensions.
     fn greet_with(&mut self, secret: &[u8], fields: &str) -> Result<String, String> {
         let line = self.read_line();
         let Ok(greeting) = Greeting::parse(line.as_bytes()) else { return Err(line) };
@@ -152,7 +151,7 @@ impl Raw {
         }
     }
 
-    /// Reads the greeting line; returns its nonce.
+    /// Reads the greeting and returns its nonce.
     #[track_caller]
     pub fn read_greeting(&mut self) -> String {
         let line = self.read_line();
@@ -162,19 +161,19 @@ impl Raw {
         nonce
     }
 
-    /// The greeting line, without its LF; empty before it was read.
+    /// The greeting without its LF. Empty until the greeting has been read.
     #[must_use]
     pub fn greeting(&self) -> &str {
         &self.greeting
     }
 
-    /// How many empty frames of the server were skipped.
+    /// The number of empty frames skipped so far.
     #[must_use]
     pub const fn keep_alives(&self) -> u64 {
         self.keep_alives
     }
 
-    /// The socket below, to set its options or to write from another thread.
+    /// The underlying socket, for setting options or writing from another thread.
     #[must_use]
     pub const fn tcp(&self) -> &TcpStream {
         self.stream.tcp()
@@ -189,14 +188,14 @@ impl Raw {
     /// Sends bytes.
     ///
     /// # Errors
-    /// If the connection does not take them.
+    /// If the write fails.
     pub fn try_send(&mut self, bytes: impl AsRef<[u8]>) -> io::Result<()> {
         self.stream.write_all(bytes.as_ref())?;
         self.stream.flush()
     }
 
-    /// Sends bytes in pieces of `size`, with a pause between them so that each
-    /// is likely to be read on its own.
+    /// Sends bytes in chunks of `size`, pausing between them so that the server is likely to read each
+    /// separately.
     #[track_caller]
     pub fn send_in_pieces(&mut self, bytes: impl AsRef<[u8]>, size: usize, pause: Duration) {
         for (index, piece) in bytes.as_ref().chunks(size).enumerate() {
@@ -219,46 +218,46 @@ impl Raw {
         self.send(wire::release(key, token));
     }
 
-    /// Acquires a key that is free; returns its token.
+    /// Acquires a free key and returns the token.
     #[track_caller]
     pub fn take(&mut self, key: impl AsRef<[u8]>, owner: u64, lease_secs: u8) -> u64 {
         self.acquire(key.as_ref(), owner, 0, lease_secs);
         self.expect_granted(key, owner)
     }
 
-    /// Releases a lock.
+    /// Releases a lock and waits for the acknowledgement.
     ///
     /// # Panics
-    /// If it is not held under this token.
+    /// If the lock is not held with this token.
     #[track_caller]
     pub fn give_back(&mut self, key: impl AsRef<[u8]>, token: u64) {
         self.release(key.as_ref(), token);
         self.expect(&Reply::released(token, key));
     }
 
-    /// Acquires a key that is free, and releases it.
+    /// Acquires a free key and releases it.
     ///
     /// # Panics
-    /// If the server does not do it at once.
+    /// If the key is held or the server rejects a request.
     #[track_caller]
     pub fn take_turn(&mut self, key: impl AsRef<[u8]>) {
         let token = self.take(key.as_ref(), 1, 60);
         self.give_back(key, token);
     }
 
-    /// Says that nothing more will be sent.
+    /// Shuts down the write side of the connection.
     #[track_caller]
     pub fn half_close(&mut self) {
         self.stream.half_close().unwrap_or_else(|error| panic!("cannot half-close: {error}"));
     }
 
-    /// Ends the connection with a reset.
+    /// Closes the connection with a TCP reset.
     #[track_caller]
     pub fn reset(self) {
         rustix::net::sockopt::set_socket_linger(self.tcp(), Some(Duration::ZERO)).expect("a socket option");
     }
 
-    /// The next frame.
+    /// Reads the next frame.
     #[track_caller]
     pub fn read(&mut self) -> Reply {
         match self.read_within(PATIENCE) {
@@ -267,11 +266,11 @@ impl Raw {
         }
     }
 
-    /// The next frame, or `None`: none came in that time, or the connection
-    /// ended ([`Raw::closed`] says which).
+    /// Reads the next frame. Returns `None` on timeout or if the connection is closed; [`Raw::closed`]
+    /// distinguishes the two.
     #[track_caller]
-    pub fn read_within(&mut self, patience: Duration) -> Option<Reply> {
-        let deadline = Instant::now() + patience;
+    pub fn read_within(&mut self, timeout: Duration) -> Option<Reply> {
+        let deadline = Instant::now() + timeout;
         loop {
             while self.received.get(self.used) == Some(&b'\n') {
                 self.used += 1;
@@ -287,73 +286,73 @@ impl Raw {
         }
     }
 
-    /// How the connection ended, if it has.
+    /// How the connection was closed, or `None` if it is open.
     #[must_use]
     pub const fn closed(&self) -> Option<Closed> {
         self.closed
     }
 
-    /// The next frame must be this one.
+    /// Asserts that the next frame is `expected`.
     #[track_caller]
     pub fn expect(&mut self, expected: &Reply) {
         let reply = self.read();
         assert_eq!(&reply, expected);
     }
 
-    /// The next frame must be a grant of base version 1; returns its token.
+    /// Asserts that the next frame is a base protocol grant, and returns its token.
     #[track_caller]
     pub fn expect_granted(&mut self, key: impl AsRef<[u8]>, owner: u64) -> u64 {
         match self.read() {
-            Reply::Granted { token, owner: told, key: of } if told == owner && of == key.as_ref() => token,
+            Reply::Granted { token, owner: id, key: of } if id == owner && of == key.as_ref() => token,
             other => {
-                panic!("{other:?} instead of a grant of {} to owner {owner}", key.as_ref().escape_ascii())
+                panic!("expected a grant of {} to owner {owner}, got {other:?}", key.as_ref().escape_ascii())
             }
         }
     }
 
-    /// The next frame must be a grant of extension 1; returns its token and its end in milliseconds.
+    /// Asserts that the next frame is an extension 1 grant, and returns its token and `ends_ms`.
     #[track_caller]
     pub fn expect_granted_until(&mut self, key: impl AsRef<[u8]>, owner: u64) -> (u64, u32) {
         match self.read() {
-            Reply::GrantedUntil { token, owner: told, ends_ms, key: of }
-                if told == owner && of == key.as_ref() =>
+            Reply::GrantedUntil { token, owner: id, ends_ms, key: of }
+                if id == owner && of == key.as_ref() =>
             {
                 (token, ends_ms)
             }
             other => {
-                panic!("{other:?} instead of a grant of {} to owner {owner}", key.as_ref().escape_ascii())
+                panic!("expected a grant of {} to owner {owner}, got {other:?}", key.as_ref().escape_ascii())
             }
         }
     }
 
-    /// The next thing must be `E` with this reason, and then an end in order.
+    /// Asserts that the next frame is `E` with this reason, followed by a graceful close.
     #[track_caller]
     pub fn expect_error(&mut self, reason: &str) {
         self.expect(&Reply::error(reason));
         assert_eq!(self.expect_closed(), Closed::Eof, "after E {reason}");
     }
 
-    /// The connection must end now, without another frame.
+    /// Asserts that the connection closes without another frame.
     #[track_caller]
     pub fn expect_closed(&mut self) -> Closed {
         if let Some(reply) = self.read_within(PATIENCE) {
-            panic!("{reply:?} instead of the end of the connection");
+            panic!("expected the connection to close, got {reply:?}");
         }
         let rest = self.received[self.used..].escape_ascii().to_string();
-        assert_eq!(rest, "", "a frame was cut off");
+        assert_eq!(rest, "", "the last frame is truncated");
         self.closed.unwrap_or_else(|| panic!("still open after {PATIENCE:?}"))
     }
 
-    /// For that long nothing but keep-alives may come, and the connection must stay open.
+    /// Asserts that the connection stays open and delivers only keep-alives for `time`.
     #[track_caller]
     pub fn expect_silence(&mut self, time: Duration) {
         if let Some(reply) = self.read_within(time) {
-            panic!("{reply:?} instead of silence");
+            panic!("expected no frame, got {reply:?}");
         }
-        assert_eq!(self.closed, None, "the connection ended");
+        assert_eq!(self.closed, None, "the connection was closed");
     }
 
-    /// Everything that comes before the connection ends.
+    /// Reads all frames until the connection closes.
     #[track_caller]
     pub fn read_to_end(&mut self) -> Vec<Reply> {
         let mut replies = Vec::new();
@@ -369,7 +368,7 @@ impl Raw {
     pub fn read_line(&mut self) -> String {
         self.try_read_line().unwrap_or_else(|| {
             let rest = self.received[self.used..].escape_ascii();
-            panic!("no line; closed: {:?}, came: {rest}", self.closed)
+            panic!("no handshake line; closed: {:?}, received: {rest}", self.closed)
         })
     }
 
@@ -388,7 +387,7 @@ impl Raw {
         }
     }
 
-    /// Waits for more bytes; `false`: none will come before the deadline.
+    /// Reads more bytes. Returns `false` at the deadline or if the connection is closed.
     #[track_caller]
     fn receive(&mut self, deadline: Instant) -> bool {
         if self.closed.is_some() {

@@ -1,4 +1,4 @@
-//! A real server process.
+//! Starts and controls a server process.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Identity, PATIENCE, Usage, binary, free_addr, wait_until};
 
-/// How a server is to be started; each start makes a new process.
+/// The configuration of a server. Each start spawns a new process.
 #[must_use]
 #[derive(Clone, Debug, Default)]
 pub struct ServerBuilder {
@@ -40,13 +40,13 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets a variable of the environment.
+    /// Sets an environment variable.
     pub fn env(mut self, name: impl AsRef<OsStr>, value: impl AsRef<OsStr>) -> Self {
         self.env.push((name.as_ref().to_owned(), value.as_ref().to_owned()));
         self
     }
 
-    /// The client address; by default one of [`free_addr`].
+    /// Sets the client address. The default comes from [`free_addr`].
     pub const fn listen(mut self, addr: SocketAddr) -> Self {
         self.listen = Some(addr);
         self
@@ -57,69 +57,68 @@ impl ServerBuilder {
         self.env("TICKETING_CLIENT_SECRET", secret)
     }
 
-    /// Keeps its state in this folder.
-    pub fn data_dir(self, folder: &Path) -> Self {
-        self.arg("--data-dir").arg(folder)
+    /// Sets the data directory.
+    pub fn data_dir(self, dir: &Path) -> Self {
+        self.arg("--data-dir").arg(dir)
     }
 
-    /// Speaks TLS with this certificate.
+    /// Enables TLS with this certificate.
     pub fn tls(self, identity: &Identity) -> Self {
         self.arg("--tls-cert").arg(&identity.certificate).arg("--tls-key").arg(&identity.key)
     }
 
-    /// Serves the admin pages too, on a free port.
+    /// Enables the admin API on a free port.
     pub const fn admin(mut self) -> Self {
         self.admin = true;
         self
     }
 
-    /// Limits the number of its open files.
+    /// Limits the number of open files.
     pub const fn open_files(mut self, limit: u32) -> Self {
         self.open_files = Some(limit);
         self
     }
 
-    /// Limits the size of its files.
+    /// Limits the file size, in KiB.
     pub const fn file_kib(mut self, limit: u32) -> Self {
         self.file_kib = Some(limit);
         self
     }
 
-    /// Runs it in this network namespace; it takes root. The admin pages can then be
-    /// fetched only by a thread that is in there too.
+    /// Runs the server in a network namespace, which requires root. Only threads in that namespace can
+    /// reach the admin API.
     pub fn netns(mut self, name: &str) -> Self {
         self.netns = Some(name.to_owned());
         self
     }
 
-    /// Runs it under another program, which must leave it the process id that it itself
-    /// was started with.
+    /// Runs the server under a wrapper command, which must preserve the process ID.
     pub fn under(mut self, words: &[&str]) -> Self {
         self.under = words.iter().map(OsString::from).collect();
         self
     }
 
-    /// Runs this program, a server of another release; `None`: the one of this workspace.
+    /// Runs the server of another release. `None` selects this workspace's server.
     pub fn program(mut self, path: Option<PathBuf>) -> Self {
         self.program = path;
         self
     }
 
-    /// Starts it and waits until it listens.
+    /// Starts the server and waits until it is listening.
     #[must_use]
     #[track_caller]
     pub fn start(&self) -> Server {
         self.try_start().unwrap_or_else(|(status, log)| panic!("the server did not start ({status}):\n{log}"))
     }
 
-    /// Starts it and waits until it listens.
+    /// Starts the server and waits until it is listening.
     ///
     /// # Errors
-    /// Its exit status and its log, if it ends before it listens.
+    /// The exit status and the log, if the server exits first.
     pub fn try_start(&self) -> Result<Server, (ExitStatus, String)> {
-        let mut child = self.command().spawn().expect("a server process");
+        let mut child = self.command().spawn().expect("spawn the server");
         let log = Log::default();
-        log.collect(child.stderr.take().expect("its log"));
+        log.collect(child.stderr.take().expect("a piped stderr"));
         let mut server = Server { child, log, client: ([0, 0, 0, 0], 0).into(), admin: None };
         let start = Instant::now();
         loop {
@@ -128,22 +127,22 @@ impl ServerBuilder {
                 return Ok(server);
             }
             if let Some(status) = server.child.try_wait().expect("the state of the server process") {
-                wait_until("the end of the log", PATIENCE, || server.log.has_ended());
+                wait_until("EOF on the server log", PATIENCE, || server.log.has_ended());
                 return Err((status, server.log()));
             }
-            assert!(start.elapsed() < PATIENCE, "the server does not listen:\n{}", server.log());
+            assert!(start.elapsed() < PATIENCE, "the server is not listening:\n{}", server.log());
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
     fn command(&self) -> Command {
         let path = self.program.clone().unwrap_or_else(|| binary("ticketing-server", "ticketing-server"));
-        // Each of these becomes the server, so the process id stays.
+        // Each wrapper execs the next, so the process ID is preserved.
         let mut words: Vec<OsString> = Vec::new();
         if let Some(netns) = &self.netns {
             words.extend(["ip", "netns", "exec", netns].map(OsString::from));
         }
-        // The shell counts files in blocks of 512 bytes.
+        // The shell measures file sizes in 512-byte blocks.
         let limits = [("-n", self.open_files), ("-f", self.file_kib.map(|kib| kib * 2))];
         for (option, limit) in limits.into_iter().filter_map(|(option, limit)| Some((option, limit?))) {
             let script = format!("ulimit {option} {limit}; exec \"$0\" \"$@\"");
@@ -158,7 +157,7 @@ impl ServerBuilder {
             command.args(["--admin", "127.0.0.1:0"]);
         }
         command.args(&self.args);
-        // What the caller's shell has set is no part of a test.
+        // Do not inherit settings from the caller's environment.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETING_"))
         {
@@ -170,7 +169,7 @@ impl ServerBuilder {
     }
 }
 
-/// The addresses in the log line, text or JSON, that says where the server listens.
+/// Parses the client and admin addresses from the `listening` log line, in text or JSON format.
 fn listening(line: &str) -> Option<(SocketAddr, Option<SocketAddr>)> {
     let fields = line.contains("listening").then_some(line)?;
     let field = |name: &str| {
@@ -182,7 +181,7 @@ fn listening(line: &str) -> Option<(SocketAddr, Option<SocketAddr>)> {
     Some((field("client")?, field("admin")))
 }
 
-/// A running server; killed when dropped.
+/// A running server, which is killed on drop.
 #[derive(Debug)]
 pub struct Server {
     child: Child,
@@ -199,45 +198,45 @@ impl Server {
         Self::builder().args(args).start()
     }
 
-    /// For everything that [`Server::start`] does not say.
+    /// A builder, for options that [`Server::start`] does not cover.
     pub fn builder() -> ServerBuilder {
         ServerBuilder::default()
     }
 
-    /// Where it serves clients.
+    /// The client address.
     #[must_use]
     pub const fn addr(&self) -> SocketAddr {
         self.client
     }
 
-    /// Where it serves the admin pages.
+    /// The admin address.
     ///
     /// # Panics
-    /// If it was started without.
+    /// If the admin API is not enabled.
     #[must_use]
     pub fn admin_addr(&self) -> SocketAddr {
-        self.admin.expect("a server with admin pages")
+        self.admin.expect("the admin API is enabled")
     }
 
-    /// Its process id.
+    /// The process ID.
     #[must_use]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 
-    /// What it uses now.
+    /// The current resource usage.
     #[must_use]
     pub fn usage(&self) -> Usage {
         Usage::of(self.pid())
     }
 
-    /// Its log so far.
+    /// The log so far.
     #[must_use]
     pub fn log(&self) -> String {
         self.log.lines().join("\n")
     }
 
-    /// Waits until a line of its log contains this text.
+    /// Waits until a log line contains `text`.
     #[track_caller]
     pub fn wait_log(&self, text: &str) {
         let start = Instant::now();
@@ -247,67 +246,67 @@ impl Server {
         }
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the server.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("a running server");
     }
 
-    /// Waits until it has ended by itself, and all of its log is read.
+    /// Waits until the server has exited and its whole log has been read.
     #[track_caller]
     pub fn wait_exit(&mut self) -> ExitStatus {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().expect("the state of the server process") {
-                wait_until("the end of the log", PATIENCE, || self.log.has_ended());
+                wait_until("EOF on the server log", PATIENCE, || self.log.has_ended());
                 return status;
             }
-            assert!(start.elapsed() < PATIENCE, "the server does not end:\n{}", self.log());
+            assert!(start.elapsed() < PATIENCE, "the server did not exit:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Whether it still runs.
+    /// Whether the server is still running.
     #[must_use]
     pub fn is_running(&mut self) -> bool {
         self.exit_status().is_none()
     }
 
-    /// How it has ended; `None`: it still runs.
+    /// The exit status, or `None` if the server is still running.
     #[must_use]
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("the state of the server process")
     }
 
-    /// Kills it, without a warning.
+    /// Kills the server with SIGKILL.
     pub fn kill(mut self) {
-        self.child.kill().expect("a process of ours");
-        self.child.wait().expect("a process of ours");
+        self.child.kill().expect("kill the server");
+        self.child.wait().expect("reap the server");
     }
 
-    /// Fetches an admin page; returns the HTTP status and the body.
+    /// Sends a GET request to the admin API and returns the HTTP status and the body.
     #[must_use]
     #[track_caller]
     pub fn admin_get(&self, path: &str) -> (u16, String) {
-        self.try_admin_get(path, PATIENCE).expect("an answer")
+        self.try_admin_get(path, PATIENCE).expect("an admin response")
     }
 
-    /// Fetches an admin page; returns the HTTP status and the body.
+    /// Sends a GET request to the admin API and returns the HTTP status and the body.
     ///
     /// # Errors
-    /// Those of the system, if there is no answer within `patience`.
-    pub fn try_admin_get(&self, path: &str, patience: Duration) -> io::Result<(u16, String)> {
-        let mut tcp = TcpStream::connect_timeout(&self.admin_addr(), patience)?;
-        tcp.set_read_timeout(Some(patience))?;
+    /// If the request fails or times out.
+    pub fn try_admin_get(&self, path: &str, timeout: Duration) -> io::Result<(u16, String)> {
+        let mut tcp = TcpStream::connect_timeout(&self.admin_addr(), timeout)?;
+        tcp.set_read_timeout(Some(timeout))?;
         write!(tcp, "GET {path} HTTP/1.0\r\n\r\n")?;
-        let mut answer = String::new();
-        tcp.read_to_string(&mut answer)?;
-        let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+        let mut response = String::new();
+        tcp.read_to_string(&mut response)?;
+        let (head, body) = response.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         Ok((status.expect("an HTTP status"), body.to_owned()))
     }
 
-    /// The value of a metric, summed over its labels; `None`: there is no such metric.
+    /// The value of a metric, summed over its labels. `None` if the metric is absent.
     #[must_use]
     #[track_caller]
     pub fn metric(&self, name: &str) -> Option<f64> {
@@ -315,7 +314,8 @@ impl Server {
     }
 }
 
-/// The value of a metric on such a page, summed over its labels; `None`: it is not there.
+/// The value of a metric in a `/metrics` response, summed over its labels. `None` if the metric is
+/// absent.
 #[must_use]
 pub fn metric(page: &str, name: &str) -> Option<f64> {
     let samples = page.lines().filter_map(|line| {
@@ -327,19 +327,19 @@ pub fn metric(page: &str, name: &str) -> Option<f64> {
 }
 
 impl Drop for Server {
-    #[allow(clippy::print_stderr)] // The test harness shows it with a failed test.
+    #[allow(clippy::print_stderr)] // The test runner shows this output for a failed test.
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The server may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("log of the server:\n{}", self.log());
+            eprintln!("server log:\n{}", self.log());
         }
     }
 }
 
-/// The lines that a process wrote so far, read on a thread of its own so that
-/// a full pipe never stops the process.
+/// The log lines of a process. A dedicated thread reads them, so that a full pipe never blocks the
+/// process.
 #[derive(Clone, Debug, Default)]
 struct Log(Arc<Mutex<(Vec<String>, bool)>>);
 

@@ -1,4 +1,4 @@
-//! A TCP connection, plain or under TLS.
+//! A TCP connection, with or without TLS.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -19,7 +19,7 @@ impl Stream {
         }
     }
 
-    /// Says that nothing more will be sent; what comes can still be read.
+    /// Shuts down the write side. The read side stays open.
     pub(crate) fn half_close(&mut self) -> io::Result<()> {
         if let Self::Tls(tls) = self {
             tls.conn.send_close_notify();

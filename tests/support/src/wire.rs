@@ -1,8 +1,8 @@
-//! The bytes of version 1, written from the protocol's text alone.
+//! A codec for protocol version 1, written from the specification and independent of the product's codec.
 
 use std::fmt;
 
-/// `A`: acquire. `key` may be anything, also what the contract forbids.
+/// `A`: acquire. `key` is not validated.
 #[must_use]
 pub fn acquire(key: impl AsRef<[u8]>, owner: u64, wait_secs: u8, lease_secs: u8) -> Vec<u8> {
     let mut bytes = vec![b'A', wait_secs, lease_secs];
@@ -22,7 +22,7 @@ pub fn cancel(key: impl AsRef<[u8]>, owner: u64) -> Vec<u8> {
     with_number(b'C', owner, key)
 }
 
-/// `P`: place (extension 1).
+/// `P`: query the queue position (extension 1).
 #[must_use]
 pub fn place(key: impl AsRef<[u8]>, owner: u64) -> Vec<u8> {
     with_number(b'P', owner, key)
@@ -34,7 +34,7 @@ pub fn verify(key: impl AsRef<[u8]>, owner: u64) -> Vec<u8> {
     with_number(b'V', owner, key)
 }
 
-/// `W`: go on waiting on this connection (extension 2).
+/// `W`: reattach a waiter to this connection (extension 2).
 #[must_use]
 pub fn attach(key: impl AsRef<[u8]>, owner: u64, lease_secs: u8) -> Vec<u8> {
     let mut bytes = vec![b'W', lease_secs];
@@ -42,7 +42,7 @@ pub fn attach(key: impl AsRef<[u8]>, owner: u64, lease_secs: u8) -> Vec<u8> {
     finish(bytes, key)
 }
 
-/// `K`: hold the lock for longer (extension 3).
+/// `K`: renew a lease (extension 3).
 #[must_use]
 pub fn renew(key: impl AsRef<[u8]>, token: u64, lease_secs: u8) -> Vec<u8> {
     let mut bytes = vec![b'K', lease_secs];
@@ -62,7 +62,7 @@ fn finish(mut bytes: Vec<u8>, key: impl AsRef<[u8]>) -> Vec<u8> {
     bytes
 }
 
-/// One frame of the server, with the fields that `docs/protocol.md` draws.
+/// A server frame, with the fields specified in `docs/protocol.md`.
 #[allow(missing_docs)]
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Reply {
@@ -72,7 +72,7 @@ pub enum Reply {
     GrantedUntil {
         token: u64,
         owner: u64,
-        /// From the receipt of the acquire to the end of its lease; 0: unknown.
+        /// Time from the receipt of the acquire to the lease expiry, or 0 if unknown.
         ends_ms: u32,
         key: Vec<u8>,
     },
@@ -89,18 +89,18 @@ pub enum Reply {
         owner: u64,
         /// 1 is the head of the queue; 0: not queued.
         place: u32,
-        /// How many wait for the key.
+        /// The length of the queue.
         waiters: u32,
         key: Vec<u8>,
     },
-    /// `W` (extension 2): ask the leader.
+    /// `W` (extension 2): reattach at the leader.
     Elsewhere { owner: u64, key: Vec<u8> },
-    /// `U` (extension 2): neither waits nor holds.
+    /// `U` (extension 2): the owner is neither a waiter nor the holder.
     Unknown { owner: u64, key: Vec<u8> },
     /// `K` (extension 3).
     Renewed {
         token: u64,
-        /// From the receipt of the request to the new end; 0: the old one stands.
+        /// Time from the receipt of the request to the new expiry, or 0 if the expiry is unchanged.
         ends_ms: u32,
         key: Vec<u8>,
     },
@@ -167,10 +167,11 @@ impl Reply {
         Self::Error(reason.to_owned())
     }
 
-    /// The frame at the start of `bytes` and its length with LF; `None`: not complete yet.
+    /// Parses the first frame of `bytes` and returns it with its length, including the LF. Returns `None`
+    /// if the frame is incomplete.
     ///
     /// # Panics
-    /// If the server broke the contract: an unknown op, an oversized frame, a text that is no text.
+    /// If the server violated the protocol with an unknown opcode, an oversized frame or invalid UTF-8.
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<(Self, usize)> {
         let header: usize = match bytes.first()? {
@@ -191,7 +192,7 @@ impl Reply {
         let key = after_header[..text].to_vec();
         let u64_at = |at: usize| u64::from_be_bytes(bytes[1 + at..9 + at].try_into().expect("8 bytes"));
         let u32_at = |at: usize| u32::from_be_bytes(bytes[1 + at..5 + at].try_into().expect("4 bytes"));
-        let string = |text: Vec<u8>| String::from_utf8(text).expect("the server's texts are UTF-8");
+        let string = |text: Vec<u8>| String::from_utf8(text).expect("UTF-8 text from the server");
         let reply = match bytes[0] {
             b'A' => Self::Granted { token: u64_at(0), owner: u64_at(8), key },
             b'G' => Self::GrantedUntil { token: u64_at(0), owner: u64_at(8), ends_ms: u32_at(16), key },
@@ -208,13 +209,14 @@ impl Reply {
             _ => Self::Error(string(key)),
         };
         if let Self::Error(reason) = &reply {
-            let legal = !reason.is_empty() && reason.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
-            assert!(legal, "the server sent an illegal reason: {reason:?}");
+            let is_valid =
+                !reason.is_empty() && reason.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+            assert!(is_valid, "the server sent an invalid reason: {reason:?}");
         }
         Some((reply, used))
     }
 
-    /// The key that the frame is about.
+    /// The key that the frame refers to.
     #[must_use]
     pub fn key(&self) -> Option<&[u8]> {
         match self {
@@ -263,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_may_hold_line_feeds() {
+    fn a_header_may_contain_line_feeds() {
         let mut bytes = vec![b'A'];
         bytes.extend_from_slice(&[0x0a; 16]);
         bytes.extend_from_slice(b"key\n");
@@ -276,13 +278,13 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "oversized")]
-    fn an_oversized_frame_is_a_failure() {
+    fn an_oversized_frame_panics() {
         let _ = Reply::parse(&[b'E'; 193]);
     }
 
     #[test]
     #[should_panic(expected = "unknown op")]
-    fn an_unknown_op_is_a_failure() {
+    fn an_unknown_op_panics() {
         let _ = Reply::parse(b"X");
     }
 }
