@@ -1,10 +1,10 @@
-//! The server under attack.
+//! Tests of a real server against misbehaving clients.
 //!
-//! The attacks are in `tests/attack`, one file a kind. Here is what several of them share:
+//! The tests are in `tests/attack`, one file per category. This library has their shared tools:
 //!
-//! * [`Recorder`]: notes what one connection sent and was told, and when, as a history
-//!   that [`ticketing_history`] can judge.
-//! * [`Load`]: many clients that do what clients do, the bad ones included.
+//! * [`Recorder`]: records one connection's requests and responses as a history for
+//!   [`ticketing_history`].
+//! * [`Load`]: a random workload of well-behaved and misbehaving clients.
 
 mod load;
 mod record;

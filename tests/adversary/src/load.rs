@@ -1,5 +1,5 @@
-//! Many clients on few keys, doing what clients do: waiting, holding, forgetting,
-//! releasing twice, cancelling, hanging up.
+//! A random workload on a few keys. Clients wait, hold, abandon locks, release twice, cancel and
+//! disconnect.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -12,35 +12,39 @@ use ticketing_test_support::{PATIENCE, Raw};
 
 use crate::record::{Recorder, now};
 
-/// What the clients do. Chances are in percent, of every turn of a client.
+/// Each client continues past [`Load::duration`] until it has had this many grants, so that a slow
+/// machine still produces a meaningful history.
+const MIN_GRANTS: u64 = 30;
+
+/// The parameters of a workload. Probabilities are in percent per iteration of a client.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Clients, each with one connection and one thread.
+    /// The number of clients, each with one connection and one thread.
     pub clients: u64,
-    /// Keys that they share.
+    /// The number of shared keys.
     pub keys: usize,
-    /// How long they ask for more.
+    /// The minimum time for which clients send new acquires.
     pub duration: Duration,
-    /// Seed of every choice; the interleaving is the machine's.
+    /// The seed for all random choices. Thread scheduling remains nondeterministic.
     pub seed: u64,
-    /// Waits to choose from, in seconds.
+    /// The acquire timeouts to choose from, in seconds.
     pub waits: &'static [u8],
-    /// Leases to choose from, in seconds.
+    /// The lease durations to choose from, in seconds.
     pub leases: &'static [u8],
-    /// Requests that one client has open at a time.
+    /// The maximum number of pending acquires per client.
     pub depth: usize,
-    /// The longest time for which a client holds a lock.
+    /// The maximum hold time.
     pub hold: Duration,
-    /// Extension 1 is on, and this is the chance of a cancel; `None`: base version 1.
+    /// The probability of a cancel, which enables extension 1. `None` selects the base protocol.
     pub cancel: Option<u32>,
-    /// Chance that a granted lock is never released.
+    /// The probability that a granted lock is never released.
     pub forget: u32,
-    /// Chance that a lock is released twice.
+    /// The probability that a lock is released twice.
     pub repeat: u32,
-    /// Chance of a release under a token that nobody holds.
+    /// The probability of a release with a token that was never issued.
     pub wrong: u32,
-    /// Chance that the client hangs up and comes back.
-    pub hang_up: u32,
+    /// The probability that the client disconnects and reconnects.
+    pub disconnect: u32,
 }
 
 impl Default for Load {
@@ -48,7 +52,7 @@ impl Default for Load {
         Self {
             clients: 12,
             keys: 5,
-            duration: Duration::from_secs(6),
+            duration: Duration::from_secs(2),
             seed: 1,
             waits: &[0, 1, 5, 30],
             leases: &[30],
@@ -58,23 +62,22 @@ impl Default for Load {
             forget: 0,
             repeat: 2,
             wrong: 2,
-            hang_up: 0,
+            disconnect: 0,
         }
     }
 }
 
 impl Load {
-    /// Lets the clients loose on a server, waits until all is answered, and
-    /// returns what they saw.
+    /// Runs the workload against a server, waits for all responses, and returns the history.
     ///
     /// # Panics
-    /// If a connection breaks that should not.
+    /// If the server closes a connection.
     #[must_use]
     pub fn run(&self, addr: SocketAddr) -> History {
         let mut history = History::default();
         thread::scope(|scope| {
             let clients: Vec<_> = (0..self.clients)
-                .map(|number| scope.spawn(move || Client::new(self, addr, number).live()))
+                .map(|number| scope.spawn(move || Client::new(self, addr, number).run()))
                 .collect();
             for client in clients {
                 let seen = client.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -87,7 +90,7 @@ impl Load {
     }
 }
 
-struct Held {
+struct HeldLock {
     key: Vec<u8>,
     token: u64,
     until: Instant,
@@ -100,11 +103,12 @@ struct Client<'a> {
     next_owner: u64,
     raw: Raw,
     recorder: Recorder,
-    /// What earlier connections saw.
+    /// The history of earlier connections.
     history: History,
-    held: Vec<Held>,
+    held: Vec<HeldLock>,
+    grants: u64,
     /// Acquires that may still be queued, for cancels.
-    asked: Vec<(Vec<u8>, u64)>,
+    pending: Vec<(Vec<u8>, u64)>,
 }
 
 impl<'a> Client<'a> {
@@ -118,32 +122,33 @@ impl<'a> Client<'a> {
             recorder: Recorder::new(),
             history: History::default(),
             held: Vec::new(),
-            asked: Vec::new(),
+            grants: 0,
+            pending: Vec::new(),
         }
     }
 
-    fn live(mut self) -> History {
+    fn run(mut self) -> History {
         let end = Instant::now() + self.load.duration;
-        while Instant::now() < end {
-            self.ask();
+        while Instant::now() < end || (self.grants < MIN_GRANTS && Instant::now() < end + PATIENCE) {
+            self.send_acquires();
             self.misbehave();
-            self.turn(Duration::from_millis(1));
+            self.poll(Duration::from_millis(1));
         }
         self.settle();
-        self.note(false);
+        self.finish_record(false);
         self.history
     }
 
-    /// Waits for every answer, and gives every lock back.
+    /// Waits for every response and releases every lock.
     fn settle(&mut self) {
         let longest = self.load.waits.iter().max().copied().unwrap_or(0);
         let deadline = Instant::now() + Duration::from_secs(longest.into()) + PATIENCE;
         while !(self.recorder.is_settled() && self.held.is_empty()) && Instant::now() < deadline {
-            self.turn(Duration::from_millis(20));
+            self.poll(Duration::from_millis(20));
         }
     }
 
-    fn ask(&mut self) {
+    fn send_acquires(&mut self) {
         let mut batch = Vec::new();
         while self.recorder.open_acquires() < self.load.depth && self.random.random_ratio(2, 3) {
             let key = format!("key-{}", self.random.random_range(0..self.load.keys)).into_bytes();
@@ -151,72 +156,74 @@ impl<'a> Client<'a> {
             let lease = self.load.leases[self.random.random_range(0..self.load.leases.len())];
             self.next_owner += 1;
             batch.extend(self.recorder.acquire(&key, self.next_owner, wait, lease));
-            self.asked.push((key, self.next_owner));
+            self.pending.push((key, self.next_owner));
         }
         self.raw.send(batch);
     }
 
     fn misbehave(&mut self) {
-        if self.load.cancel.is_some_and(|percent| self.chance(percent)) && !self.asked.is_empty() {
-            let (key, owner) = self.asked.swap_remove(self.random.random_range(0..self.asked.len()));
+        if self.load.cancel.is_some_and(|percent| self.chance(percent)) && !self.pending.is_empty() {
+            let (key, owner) = self.pending.swap_remove(self.random.random_range(0..self.pending.len()));
             let cancel = self.recorder.cancel(&key, owner);
             self.raw.send(cancel);
         }
-        self.asked.truncate(4 * self.load.depth);
+        self.pending.truncate(4 * self.load.depth);
         if self.chance(self.load.wrong) {
             let key = format!("key-{}", self.random.random_range(0..self.load.keys)).into_bytes();
-            // A token of the far future is nobody's.
+            // The server never issues a token this high.
             let release = self.recorder.release(&key, self.random.random_range(1 << 63..=u64::MAX));
             self.raw.send(release);
         }
-        if self.chance(self.load.hang_up) {
-            self.hang_up();
+        if self.chance(self.load.disconnect) {
+            self.disconnect();
         }
     }
 
-    /// One connection ends, mostly with requests open; the locks it held are kept.
-    fn hang_up(&mut self) {
+    /// Replaces the connection, usually with requests pending. Held locks stay held.
+    fn disconnect(&mut self) {
         let raw = Raw::open_with(self.addr, b"", self.load.cancel.is_some());
         let old = std::mem::replace(&mut self.raw, raw);
         if self.random.random() {
             old.reset();
         }
-        self.note(true);
-        self.asked.clear();
+        self.finish_record(true);
+        self.pending.clear();
     }
 
-    /// One connection is over, and another begins.
-    fn note(&mut self, hung_up: bool) {
-        let seen = std::mem::take(&mut self.recorder).finish(hung_up);
+    /// Moves the current connection's record into the history and starts a new record.
+    fn finish_record(&mut self, disconnected: bool) {
+        let seen = std::mem::take(&mut self.recorder).finish(disconnected);
         self.history.ops.extend(seen.ops);
         self.history.notes.extend(seen.notes);
     }
 
-    /// Releases what was held for long enough, and reads what comes within that time.
-    fn turn(&mut self, patience: Duration) {
+    /// Releases the locks that are due, and reads the responses that arrive within `timeout`.
+    fn poll(&mut self, timeout: Duration) {
         let now = Instant::now();
         let (due, kept): (Vec<_>, _) =
             std::mem::take(&mut self.held).into_iter().partition(|held| held.until <= now);
         self.held = kept;
         let mut batch = Vec::new();
-        for Held { key, token, .. } in due {
+        for HeldLock { key, token, .. } in due {
             batch.extend(self.recorder.release(&key, token));
             if self.chance(self.load.repeat) {
                 batch.extend(self.recorder.release(&key, token));
             }
         }
         self.raw.send(batch);
-        let mut patience = patience;
-        while let Some(reply) = self.raw.read_within(patience) {
-            patience = Duration::ZERO;
-            if let Some(token) = self.recorder.answer(&reply)
+        let mut timeout = timeout;
+        while let Some(reply) = self.raw.read_within(timeout) {
+            timeout = Duration::ZERO;
+            let token = self.recorder.response(&reply);
+            self.grants += u64::from(token.is_some());
+            if let Some(token) = token
                 && !self.chance(self.load.forget)
             {
                 let until = Instant::now() + self.load.hold.mul_f64(self.random.random());
-                self.held.push(Held { key: reply.key().unwrap_or_default().to_vec(), token, until });
+                self.held.push(HeldLock { key: reply.key().unwrap_or_default().to_vec(), token, until });
             }
         }
-        assert!(self.raw.closed().is_none(), "the server ended a connection");
+        assert!(self.raw.closed().is_none(), "the server closed a connection");
     }
 
     fn chance(&mut self, percent: u32) -> bool {

@@ -1,4 +1,4 @@
-//! What one connection sent and was told, and when.
+//! Records the requests and responses of one connection, with timestamps.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::LazyLock;
@@ -8,20 +8,20 @@ use std::time::Instant;
 use ticketing_history::{Call, Event, History, Nanos, Note, Op, Outcome, Returned, SECOND, Sent};
 use ticketing_test_support::{Reply, wire};
 
-/// Now, on the one clock of all recorders.
+/// The current time on the clock that all recorders share.
 pub(crate) fn now() -> Nanos {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
     SECOND + u64::try_from(START.elapsed().as_nanos()).unwrap_or(Nanos::MAX / 2)
 }
 
-/// Notes the life of one connection, and binds each answer to its request.
+/// Records one connection, and matches each response to its request.
 #[derive(Debug)]
 pub struct Recorder {
     connection: u64,
     history: History,
     open_acquires: HashMap<(Vec<u8>, u64), usize>,
-    /// Releases of one key and token are answered in their order.
+    /// Releases with the same key and token get their responses in order.
     open_releases: HashMap<(Vec<u8>, u64), VecDeque<usize>>,
 }
 
@@ -32,7 +32,7 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// A connection on which nothing was sent yet.
+    /// Creates an empty record for a new connection.
     #[must_use]
     pub fn new() -> Self {
         static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
@@ -45,7 +45,7 @@ impl Recorder {
         }
     }
 
-    fn ask(&mut self, key: &[u8], call: Call) -> usize {
+    fn invoke(&mut self, key: &[u8], call: Call) -> usize {
         let (connection, order) = (self.connection, self.history.ops.len() as u64);
         self.history.ops.push(Op {
             id: connection << 32 | order,
@@ -59,14 +59,14 @@ impl Recorder {
         self.history.ops.len() - 1
     }
 
-    /// Notes an acquire that is about to be sent; returns its bytes.
+    /// Records an acquire that is about to be sent, and returns its encoding.
     pub fn acquire(&mut self, key: &[u8], owner: u64, wait_secs: u8, lease_secs: u8) -> Vec<u8> {
-        let op = self.ask(key, Call::acquire(wait_secs, lease_secs));
+        let op = self.invoke(key, Call::acquire(wait_secs, lease_secs));
         self.open_acquires.insert((key.to_vec(), owner), op);
         wire::acquire(key, owner, wait_secs, lease_secs)
     }
 
-    /// Notes a cancel that is about to be sent; returns its bytes.
+    /// Records a cancel that is about to be sent, and returns its encoding.
     pub fn cancel(&mut self, key: &[u8], owner: u64) -> Vec<u8> {
         if let Some(&op) = self.open_acquires.get(&(key.to_vec(), owner))
             && let Call::Acquire { cancelled, .. } = &mut self.history.ops[op].call
@@ -76,17 +76,17 @@ impl Recorder {
         wire::cancel(key, owner)
     }
 
-    /// Notes a release that is about to be sent; returns its bytes.
+    /// Records a release that is about to be sent, and returns its encoding.
     pub fn release(&mut self, key: &[u8], token: u64) -> Vec<u8> {
-        let op = self.ask(key, Call::Release { token });
+        let op = self.invoke(key, Call::Release { token });
         self.open_releases.entry((key.to_vec(), token)).or_default().push_back(op);
         wire::release(key, token)
     }
 
-    /// Notes an answer that has just been read; returns the token if it is a grant.
-    pub fn answer(&mut self, reply: &Reply) -> Option<u64> {
+    /// Records a response that was just read. Returns the token if it is a grant.
+    pub fn response(&mut self, reply: &Reply) -> Option<u64> {
         let at = now();
-        let Some((op, outcome)) = self.bind(reply) else {
+        let Some((op, outcome)) = self.match_request(reply) else {
             let event = Event::Stray { text: format!("{reply:?} on connection {}", self.connection) };
             self.history.notes.push(Note { from: at, to: at, event });
             return None;
@@ -95,14 +95,14 @@ impl Recorder {
         if let Outcome::Granted { token, .. } = outcome { Some(token) } else { None }
     }
 
-    /// The request that it answers, and how.
-    fn bind(&mut self, reply: &Reply) -> Option<(usize, Outcome)> {
+    /// Finds the request that `reply` belongs to, and its outcome.
+    fn match_request(&mut self, reply: &Reply) -> Option<(usize, Outcome)> {
         let key = reply.key().unwrap_or_default().to_vec();
         match *reply {
             Reply::Granted { token, owner, .. } => {
                 let op = self.open_acquires.remove(&(key, owner))?;
                 let Call::Acquire { lease_secs, .. } = self.history.ops[op].call else { return None };
-                // One machine has one clock: nothing is lost to its drift.
+                // Client and server share a clock, so no allowance for drift is needed.
                 let ends = Some(self.history.ops[op].invoked + u64::from(lease_secs) * SECOND);
                 Some((op, Outcome::Granted { token, ends }))
             }
@@ -132,23 +132,23 @@ impl Recorder {
         }
     }
 
-    /// How many acquires are still to be answered.
+    /// The number of acquires without a response.
     #[must_use]
     pub fn open_acquires(&self) -> usize {
         self.open_acquires.len()
     }
 
-    /// Whether anything is still to be answered.
+    /// Whether every request has a response.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.open_acquires.is_empty() && self.open_releases.values().all(VecDeque::is_empty)
     }
 
-    /// The end: the connection is closed. What was not answered never will be; if the
-    /// client `hung_up`, that is its own doing.
+    /// Returns the history of the closed connection. If the client disconnected (`disconnected`), its pending
+    /// requests are recorded as indeterminate.
     #[must_use]
-    pub fn finish(mut self, hung_up: bool) -> History {
-        if hung_up {
+    pub fn finish(mut self, disconnected: bool) -> History {
+        if disconnected {
             for op in self.history.ops.iter_mut().filter(|op| op.returned.is_none()) {
                 op.returned = Some(Returned { at: now(), outcome: Outcome::Indeterminate });
             }

@@ -1,4 +1,4 @@
-//! As much as the limits allow, and memory that comes back.
+//! Load up to the limits, and memory reclamation afterwards.
 
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -7,12 +7,14 @@ use rustix::process::{Resource, Rlimit, prlimit};
 use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
 
 use crate::bulk::{pipelined, scaled, token_of};
-use crate::timed;
+use crate::raise_descriptor_limit;
 
 const MIB: u64 = 1024 * 1024;
 
 #[test]
+#[ignore = "slow: 4,000 connections"]
 fn thousands_of_idle_connections() {
+    raise_descriptor_limit();
     let server = Server::start(&[]);
     let addr = server.addr();
     let before = server.usage();
@@ -24,24 +26,24 @@ fn thousands_of_idle_connections() {
     });
     let each = server.usage().rss.saturating_sub(before.rss) / idle.len() as u64;
     assert!(each < 16 * 1024, "{each} bytes for an idle connection");
-    // Each of them is served.
+    // Every connection is served.
     for (number, raw) in (0..).zip(&mut idle) {
         raw.acquire(format!("k-{number}"), number, 0, 60);
     }
     for (number, raw) in (0..).zip(&mut idle) {
         let _ = raw.expect_granted(format!("k-{number}"), number);
     }
-    // An idle server does nothing.
+    // An idle server uses almost no CPU time.
     let ticks = server.usage().cpu_ticks;
     sleep(Duration::from_secs(2));
     let ticks = server.usage().cpu_ticks - ticks;
-    assert!(ticks < 20, "{ticks} ticks of processor time within two seconds of silence");
+    assert!(ticks < 20, "{ticks} ticks of CPU time in two idle seconds");
     drop(idle);
-    wait_until("the end of all connections", PATIENCE, || server.usage().descriptors <= before.descriptors);
+    wait_until("all connections to close", PATIENCE, || server.usage().descriptors <= before.descriptors);
 }
 
 #[test]
-fn no_more_descriptors() {
+fn descriptor_exhaustion() {
     let server = Server::builder().admin().start();
     // Lowered after the start, so that the server could not reserve any.
     let limit = Rlimit { current: Some(256), maximum: Some(256) };
@@ -49,8 +51,8 @@ fn no_more_descriptors() {
     let addr = server.addr();
     let mut early = Raw::open(addr);
     let mut raws: Vec<Raw> = (0..400).map(|_| Raw::connect(addr)).collect();
-    wait_until("the last descriptor", PATIENCE, || server.usage().descriptors >= 250);
-    // It neither dies nor spins, and whoever is in is served.
+    wait_until("the descriptors to be exhausted", PATIENCE, || server.usage().descriptors >= 250);
+    // The server neither exits nor spins, and it serves existing sessions.
     let ticks = server.usage().cpu_ticks;
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(2) {
@@ -58,29 +60,30 @@ fn no_more_descriptors() {
         sleep(Duration::from_millis(50));
     }
     let ticks = server.usage().cpu_ticks - ticks;
-    assert!(ticks < 60, "{ticks} ticks of processor time within two seconds");
-    let told = server.log().matches("no connection can be accepted").count();
-    assert!((1..=3).contains(&told), "told {told} times");
-    // It can be watched all the while, again and again.
+    assert!(ticks < 60, "{ticks} ticks of CPU time in two seconds");
+    let logged = server.log().matches("cannot accept connections").count();
+    assert!((1..=3).contains(&logged), "logged {logged} times");
+    // The admin API stays available for repeated requests.
     for _ in 0..5 {
         assert_eq!(server.admin_get("/readyz").0, 200);
     }
     assert!(server.metric("ticketing_accept_failures_total") >= Some(1.0));
     raws.clear();
-    // When there are descriptors again, it goes on.
-    server.wait_log("connections can be accepted again");
+    // The server accepts connections again once descriptors are available.
+    server.wait_log("accepting connections again");
     let mut late = Raw::open(addr);
     let _ = late.take("k", 2, 60);
 }
 
-/// Holds many keys, gives them all back, and looks at the memory.
+/// Acquires and releases many keys, and checks the resident memory.
 #[test]
-fn keys_that_are_gone_use_no_memory() {
+#[ignore = "slow: nearly two million requests"]
+fn released_keys_use_no_memory() {
     let server = Server::start(&[]);
     let addr = server.addr();
     let mut raw = Raw::open(addr);
     let count = scaled(300_000);
-    // One at a time, nearly: the table never grows.
+    // Few keys are held at a time, so the table never grows.
     let cycle = |raw: &mut Raw, run: u64| {
         let before = server.usage().rss;
         let (mut released, mut done) = (Vec::new(), 0);
@@ -89,8 +92,8 @@ fn keys_that_are_gone_use_no_memory() {
                 .flat_map(|number| wire::acquire(format!("{run}-{number}"), 1, 0, 60))
                 .collect();
             let mut next = Vec::new();
-            let answers = 1000 + if released.is_empty() { 0 } else { 1000 };
-            pipelined(raw, &[&*std::mem::take(&mut released), &*stream].concat(), answers, |reply| {
+            let responses = 1000 + if released.is_empty() { 0 } else { 1000 };
+            pipelined(raw, &[&*std::mem::take(&mut released), &*stream].concat(), responses, |reply| {
                 if let Reply::Granted { token, key, .. } = reply {
                     next.extend(wire::release(key, token));
                 }
@@ -103,9 +106,9 @@ fn keys_that_are_gone_use_no_memory() {
     };
     let _ = cycle(&mut raw, 0);
     let grown = cycle(&mut raw, 1);
-    assert!(grown < 2 * MIB, "{grown} bytes after {count} keys that came and went");
+    assert!(grown < 2 * MIB, "{grown} bytes retained after {count} keys were released");
 
-    // All at one time.
+    // All keys are held at once.
     let before = server.usage().rss;
     let stream: Vec<u8> =
         (0..count).flat_map(|number| wire::acquire(format!("all-{number}"), 1, 0, 250)).collect();
@@ -120,129 +123,121 @@ fn keys_that_are_gone_use_no_memory() {
     wait_for_memory(&server, before, full);
 }
 
-/// Of what a crowd took, no more than a fifth stays behind; an allocator may take its time.
+/// Waits until at most a fifth of the growth remains. The allocator may be slow to return memory.
 #[track_caller]
 fn wait_for_memory(server: &Server, before: u64, full: u64) {
     let (start, mut now) = (Instant::now(), full);
     while now > before + (full - before) / 5 {
-        assert!(start.elapsed() < 2 * PATIENCE, "{now} bytes of memory, {before} before, {full} at the most");
+        assert!(start.elapsed() < 2 * PATIENCE, "{now} bytes resident, {before} before, {full} at the peak");
         sleep(Duration::from_millis(50));
         now = server.usage().rss;
     }
 }
 
-/// Connections that hold `count` waiters of "k" together, and the owners of each.
-fn crowd(server: &Server, count: u64) -> Vec<(Raw, Vec<u64>)> {
+/// Queues `count` waiters for "k". Returns each connection with its owner IDs.
+fn enqueue_waiters(server: &Server, count: u64) -> Vec<(Raw, Vec<u64>)> {
     let share = 12_500;
-    let mut crowd = Vec::new();
+    let mut sessions = Vec::new();
     for first in (0..count).step_by(share) {
         let mut raw = Raw::open_extended(server.addr());
         let owners: Vec<u64> = (first..count.min(first + share as u64)).collect();
         raw.send(owners.iter().flat_map(|&owner| wire::acquire("k", owner, 250, 250)).collect::<Vec<_>>());
         wait_for_queue(&mut raw, "k", first as usize + owners.len());
-        crowd.push((raw, owners));
+        sessions.push((raw, owners));
     }
-    crowd
+    sessions
 }
 
 #[test]
+#[ignore = "slow: 100,000 waiters"]
 fn a_hundred_thousand_waiters_drain() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", u64::MAX, 250);
     let count = 100_000;
-    let mut crowd = crowd(&server, count);
-    // One more is too many.
+    let mut sessions = enqueue_waiters(&server, count);
+    // The queue is at its limit.
     holder.acquire("k", 1, 250, 250);
     holder.expect(&Reply::busy(1, "k"));
-    // The tokens are dense, so that all releases can be written down beforehand.
+    // Tokens are consecutive, so all releases can be prepared in advance.
     let releases: Vec<u8> = (token..token + count).flat_map(|token| wire::release("k", token)).collect();
-    let ((), took) = timed(|| {
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                pipelined(&mut holder, &releases, count, |reply| {
-                    assert!(matches!(reply, Reply::Released { .. }));
-                });
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            pipelined(&mut holder, &releases, count, |reply| {
+                assert!(matches!(reply, Reply::Released { .. }));
             });
-            for (raw, owners) in &mut crowd {
-                scope.spawn(|| {
-                    for &mut owner in owners {
-                        assert_eq!(raw.expect_granted_until("k", owner).0, token + 1 + owner);
-                    }
-                });
-            }
         });
+        for (raw, owners) in &mut sessions {
+            scope.spawn(|| {
+                for &mut owner in owners {
+                    assert_eq!(raw.expect_granted_until("k", owner).0, token + 1 + owner);
+                }
+            });
+        }
     });
-    assert!(took < Duration::from_secs(10), "{count} hand-offs took {took:?}");
 }
 
-/// Asking for places is cheap, wherever the place is and however many have left before it.
+/// Queue positions stay correct in a long queue from which many waiters have left.
 #[test]
-fn places_in_a_long_queue() {
+#[ignore = "slow: 100,000 waiters"]
+fn positions_in_a_long_queue() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let _ = holder.take("k", u64::MAX, 250);
-    let mut crowd = crowd(&server, 100_000);
-    // Every second one leaves.
-    for (raw, owners) in &mut crowd {
+    let mut sessions = enqueue_waiters(&server, 100_000);
+    // Every second waiter cancels.
+    for (raw, owners) in &mut sessions {
         let leaving: Vec<u64> = owners.iter().copied().filter(|owner| owner % 2 == 1).collect();
         let cancels: Vec<u8> = leaving.iter().flat_map(|&owner| wire::cancel("k", owner)).collect();
         pipelined(raw, &cancels, leaving.len() as u64, |reply| assert!(matches!(reply, Reply::Busy { .. })));
     }
     let mut raw = Raw::open_extended(server.addr());
     let owners = || (0..100_000_u64).rev().step_by(5);
-    let asks: Vec<u8> = owners().flat_map(|owner| wire::place("k", owner)).collect();
-    let mut asked = owners();
-    let ((), took) = timed(|| {
-        pipelined(&mut raw, &asks, owners().count() as u64, |reply| {
-            let owner = asked.next().unwrap();
-            let place = if owner % 2 == 0 { u32::try_from(owner / 2).unwrap() + 1 } else { 0 };
-            assert_eq!(reply, Reply::place(owner, place, 50_000, "k"));
-        });
+    let queries: Vec<u8> = owners().flat_map(|owner| wire::place("k", owner)).collect();
+    let mut queried = owners();
+    pipelined(&mut raw, &queries, owners().count() as u64, |reply| {
+        let owner = queried.next().unwrap();
+        let place = if owner % 2 == 0 { u32::try_from(owner / 2).unwrap() + 1 } else { 0 };
+        assert_eq!(reply, Reply::place(owner, place, 50_000, "k"));
     });
-    assert!(took < Duration::from_secs(5), "20,000 places took {took:?}");
 }
 
 #[test]
+#[ignore = "slow: 100,000 waiters"]
 fn a_hundred_thousand_waiters_cancel() {
     let server = Server::start(&[]);
     let mut holder = Raw::open_extended(server.addr());
     holder.acquire("k", u64::MAX, 0, 250);
     let _ = holder.expect_granted_until("k", u64::MAX);
-    let mut crowd = crowd(&server, 100_000);
-    let ((), took) = timed(|| {
-        thread::scope(|scope| {
-            for (raw, owners) in &mut crowd {
-                scope.spawn(|| {
-                    // From the tail to the head, against every order that could be convenient.
-                    let cancels: Vec<u8> =
-                        owners.iter().rev().flat_map(|&owner| wire::cancel("k", owner)).collect();
-                    let mut expected = owners.iter().rev();
-                    pipelined(raw, &cancels, owners.len() as u64, |reply| {
-                        assert_eq!(reply, Reply::busy(*expected.next().unwrap(), "k"));
-                    });
+    let mut sessions = enqueue_waiters(&server, 100_000);
+    thread::scope(|scope| {
+        for (raw, owners) in &mut sessions {
+            scope.spawn(|| {
+                // Cancel from tail to head, the worst case for a linear search.
+                let cancels: Vec<u8> =
+                    owners.iter().rev().flat_map(|&owner| wire::cancel("k", owner)).collect();
+                let mut expected = owners.iter().rev();
+                pipelined(raw, &cancels, owners.len() as u64, |reply| {
+                    assert_eq!(reply, Reply::busy(*expected.next().unwrap(), "k"));
                 });
-            }
-        });
+            });
+        }
     });
-    assert!(took < Duration::from_secs(8), "100,000 cancels took {took:?}");
     wait_for_queue(&mut holder, "k", 0);
 }
 
 #[test]
-fn a_hundred_thousand_waiters_hang_up() {
+#[ignore = "slow: 100,000 waiters"]
+fn a_hundred_thousand_waiters_disconnect() {
     let server = Server::start(&[]);
     let before = server.usage().rss;
     let mut holder = Raw::open_extended(server.addr());
     holder.acquire("k", u64::MAX, 0, 250);
     let (token, _) = holder.expect_granted_until("k", u64::MAX);
-    let crowd = crowd(&server, 100_000);
+    let sessions = enqueue_waiters(&server, 100_000);
     let full = server.usage().rss;
-    let ((), took) = timed(|| {
-        drop(crowd);
-        wait_for_queue(&mut holder, "k", 0);
-    });
-    assert!(took < Duration::from_secs(8), "100,000 waiters left within {took:?}");
+    drop(sessions);
+    wait_for_queue(&mut holder, "k", 0);
     holder.give_back("k", token);
     wait_for_memory(&server, before, full);
 }

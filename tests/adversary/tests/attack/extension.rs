@@ -1,4 +1,4 @@
-//! Extension 1: only where both ends want it, and then as it is written.
+//! Extension 1 is active only when negotiated, and then follows the specification.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use ticketing_test_support::{Raw, Reply, Server, wait_for_queue, wire};
 
 #[test]
-fn base_version_1_never_sees_the_extension() {
+fn the_base_protocol_is_unaffected_by_the_extension() {
     let server = Server::start(&[]);
     let mut base = Raw::open(server.addr());
     let mut extended = Raw::open_extended(server.addr());
-    // A grant at once, one out of the queue, one by expiry: all of them `A`.
+    // Immediate grants, hand-offs and grants after an expiry all use `A`.
     let token = base.take("k", 1, 60);
     base.acquire("k", 2, 60, 1);
     base.give_back("k", token);
     let _ = base.expect_granted("k", 2);
     base.acquire("k", 3, 60, 60);
     let token = base.expect_granted("k", 3);
-    // Others use the extension on its keys and owners.
+    // Another connection uses the extension on the same keys and owners.
     base.acquire("k", 4, 60, 60);
     base.release("fence", 1);
     base.expect(&Reply::not_held(1, "fence"));
@@ -39,7 +39,7 @@ fn base_version_1_never_sees_the_extension() {
 }
 
 #[test]
-fn the_end_of_a_grant_is_told_and_safe() {
+fn the_reported_expiry_is_safe() {
     let server = Server::start(&[]);
     let mut raw = Raw::open_extended(server.addr());
     let mut other = Raw::open(server.addr());
@@ -52,22 +52,22 @@ fn the_end_of_a_grant_is_told_and_safe() {
         let most = least + u32::try_from(sent.elapsed().as_millis()).unwrap();
         assert!((least..=most).contains(&ends_ms), "{ends_ms} ms for a lease of {lease} s");
     }
-    // Out of the queue: nobody else gets the key before the end that was told.
+    // After a hand-off, no other client gets the key before the reported expiry.
     let token = other.take("queued", 1, 60);
     let sent = Instant::now();
     raw.acquire("queued", 2, 60, 1);
-    // The server counts from when it has the request.
+    // The server measures `ends_ms` from its receipt of the request.
     wait_for_queue(&mut raw, "queued", 1);
     sleep(Duration::from_millis(1500));
     other.give_back("queued", token);
     let (_, ends_ms) = raw.expect_granted_until("queued", 2);
-    assert!(ends_ms >= 2400, "{ends_ms} ms, although it waited for 1500");
+    assert!(ends_ms >= 2400, "{ends_ms} ms after a wait of 1500 ms");
     other.acquire("queued", 3, 60, 10);
     let _ = other.expect_granted("queued", 3);
     let took = sent.elapsed();
     assert!(
         took >= Duration::from_millis(ends_ms.into()),
-        "the next holder came after {took:?} of {ends_ms} ms"
+        "the next grant came after {took:?}, before the expiry at {ends_ms} ms"
     );
 }
 
@@ -84,30 +84,30 @@ fn cancel() {
     );
     raw.send(wire::place("k", 3));
     raw.expect(&Reply::place(3, 2, 3, "k"));
-    // Not another connection's, not another owner's, not another key's.
+    // A cancel does not affect another connection, owner or key.
     other.send([wire::cancel("k", 2), wire::place("k", 3)].concat());
     other.expect(&Reply::place(3, 2, 3, "k"));
     raw.send([wire::cancel("k", 9), wire::cancel("other", 2), wire::place("k", 3)].concat());
     raw.expect(&Reply::place(3, 2, 3, "k"));
-    // Each of that owner.
+    // It removes every entry of its owner.
     raw.send([wire::cancel("k", 2), wire::place("k", 3)].concat());
     raw.expect(&Reply::busy(2, "k"));
     raw.expect(&Reply::busy(2, "k"));
     raw.expect(&Reply::place(3, 1, 1, "k"));
-    // Twice is once; and after the grant it is nothing.
+    // It is idempotent, and has no effect after the grant.
     raw.send(wire::cancel("k", 2));
     holder.give_back("k", token);
     let (token, _) = raw.expect_granted_until("k", 3);
     raw.send([wire::cancel("k", 3), wire::cancel("k", 3), wire::release("k", token)].concat());
     raw.expect(&Reply::released(token, "k"));
-    // The same owner may ask again.
+    // The same owner can acquire again.
     raw.acquire("k", 2, 0, 60);
     let _ = raw.expect_granted_until("k", 2);
     raw.expect_silence(Duration::from_millis(200));
 }
 
 #[test]
-fn place() {
+fn queue_position() {
     let server = Server::start(&[]);
     let mut raw = Raw::open_extended(server.addr());
     let mut base = Raw::open(server.addr());
@@ -125,7 +125,7 @@ fn place() {
         base.expect(&Reply::not_held(1, "fence"));
     }
     for served in 0..4 {
-        // Of an owner on any connection.
+        // Any connection can query any owner.
         for owner in 2..6 {
             let place = u32::try_from(owner).unwrap().saturating_sub(served + 1);
             expect(&mut raw, owner, place, 4 - served);
@@ -147,14 +147,14 @@ fn verify() {
         ends_ms: 0,
         key: key.as_bytes().to_vec(),
     };
-    // Granted, and the answer was lost.
+    // The acquire was granted, and its response was lost.
     lost.acquire("k", 1, 0, 60);
     let (token, _) = lost.expect_granted_until("k", 1);
     for _ in 0..2 {
         raw.send(wire::verify("k", 1));
         raw.expect(&held(token, 1, "k"));
     }
-    // Queued: it is taken out, and both are told so.
+    // The acquire is queued: verify removes it, and both connections receive `B`.
     lost.send(
         [wire::acquire("k", 2, 60, 60), wire::acquire("k", 3, 60, 60), wire::acquire("k", 2, 60, 60)]
             .concat(),
@@ -167,7 +167,7 @@ fn verify() {
     assert_eq!(replies, [Reply::busy(2, "k"), Reply::place(3, 1, 1, "k")]);
     lost.expect(&Reply::busy(2, "k"));
     lost.expect(&Reply::busy(2, "k"));
-    // Never asked: it never will be granted, on any connection, held or free.
+    // The acquire has not arrived: a tombstone rejects it on any connection, for a held or a free key.
     raw.send(wire::verify("late", 4));
     raw.expect(&Reply::busy(4, "late"));
     for (raw, wait) in [(&mut lost, 0), (&mut raw, 60)] {
@@ -176,12 +176,12 @@ fn verify() {
         raw.acquire("k", 2, wait.max(1), 60);
         raw.expect(&Reply::busy(2, "k"));
     }
-    // Another owner of the key and the owner under another key are not meant.
+    // The tombstone does not affect another owner of the key, or the same owner with another key.
     raw.acquire("late", 5, 0, 60);
     let _ = raw.expect_granted_until("late", 5);
     raw.acquire("elsewhere", 4, 0, 60);
     let _ = raw.expect_granted_until("elsewhere", 4);
-    // Released: it does not hold the key.
+    // The lock was released, so the owner no longer holds it.
     raw.give_back("k", token);
     let _ = lost.expect_granted_until("k", 3);
     raw.send(wire::verify("k", 1));
@@ -189,14 +189,14 @@ fn verify() {
 }
 
 #[test]
-fn a_verify_without_room_for_its_word_ends_the_connection() {
+fn a_verify_beyond_the_tombstone_limit_closes_the_connection() {
     let server = Server::start(&["--max-tombstones", "8"]);
     let mut raw = Raw::open_extended(server.addr());
     for owner in [2, 3] {
         raw.send(wire::verify("k", owner));
         raw.expect(&Reply::busy(owner, "k"));
     }
-    // The same word again needs no more room; nor does the other word.
+    // Neither a repeated verify nor the verify of a holder needs a new tombstone.
     raw.send(wire::verify("k", 2));
     raw.expect(&Reply::busy(2, "k"));
     raw.acquire("k", 9, 0, 60);
@@ -205,7 +205,7 @@ fn a_verify_without_room_for_its_word_ends_the_connection() {
     raw.expect(&Reply::GrantedUntil { token, owner: 9, ends_ms: 0, key: b"k".to_vec() });
     raw.send(wire::verify("k", 4));
     raw.expect_error("overloaded");
-    // What was said holds on, and others have room.
+    // Existing tombstones stay in effect, and other connections still have capacity.
     let mut raw = Raw::open_extended(server.addr());
     raw.acquire("k", 3, 0, 60);
     raw.expect(&Reply::busy(3, "k"));
@@ -215,9 +215,9 @@ fn a_verify_without_room_for_its_word_ends_the_connection() {
     raw.expect(&Reply::busy(4, "k"));
 }
 
-/// A flood of verifies hurts the flooder, and nobody whose session is shared by many.
+/// A flood of verifies closes only the flooding connection, and not a session that many callers share.
 #[test]
-fn a_flood_of_verifies_takes_no_room_from_others() {
+fn a_flood_of_verifies_leaves_capacity_for_others() {
     let server = Server::start(&["--max-tombstones", "1000"]);
     let mut shared = Raw::open_extended(server.addr());
     let _holder = Raw::open(server.addr()).take("held", 1, 60);
@@ -233,23 +233,23 @@ fn a_flood_of_verifies_takes_no_room_from_others() {
     }
 }
 
-/// The grant waits behind answers that nobody reads, and its owner verifies it on
-/// another connection. When the first one is torn down, the grant must stay.
+/// A grant is stuck behind unread responses, and its owner verifies it on another connection. The grant
+/// must survive a reset of the first connection.
 #[test]
-fn a_verified_grant_is_not_given_back() {
+fn a_verified_grant_is_not_released() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", 1, 60);
-    let mut deaf = Raw::open_extended(server.addr());
-    deaf.acquire("k", 2, 60, 60);
-    crate::closing::fill_with_unread_answers(&deaf);
+    let mut non_reader = Raw::open_extended(server.addr());
+    non_reader.acquire("k", 2, 60, 60);
+    crate::closing::fill_with_unread_responses(&non_reader);
     holder.give_back("k", token);
     let mut raw = Raw::open_extended(server.addr());
     raw.send(wire::verify("k", 2));
     let Reply::GrantedUntil { token, owner: 2, ends_ms: 0, .. } = raw.read() else {
-        panic!("owner 2 holds it")
+        panic!("owner 2 holds the key")
     };
-    deaf.reset();
+    non_reader.reset();
     holder.acquire("k", 3, 2, 60);
     holder.expect(&Reply::timed_out(3, "k"));
     raw.give_back("k", token);

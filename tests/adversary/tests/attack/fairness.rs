@@ -1,4 +1,4 @@
-//! Queues: who is next, and who must not be.
+//! FIFO order, and the absence of barging.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -10,10 +10,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wire};
 
 #[test]
-fn a_lock_is_handed_on_directly() {
+fn a_hand_off_leaves_no_gap_for_barging() {
     let server = Server::start(&[]);
     let addr = server.addr();
-    let (over, tries) = (AtomicBool::new(false), AtomicU64::new(0));
+    let (done, attempts) = (AtomicBool::new(false), AtomicU64::new(0));
     let mut raws: Vec<Raw> = (0..4).map(|_| Raw::open(addr)).collect();
     let mut token = raws[0].take("k", 0, 250);
     let mut watcher = Raw::open_extended(addr);
@@ -21,18 +21,18 @@ fn a_lock_is_handed_on_directly() {
         let barger = scope.spawn(|| {
             let mut raw = Raw::open(addr);
             let start = Instant::now();
-            // It must end too when the other side has failed.
-            while !over.load(Ordering::Relaxed) && start.elapsed() < 3 * PATIENCE {
-                // Many at a time, so that one is there at every moment.
+            // The deadline stops this thread if the main thread panics.
+            while !done.load(Ordering::Relaxed) && start.elapsed() < 3 * PATIENCE {
+                // Send batches, so that an acquire is pending at all times.
                 raw.send(wire::acquire("k", 99, 0, 60).repeat(50));
                 for _ in 0..50 {
                     raw.expect(&Reply::timed_out(99, "k"));
-                    tries.fetch_add(1, Ordering::Relaxed);
+                    attempts.fetch_add(1, Ordering::Relaxed);
                 }
             }
         });
-        // The barger may begin late.
-        let has_barged = || tries.load(Ordering::Relaxed) > 100;
+        // The barging thread may start late.
+        let has_barged = || attempts.load(Ordering::Relaxed) > 100;
         for round in (0_u64..).take_while(|&round| round < 100 || !(has_barged() || barger.is_finished())) {
             let holder = (round % 4) as usize;
             for waiter in 1..4 {
@@ -40,33 +40,34 @@ fn a_lock_is_handed_on_directly() {
                 raws[index].acquire("k", round * 4 + waiter as u64, 30, 60);
                 wait_for_queue(&mut watcher, "k", waiter);
             }
-            // Down the queue; the last one keeps the lock for the next round.
+            // Pass the lock through the queue. The last waiter holds it for the next round.
             for waiter in 1..4 {
                 let (from, to) = ((holder + waiter - 1) % 4, (holder + waiter) % 4);
                 raws[from].give_back("k", token);
                 let next = raws[to].expect_granted("k", round * 4 + waiter as u64);
-                assert_eq!(next, token + 1, "a grant that nobody saw");
+                assert_eq!(next, token + 1, "an unobserved grant took place");
                 token = next;
             }
-            // Whoever holds now is the next round's holder.
+            // Move the current holder to the index of the next round's holder.
             raws.swap((holder + 3) % 4, (holder + 1) % 4);
         }
-        over.store(true, Ordering::Relaxed);
+        done.store(true, Ordering::Relaxed);
         barger.join().unwrap();
         assert!(has_barged());
     });
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Behaviour {
     Stays,
     Cancels,
     TimesOut,
-    /// Its whole connection goes.
-    HangsUp,
+    /// The waiter's connection is closed.
+    Disconnects,
 }
 
 #[test]
+#[ignore = "slow: waits for 8 s acquire timeouts"]
 fn fifo_under_churn() {
     let churn = |seed: u64| {
         let server = Server::start(&[]);
@@ -76,28 +77,28 @@ fn fifo_under_churn() {
         let mut holder = Raw::open(addr);
         let token = holder.take(&key, 1000, 250);
         let mut watcher = Raw::open_extended(addr);
-        // Twenty connections with ten waiters each, in an order that is known.
+        // Twenty connections with ten waiters each, queued in a known order.
         let mut raws: Vec<Option<Raw>> = (0..20).map(|_| Some(Raw::open_extended(addr))).collect();
         let mut order: Vec<u64> = (0..200).collect();
         order.shuffle(&mut random);
-        let fates: Vec<Fate> = (0..200)
+        let behaviours: Vec<Behaviour> = (0..200)
             .map(|owner| match (owner / 10, random.random_range(0..4)) {
-                (0..4, _) => Fate::HangsUp,
-                (_, 0) => Fate::Cancels,
-                (_, 1) => Fate::TimesOut,
-                _ => Fate::Stays,
+                (0..4, _) => Behaviour::Disconnects,
+                (_, 0) => Behaviour::Cancels,
+                (_, 1) => Behaviour::TimesOut,
+                _ => Behaviour::Stays,
             })
             .collect();
         for (queued, &owner) in order.iter().enumerate() {
-            // No wait may end before the last one has queued.
-            let wait = if fates[owner as usize] == Fate::TimesOut { 8 } else { 120 };
+            // No acquire may time out before the last one is queued.
+            let wait = if behaviours[owner as usize] == Behaviour::TimesOut { 8 } else { 120 };
             raws[owner as usize / 10].as_mut().unwrap().acquire(&key, owner, wait, 250);
             wait_for_queue(&mut watcher, &key, queued + 1);
         }
         let mut survivors: Vec<u64> =
-            order.into_iter().filter(|&owner| fates[owner as usize] == Fate::Stays).collect();
-        // All at once: cancels, ends of waits, ends of connections.
-        for owner in (0..200_u64).filter(|&owner| fates[owner as usize] == Fate::Cancels) {
+            order.into_iter().filter(|&owner| behaviours[owner as usize] == Behaviour::Stays).collect();
+        // Cancels, timeouts and disconnects happen concurrently.
+        for owner in (0..200_u64).filter(|&owner| behaviours[owner as usize] == Behaviour::Cancels) {
             raws[owner as usize / 10].as_mut().unwrap().send(wire::cancel(&key, owner));
         }
         for raw in &mut raws[..4] {
@@ -106,15 +107,17 @@ fn fifo_under_churn() {
         wait_for_queue(&mut watcher, &key, survivors.len());
         for (number, raw) in raws.iter_mut().enumerate().skip(4) {
             let owners = number as u64 * 10..number as u64 * 10 + 10;
-            for _ in owners.clone().filter(|&owner| fates[owner as usize] != Fate::Stays) {
+            for _ in owners.clone().filter(|&owner| behaviours[owner as usize] != Behaviour::Stays) {
                 match raw.as_mut().unwrap().read() {
-                    Reply::Busy { owner, .. } => assert_eq!(fates[owner as usize], Fate::Cancels),
-                    Reply::TimedOut { owner, .. } => assert_eq!(fates[owner as usize], Fate::TimesOut),
+                    Reply::Busy { owner, .. } => assert_eq!(behaviours[owner as usize], Behaviour::Cancels),
+                    Reply::TimedOut { owner, .. } => {
+                        assert_eq!(behaviours[owner as usize], Behaviour::TimesOut);
+                    }
                     other => panic!("{other:?}"),
                 }
             }
         }
-        // Somebody joins late, and the survivors go in their order.
+        // A late waiter joins, and the remaining waiters are served in order.
         let mut late = Raw::open_extended(addr);
         late.acquire(&key, 999, 120, 250);
         wait_for_queue(&mut watcher, &key, survivors.len() + 1);
@@ -137,7 +140,7 @@ fn fifo_under_churn() {
 }
 
 #[test]
-fn a_release_with_an_acquire_behind_it_queues_behind_the_others() {
+fn an_acquire_pipelined_after_a_release_queues_behind_other_waiters() {
     let server = Server::start(&[]);
     let mut me = Raw::open(server.addr());
     let mut other = Raw::open(server.addr());
@@ -158,18 +161,18 @@ fn a_release_with_an_acquire_behind_it_queues_behind_the_others() {
         token = me.expect_granted("k", round);
         assert_eq!(token, others + 1);
     }
-    // With nobody else waiting it comes back to the same connection.
+    // Without other waiters, the same connection gets the lock again.
     me.send([wire::release("k", token), wire::acquire("k", 7, 0, 60)].concat());
     me.expect(&Reply::released(token, "k"));
     let _ = me.expect_granted("k", 7);
 }
 
 #[test]
-fn answers_about_one_key_keep_their_order() {
+fn responses_for_one_key_are_ordered() {
     let server = Server::start(&[]);
     let mut raw = Raw::open(server.addr());
     let keys: Vec<String> = (0..200).map(|number| format!("k-{number}")).collect();
-    // Waiters first, so that each release decides two things about its key at once.
+    // Queue a waiter first, so that each release also causes a grant of its key.
     let tokens: Vec<u64> = keys.iter().map(|key| raw.take(key, 1, 60)).collect();
     let mut stream = Vec::new();
     for (key, &token) in keys.iter().zip(&tokens) {

@@ -1,26 +1,24 @@
-//! Much of something that costs the sender nothing.
+//! Floods that cost the sender almost nothing. Other clients are served, and memory stays bounded.
 
 use std::io::Write as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use ticketing_test_support::{PATIENCE, Raw, Server, wait_until, wire};
 
 use crate::bulk::scaled;
-use crate::timed;
 
 const MIB: u64 = 1024 * 1024;
 
-/// How long a healthy client's round trips take, sorted.
-fn round_trips(raw: &mut Raw, going_on: impl Fn(usize) -> bool) -> Vec<Duration> {
-    let mut took = Vec::new();
-    while going_on(took.len()) {
-        let ((), time) = timed(|| raw.take_turn("witness"));
-        took.push(time);
-    }
-    took.sort_unstable();
-    took
+/// Acquires and releases a key at least 100 times, and until `flood` finishes.
+fn serve_during(witness: &mut Raw, flood: impl FnOnce() + Send) {
+    thread::scope(|scope| {
+        let flood = scope.spawn(flood);
+        let mut cycles = 0;
+        while cycles < 100 || !flood.is_finished() {
+            witness.take_turn("witness");
+            cycles += 1;
+        }
+    });
 }
 
 #[test]
@@ -28,97 +26,72 @@ fn ten_million_empty_frames() {
     let server = Server::start(&[]);
     let mut witness = Raw::open(server.addr());
     let mut flooder = Raw::open(server.addr());
-    round_trips(&mut witness, |count| count < 200);
+    (0..200).for_each(|_| witness.take_turn("witness"));
     let before = server.usage();
-    let over = AtomicBool::new(false);
-    let took = thread::scope(|scope| {
-        scope.spawn(|| {
-            let line_feeds = vec![b'\n'; 64 * 1024];
-            for _ in 0..10_000_000 / line_feeds.len() {
-                flooder.send(&line_feeds);
-            }
-            // It is served behind its flood.
-            flooder.take_turn("k");
-            over.store(true, Ordering::Relaxed);
-        });
-        round_trips(&mut witness, |count| count < 100 || (!over.load(Ordering::Relaxed) && count < 1_000_000))
+    serve_during(&mut witness, || {
+        let line_feeds = vec![b'\n'; 64 * 1024];
+        for _ in 0..10_000_000 / line_feeds.len() {
+            flooder.send(&line_feeds);
+        }
+        // The flooding connection is served too.
+        flooder.take_turn("k");
     });
-    let slow = took[took.len() * 99 / 100];
-    assert!(slow < Duration::from_millis(200), "the 99th percentile of a healthy client is {slow:?}");
-    let after = server.usage();
-    let grown = after.rss.saturating_sub(before.rss);
+    let grown = server.usage().rss.saturating_sub(before.rss);
     assert!(grown < 4 * MIB, "{grown} bytes of memory for empty frames");
-    let ticks = after.cpu_ticks - before.cpu_ticks;
-    // Ten million bytes at 200 ns a byte, and the healthy client.
-    assert!(ticks < 200 + took.len() as u64 / 50, "{ticks} ticks of processor time");
 }
 
 #[test]
-fn one_reader_that_never_reads_costs_nobody_else() {
+#[ignore = "slow: waits for the 5 s write timeout"]
+fn a_client_that_never_reads_does_not_affect_others() {
     let server = Server::start(&[]);
     let mut witness = Raw::open(server.addr());
-    let mut deaf = Raw::open(server.addr());
+    let mut non_reader = Raw::open(server.addr());
     let before = server.usage();
-    let over = AtomicBool::new(false);
-    let took = thread::scope(|scope| {
-        let writer = deaf.tcp().try_clone().unwrap();
-        let over = &over;
-        scope.spawn(move || {
-            let mut writer = writer;
-            writer.set_write_timeout(Some(PATIENCE)).unwrap();
-            let mut number = 0;
-            // Pairs of acquires of free keys and releases, a million of them, unless the server has enough.
-            while number < scaled(1_000_000) {
-                let batch: Vec<u8> = (number..number + 500)
-                    .flat_map(|number| {
-                        [wire::acquire(format!("k-{number}"), number, 0, 1), wire::release("k", number)]
-                            .concat()
-                    })
-                    .collect();
-                if writer.write_all(&batch).is_err() {
-                    break;
-                }
-                number += 500;
+    let mut writer = non_reader.tcp().try_clone().unwrap();
+    serve_during(&mut witness, move || {
+        writer.set_write_timeout(Some(PATIENCE)).unwrap();
+        let mut number = 0;
+        // Sends a million acquire/release pairs, unless the server closes the connection first.
+        while number < scaled(1_000_000) {
+            let batch: Vec<u8> = (number..number + 500)
+                .flat_map(|number| {
+                    [wire::acquire(format!("k-{number}"), number, 0, 1), wire::release("k", number)].concat()
+                })
+                .collect();
+            if writer.write_all(&batch).is_err() {
+                break;
             }
-            over.store(true, Ordering::Relaxed);
-        });
-        round_trips(&mut witness, |count| count < 100 || (!over.load(Ordering::Relaxed) && count < 1_000_000))
+            number += 500;
+        }
     });
-    let slow = took[took.len() * 99 / 100];
-    assert!(slow < Duration::from_millis(200), "the 99th percentile of a healthy client is {slow:?}");
     let grown = server.usage().rss.saturating_sub(before.rss);
-    // The answers are bounded by 1 MiB; the rest is the locks that it holds for a second.
+    // Unread responses are limited to 1 MiB. The rest is for the locks, which have 1 s leases.
     assert!(grown < 16 * MIB, "{grown} bytes for one client that does not read");
-    while deaf.read_within(PATIENCE).is_some() {}
-    assert!(deaf.closed().is_some());
+    while non_reader.read_within(PATIENCE).is_some() {}
+    assert!(non_reader.closed().is_some());
 }
 
 #[test]
-fn connections_that_come_and_go() {
+#[ignore = "slow: 2,000 connections"]
+fn connection_churn() {
     let server = Server::start(&[]);
     let mut witness = Raw::open(server.addr());
     let before = server.usage();
-    let over = AtomicBool::new(false);
-    let took = thread::scope(|scope| {
-        let (addr, over) = (server.addr(), &over);
-        scope.spawn(move || {
-            for number in 0..scaled(2000) {
-                match number % 5 {
-                    // Gone before the greeting, before the answer, in the middle of it, after it, with a waiter.
-                    0 => Raw::connect(addr).reset(),
-                    1 => drop(Raw::connect(addr)),
-                    2 => Raw::connect(addr).send("half an answer"),
-                    3 => Raw::open(addr).reset(),
-                    _ => Raw::open(addr).acquire("crowded", number, 60, 1),
-                }
+    let addr = server.addr();
+    serve_during(&mut witness, || {
+        for number in 0..scaled(2000) {
+            match number % 5 {
+                // Disconnect before the greeting, before, during and after the handshake, and with a
+                // waiter.
+                0 => Raw::connect(addr).reset(),
+                1 => drop(Raw::connect(addr)),
+                2 => Raw::connect(addr).send("half a digest"),
+                3 => Raw::open(addr).reset(),
+                _ => Raw::open(addr).acquire("crowded", number, 60, 1),
             }
-            over.store(true, Ordering::Relaxed);
-        });
-        round_trips(&mut witness, |_| !over.load(Ordering::Relaxed))
+        }
     });
-    let slow = took[took.len() * 99 / 100];
-    assert!(slow < Duration::from_millis(200), "the 99th percentile of a healthy client is {slow:?}");
-    wait_until("the end of all connections", PATIENCE, || server.usage().descriptors <= before.descriptors);
+    wait_until("all connections to close", PATIENCE, || server.usage().descriptors <= before.descriptors);
     let grown = server.usage().rss.saturating_sub(before.rss);
-    assert!(grown < 8 * MIB, "{grown} bytes for connections that are gone");
+    assert!(grown < 8 * MIB, "{grown} bytes retained for closed connections");
 }

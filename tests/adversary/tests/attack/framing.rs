@@ -1,4 +1,4 @@
-//! Bytes cut, merged and made to look like something else.
+//! Fragmented, coalesced and malformed frames.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ticketing_test_support::{Raw, Reply, Server, wire};
 
 use crate::in_every_mode;
 
-/// Long enough for a piece to be read on its own, nearly always.
+/// Almost always long enough for the server to read a fragment separately.
 const PAUSE: Duration = Duration::from_millis(2);
 
 #[test]
@@ -31,7 +31,7 @@ fn every_byte_fragmentation() {
             raw.send(&release[cut..]);
             raw.expect(&Reply::released(token, &key));
         }
-        // A byte at a time, with line feeds as keep-alives in between the frames.
+        // One byte at a time, with keep-alives between the frames.
         let ten_ms = Duration::from_millis(10);
         raw.send_in_pieces([b"\n\n", &*wire::acquire("slow", 2, 0, 10), b"\n"].concat(), 1, ten_ms);
         let token = raw.expect_granted("slow", 2);
@@ -50,7 +50,7 @@ fn line_feeds_and_spaces_inside_headers() {
                 bytes[position] = byte;
                 let number = u64::from_be_bytes(bytes);
                 let key = format!("{byte}-{position}");
-                // Wait and lease are that byte too; the owner comes back bit by bit.
+                // The wait and the lease have the same byte value. The owner must be echoed exactly.
                 raw.acquire(&key, number, byte, byte);
                 let token = raw.expect_granted(&key, number);
                 raw.release(&key, number);
@@ -72,7 +72,7 @@ fn line_feeds_and_spaces_inside_headers() {
     });
 }
 
-/// Five hundred requests, and what is answered for each key, with every token as 0.
+/// Returns 500 requests and the expected responses per key, with every token set to 0.
 fn mixed_stream(run: usize) -> (Vec<u8>, Vec<Vec<Reply>>) {
     let mut stream = Vec::new();
     let mut expected = Vec::new();
@@ -124,7 +124,7 @@ fn coalescing_changes_nothing() {
                     let mut random = StdRng::seed_from_u64(run as u64);
                     let mut rest = stream.as_slice();
                     while !rest.is_empty() {
-                        // The first run sends all in one piece.
+                        // The first run sends everything in one write.
                         let size =
                             if run == 0 { rest.len() } else { random.random_range(1..=rest.len().min(400)) };
                         raw.send(&rest[..size]);
@@ -149,8 +149,8 @@ fn exact_limits() {
             let token = raw.expect_granted(key(bytes), 1);
             raw.give_back(key(bytes), token);
         }
-        // A frame counts its op and not its LF: 192 bytes are 181 of key behind an
-        // acquire's header, and 183 behind a release's.
+        // The frame limit of 192 bytes includes the opcode but not the LF. That leaves 181 bytes for the
+        // key of an acquire, and 183 for the key of a release.
         for (frame, reason) in [
             (wire::acquire(key(129), 1, 0, 10), "bad_key"),
             (wire::acquire(key(180), 1, 0, 10), "bad_key"),
@@ -165,7 +165,7 @@ fn exact_limits() {
             raw.send(&frame);
             raw.expect_error(reason);
         }
-        // The 193rd byte decides; no LF is needed.
+        // The 193rd byte triggers the error, without an LF.
         let mut raw = Raw::open(server.addr());
         raw.send(&wire::acquire(key(181), 1, 0, 10)[..192]);
         raw.expect_silence(Duration::from_millis(300));
@@ -194,14 +194,14 @@ fn overflow_reply_is_readable() {
 }
 
 #[test]
-fn every_unknown_op_is_refused_at_once() {
+fn every_unknown_opcode_is_rejected_immediately() {
     in_every_mode(|server| {
         for op in (0..=u8::MAX).filter(|op| !b"AR\n".contains(op)) {
             let mut raw = Raw::open(server.addr());
             raw.send([op]);
             raw.expect_error("bad_op");
         }
-        // The extension's own ops are known only where both ends agreed on it.
+        // Extension opcodes are valid only when the extension was negotiated.
         for op in (0..=u8::MAX).filter(|op| !b"ARCPV\n".contains(op)) {
             let mut raw = Raw::open_extended(server.addr());
             raw.send([op]);
@@ -211,7 +211,7 @@ fn every_unknown_op_is_refused_at_once() {
 }
 
 #[test]
-fn what_came_before_a_bad_frame_is_answered_first() {
+fn requests_before_an_invalid_frame_get_their_responses_first() {
     in_every_mode(|server| {
         for (bad, reason) in [
             (&b"X"[..], "bad_op"),
@@ -227,7 +227,7 @@ fn what_came_before_a_bad_frame_is_answered_first() {
             }
             bytes.extend(wire::acquire(format!("{reason}-0"), 1000, 60, 10));
             bytes.extend_from_slice(bad);
-            // What comes behind is never looked at.
+            // Requests after the invalid frame are ignored.
             bytes.extend(wire::acquire(format!("{reason}-behind"), 1, 0, 10));
             raw.send(&bytes);
             let replies = raw.read_to_end();
@@ -241,10 +241,9 @@ fn what_came_before_a_bad_frame_is_answered_first() {
     });
 }
 
-/// Random streams, legal for a while: the server answers what was legal, names what
-/// was not, and lives.
+/// Valid requests followed by random bytes: the server serves the valid requests and keeps running.
 #[test]
-fn random_bytes_never_hurt() {
+fn random_bytes_do_not_crash_the_server() {
     let mut server = Server::start(&[]);
     let mut random = StdRng::seed_from_u64(10);
     for run in 0..300_u64 {
@@ -252,7 +251,7 @@ fn random_bytes_never_hurt() {
         let mut frames: Vec<Vec<u8>> = (0..random.random_range(0..20))
             .map(|number| wire::acquire(format!("{run}-{number}"), number, 0, 1))
             .collect();
-        let legal = frames.len();
+        let valid = frames.len();
         let mut noise = vec![0; random.random_range(1..400)];
         random.fill(&mut noise[..]);
         let ops = b"ARCPVGTBNMLE\n";
@@ -263,7 +262,7 @@ fn random_bytes_never_hurt() {
         raw.half_close();
         let replies = raw.read_to_end();
         let is_grant = |reply: &&Reply| matches!(reply, Reply::Granted { .. } | Reply::GrantedUntil { .. });
-        assert!(replies.iter().filter(is_grant).count() >= legal, "run {run}: {replies:?}");
+        assert!(replies.iter().filter(is_grant).count() >= valid, "run {run}: {replies:?}");
     }
     assert!(server.is_running());
 }

@@ -1,4 +1,4 @@
-//! Many clients at random, and a judge that knows only what a lock service promises.
+//! Random workloads, validated by the history checker.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use ticketing_test_support::Server;
 fn run(server: &Server, load: &Load, rules: &Rules) -> Summary {
     let history = load.run(server.addr());
     let violations = check(&history, rules);
-    assert!(violations.is_empty(), "{} violations, the first: {}", violations.len(), violations[0]);
+    assert!(violations.is_empty(), "{} violations; first: {}", violations.len(), violations[0]);
     let summary = history.summary();
-    assert!(summary.granted > 300 && summary.released > 200, "too little happened: {summary:?}");
+    assert!(summary.granted > 300 && summary.released > 200, "too few operations: {summary:?}");
     summary
 }
 
@@ -24,16 +24,16 @@ fn many_clients_on_few_keys() {
 }
 
 #[test]
-fn connections_come_and_go() {
+fn connection_churn() {
     let server = Server::start(&[]);
-    // A grant that is lost with its connection blocks its key, and few keys are soon all blocked.
-    let load = Load { seed: 2, keys: 15, hang_up: 1, leases: &[2, 3, 30], ..Load::default() };
+    // A grant that is lost with its connection blocks its key, so use enough keys to keep some free.
+    let load = Load { seed: 2, keys: 15, disconnect: 1, leases: &[1, 2, 3], ..Load::default() };
     let summary = run(&server, &load, &Rules::default());
     assert!(summary.indeterminate > 0, "{summary:?}");
 }
 
 #[test]
-fn locks_are_forgotten_and_expire() {
+fn abandoned_locks_expire() {
     let server = Server::start(&[]);
     let load = Load {
         seed: 3,
@@ -41,7 +41,7 @@ fn locks_are_forgotten_and_expire() {
         forget: 3,
         leases: &[1, 2],
         hold: Duration::from_millis(40),
-        duration: Duration::from_secs(8),
+        duration: Duration::from_secs(3),
         ..Load::default()
     };
     run(&server, &load, &Rules::default());
@@ -50,14 +50,14 @@ fn locks_are_forgotten_and_expire() {
 #[test]
 fn waiters_cancel() {
     let server = Server::start(&[]);
-    // What is lost with a connection must not block its key to the end.
-    let load = Load { seed: 4, cancel: Some(20), hang_up: 1, leases: &[1, 2], ..Load::default() };
+    // Short leases, so that a grant lost with its connection does not block its key for the whole test.
+    let load = Load { seed: 4, cancel: Some(20), disconnect: 1, leases: &[1, 2], ..Load::default() };
     let summary = run(&server, &load, &Rules::default());
     assert!(summary.busy > 0, "{summary:?}");
 }
 
 #[test]
-fn every_limit_is_in_reach() {
+fn load_at_every_limit() {
     let server = Server::start(&["--max-waiters-per-key", "4", "--max-in-flight", "6", "--max-held", "9"]);
     let load = Load { seed: 5, keys: 12, ..Load::default() };
     let summary = run(&server, &load, &Rules { busy: true, ..Rules::default() });

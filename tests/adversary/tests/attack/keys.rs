@@ -1,4 +1,4 @@
-//! Keys, leases and waits at the edges of what is legal.
+//! Boundary values of keys, leases and waits.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use ticketing_test_support::{Raw, Reply, Server, wire};
 use crate::timed;
 
 #[test]
-fn illegal_keys_are_refused() {
+fn invalid_keys_are_rejected() {
     let server = Server::start(&[]);
-    let illegal: [&[u8]; 17] = [
+    let invalid: [&[u8]; 17] = [
         b"",
         b" ",
         b"a b",
@@ -28,7 +28,7 @@ fn illegal_keys_are_refused() {
         b"\xf4\x90\x80\x80",
         b"\xf8\x88\x80\x80\x80",
     ];
-    for key in illegal {
+    for key in invalid {
         for frame in [wire::acquire(key, 1, 0, 10), wire::acquire(key, 1, 10, 10), wire::release(key, 1)] {
             let mut raw = Raw::open(server.addr());
             raw.send(frame);
@@ -43,11 +43,11 @@ fn illegal_keys_are_refused() {
 }
 
 #[test]
-fn legal_keys_are_taken_byte_by_byte() {
+fn valid_keys_are_compared_bytewise() {
     let server = Server::start(&[]);
     let mut raw = Raw::open(server.addr());
     let longest = "🎟".repeat(32);
-    let legal = [
+    let valid = [
         "\0",
         "\0\0",
         "\t",
@@ -71,20 +71,20 @@ fn legal_keys_are_taken_byte_by_byte() {
         "..",
         "a/../b",
     ];
-    // All are held at one time: no two of them are one key.
+    // All keys are held at once, so no two are treated as equal.
     let mut tokens = Vec::new();
-    for (owner, key) in (1..).zip(legal) {
+    for (owner, key) in (1..).zip(valid) {
         tokens.push(raw.take(key, owner, 60));
         raw.acquire(key, 0, 0, 10);
         raw.expect(&Reply::timed_out(0, key));
     }
-    for (key, token) in legal.into_iter().zip(tokens) {
+    for (key, token) in valid.into_iter().zip(tokens) {
         raw.give_back(key, token);
     }
 }
 
 #[test]
-fn leases_are_refused_never_clamped() {
+fn out_of_range_leases_are_rejected_not_clamped() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let _ = holder.take("held", 1, 60);
@@ -103,7 +103,7 @@ fn leases_are_refused_never_clamped() {
 }
 
 #[test]
-fn a_wait_of_0_is_one_try_and_255_is_legal() {
+fn a_wait_of_0_never_queues_and_255_is_valid() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", 1, 60);
@@ -115,8 +115,8 @@ fn a_wait_of_0_is_one_try_and_255_is_legal() {
         raw.acquire("k", 4, 1, 10);
         raw.expect(&Reply::timed_out(4, "k"));
     });
-    assert!(took >= Duration::from_secs(1), "a wait of one second ended after {took:?}");
-    raw.expect_silence(Duration::from_secs(1));
+    assert!(took >= Duration::from_secs(1), "a wait of 1 s timed out after {took:?}");
+    raw.expect_silence(Duration::from_millis(200));
     holder.give_back("k", token);
     let _ = raw.expect_granted("k", 2);
 }

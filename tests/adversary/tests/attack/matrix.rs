@@ -1,4 +1,4 @@
-//! Every request against every state of its key, and what must not depend on more.
+//! Every request against every key state, and the semantics of tokens and owner IDs.
 
 use std::thread;
 
@@ -45,7 +45,7 @@ fn a_release_succeeds_once() {
 }
 
 #[test]
-fn a_stale_release_leaves_the_new_holder_alone() {
+fn a_stale_release_does_not_affect_the_new_holder() {
     let server = Server::start(&[]);
     let mut old = Raw::open(server.addr());
     let mut new = Raw::open(server.addr());
@@ -56,7 +56,7 @@ fn a_stale_release_leaves_the_new_holder_alone() {
         old.release("k", stale);
         old.expect(&Reply::not_held(stale, "k"));
     }
-    // The right token under another key is as wrong.
+    // A valid token does not release another key.
     old.release("other", token);
     old.expect(&Reply::not_held(token, "other"));
     old.acquire("k", 3, 0, 10);
@@ -65,17 +65,17 @@ fn a_stale_release_leaves_the_new_holder_alone() {
 }
 
 #[test]
-fn an_owner_is_no_identity() {
+fn an_owner_id_is_not_a_client_identity() {
     let server = Server::start(&[]);
     let mut first = Raw::open(server.addr());
     let mut second = Raw::open(server.addr());
     let token = first.take("k", 7, 60);
-    // Not re-entrant, on the same connection or another one.
+    // Locks are not reentrant, on the same connection or on another.
     for raw in [&mut first, &mut second] {
         raw.acquire("k", 7, 0, 60);
         raw.expect(&Reply::timed_out(7, "k"));
     }
-    // The same owner three times in one queue is three waiters; elsewhere it is nobody.
+    // An owner ID that is queued three times counts as three waiters, and is independent on other keys.
     first.acquire("k", 7, 60, 60);
     first.acquire("k", 7, 60, 60);
     first.take("elsewhere", 7, 60);

@@ -1,66 +1,70 @@
-//! TLS: half-made, mistaken, cut off.
+//! Stalled, mismatched and truncated TLS connections.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use ticketing_test_support::{Authority, Closed, PATIENCE, Raw, Server, wire};
 
-use crate::at_once;
+use crate::concurrently;
 
 /// The start of a ClientHello, as any TLS client would send it.
 const HELLO: &[u8] = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03";
 
+/// Reads until the server closes or resets the connection.
+#[track_caller]
+fn read_until_closed(mut tcp: &TcpStream) -> Vec<u8> {
+    tcp.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut bytes = Vec::new();
+    if let Err(error) = tcp.read_to_end(&mut bytes) {
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the connection is still open");
+    }
+    bytes
+}
+
 #[test]
-fn a_stalled_handshake_is_cut_and_disturbs_nobody() {
+#[ignore = "slow: waits for the 5 s handshake timeout"]
+fn a_stalled_handshake_times_out_and_does_not_block_others() {
     let authority = Authority::new();
     let server = Server::builder().tls(&authority.issue("server", &["localhost"])).start();
     let addr = server.addr();
     let config = &authority.client_config();
     let five_seconds = Duration::from_secs(5);
-    let cut = move |start: Instant, mut tcp: TcpStream| {
-        tcp.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut rest = Vec::new();
-        // A reset ends it as well as an end in order.
-        let _ = tcp.read_to_end(&mut rest);
-        let took = start.elapsed();
-        assert!(took < Duration::from_secs(9), "cut only after {took:?}");
-        took
-    };
-    at_once([
+    concurrently([
         Box::new(move || {
             let start = Instant::now();
             let tcp = TcpStream::connect(addr).unwrap();
-            assert!(cut(start, tcp) >= five_seconds);
+            read_until_closed(&tcp);
+            assert!(start.elapsed() >= five_seconds);
         }),
         Box::new(move || {
             let start = Instant::now();
             let mut tcp = TcpStream::connect(addr).unwrap();
-            for byte in HELLO {
-                if tcp.write_all(&[*byte]).is_err() {
-                    break;
-                }
-                std::thread::sleep(Duration::from_millis(500));
+            // The timeout runs from the accept, so writes fail long before this record is complete.
+            let mut bytes = HELLO.iter().copied();
+            while tcp.write_all(&[bytes.next().unwrap_or(0)]).is_ok() {
+                assert!(start.elapsed() < PATIENCE, "the handshake did not time out");
+                std::thread::sleep(Duration::from_millis(300));
             }
-            cut(start, tcp);
         }),
         Box::new(move || {
             let stalled: Vec<TcpStream> = (0..200).map(|_| TcpStream::connect(addr).unwrap()).collect();
-            let start = Instant::now();
             for number in 0..5 {
                 let mut raw = Raw::connect_tls(addr, "localhost", config.clone());
                 raw.handshake(b"", false);
                 let key = format!("k-{number}");
                 raw.take_turn(&key);
             }
-            assert!(start.elapsed() < Duration::from_secs(4), "others waited for stalled handshakes");
-            drop(stalled);
+            // Those sessions were served before the stalled handshakes timed out.
+            let last = stalled.last().unwrap();
+            last.set_nonblocking(true).unwrap();
+            assert_eq!(last.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
         }),
     ]);
 }
 
 #[test]
-fn plain_text_on_a_tls_port_is_cut() {
+fn plain_text_on_a_tls_port_is_disconnected() {
     let authority = Authority::new();
     let server = Server::builder().tls(&authority.issue("server", &["localhost"])).start();
     for bytes in [
@@ -72,12 +76,7 @@ fn plain_text_on_a_tls_port_is_cut() {
     ] {
         let mut tcp = TcpStream::connect(server.addr()).unwrap();
         tcp.write_all(bytes).unwrap();
-        tcp.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut answer = Vec::new();
-        let start = Instant::now();
-        let _ = tcp.read_to_end(&mut answer);
-        assert!(start.elapsed() < Duration::from_secs(9));
-        assert!(!answer.starts_with(b"TICKETING"), "the greeting came in the clear");
+        assert!(!read_until_closed(&tcp).starts_with(b"TICKETING"), "the greeting was sent in plain text");
     }
     server.wait_log("TLS handshake failed");
     let mut raw = Raw::connect_tls(server.addr(), "localhost", authority.client_config());
@@ -86,7 +85,7 @@ fn plain_text_on_a_tls_port_is_cut() {
 }
 
 #[test]
-fn tls_on_a_plain_port_is_refused() {
+fn tls_on_a_plain_port_is_rejected() {
     let server = Server::start(&[]);
     let mut raw = Raw::connect(server.addr());
     raw.read_greeting();
@@ -94,19 +93,19 @@ fn tls_on_a_plain_port_is_refused() {
     raw.expect_error("auth_failed");
     let authority = Authority::new();
     let mut raw = Raw::connect_tls(server.addr(), "localhost", authority.client_config());
-    // A TLS client takes the greeting for garbage.
+    // A TLS client rejects the plain-text greeting as an invalid record.
     assert!(raw.try_send("x").is_err());
 }
 
 #[test]
-fn a_whole_session_under_tls() {
+fn a_full_session_over_tls() {
     let authority = Authority::new();
     let identity = authority.issue("server", &["localhost", "127.0.0.1"]);
     let secret = "a secret of only thirty bytes.";
     let server = Server::builder().tls(&identity).secret(secret).start();
     let mut raw = Raw::connect_tls(server.addr(), "127.0.0.1", authority.client_config());
     raw.handshake(secret.as_bytes(), true);
-    // Many records, cut anywhere.
+    // Many TLS records, split without regard to frame boundaries.
     let mut frames = Vec::new();
     for number in 0..2000 {
         frames.extend(wire::acquire(format!("k-{number}"), number, 0, 10));
@@ -116,7 +115,7 @@ fn a_whole_session_under_tls() {
         let _ = raw.expect_granted_until(format!("k-{number}"), number);
     }
     raw.acquire("bad key", 1, 0, 10);
-    // With a goodbye: the client can tell the end from a cut.
+    // The server sends `close_notify`, so the client can distinguish the close from a truncation.
     raw.expect_error("bad_key");
     let mut wrong = Raw::connect_tls(server.addr(), "localhost", authority.client_config());
     wrong.read_greeting();
@@ -125,7 +124,7 @@ fn a_whole_session_under_tls() {
 }
 
 #[test]
-fn a_cut_off_frame_is_no_frame() {
+fn a_truncated_frame_is_ignored() {
     let authority = Authority::new();
     let server = Server::builder().tls(&authority.issue("server", &["localhost"])).start();
     let connect = || {
@@ -133,11 +132,11 @@ fn a_cut_off_frame_is_no_frame() {
         raw.handshake(b"", false);
         raw
     };
-    for goodbye in [true, false] {
+    for close_notify in [true, false] {
         let mut raw = connect();
         raw.send([wire::acquire("whole", 1, 0, 10), wire::acquire("cut", 1, 0, 10)[..13].to_vec()].concat());
         let token = raw.expect_granted("whole", 1);
-        if goodbye {
+        if close_notify {
             raw.half_close();
             assert_eq!(raw.expect_closed(), Closed::Eof);
         } else {

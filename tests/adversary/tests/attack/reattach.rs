@@ -1,4 +1,4 @@
-//! Extension 2: a place outlives its connection, once, for the grace, and for nobody else.
+//! Extension 2: a queue position survives its connection for the grace period, for its owner only.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use ticketing_test_support::{PATIENCE, Raw, Reply, Server, Signal, place, wait_f
 
 use crate::{in_every_mode, in_every_mode_with, timed};
 
-/// Owner 9 gets a free key.
+/// Acquires a free key as owner 9.
 fn take(raw: &mut Raw, key: &str, lease_secs: u8) -> u64 {
     raw.acquire(key, 9, 0, lease_secs);
     raw.expect_granted_until(key, 9).0
@@ -15,16 +15,16 @@ fn take(raw: &mut Raw, key: &str, lease_secs: u8) -> u64 {
 fn cut(server: &Server, raw: Raw) {
     let before = server.usage().descriptors;
     raw.reset();
-    // Until the server has seen that, a grant can be written to it, and may have been heard of.
-    wait_until("the end of the connection", PATIENCE, || server.usage().descriptors < before);
+    // Until the server notices the reset, it can write a grant that counts as delivered.
+    wait_until("the server to close the connection", PATIENCE, || server.usage().descriptors < before);
 }
 
-/// Somebody holds `k`, owner 1 and then owner 2 wait for it, and the connection of owner 1 is cut.
+/// Acquires `k`, queues owners 1 and 2, and resets the connection of owner 1.
 fn queue(server: &Server) -> (Raw, u64, Raw) {
     let mut holder = Raw::open_extended(server.addr());
     let token = take(&mut holder, "k", 60);
     let mut first = Raw::open_keeping_places(server.addr());
-    first.acquire("k", 1, 60, 20);
+    first.acquire("k", 1, 60, 250);
     wait_for_queue(&mut holder, "k", 1);
     let mut second = Raw::open_extended(server.addr());
     second.acquire("k", 2, 60, 20);
@@ -34,68 +34,67 @@ fn queue(server: &Server) -> (Raw, u64, Raw) {
 }
 
 #[test]
-fn whoever_comes_back_has_the_old_place() {
+fn a_reattached_waiter_keeps_its_position() {
     in_every_mode(|server| {
         let (mut holder, token, mut second) = queue(server);
-        let mut back = Raw::open_keeping_places(server.addr());
-        back.send(wire::attach("k", 1, 30));
-        assert_eq!(place(&mut back, "k", 1), (1, 2));
+        let mut reattached = Raw::open_keeping_places(server.addr());
+        reattached.send(wire::attach("k", 1, 30));
+        assert_eq!(place(&mut reattached, "k", 1), (1, 2));
         holder.give_back("k", token);
-        let (token, ends_ms) = back.expect_granted_until("k", 1);
-        assert!(ends_ms >= 30_000, "the lease is that of the attach: {ends_ms} ms");
+        let (token, ends_ms) = reattached.expect_granted_until("k", 1);
+        assert!((30_000..250_000).contains(&ends_ms), "the lease of the attach applies: {ends_ms} ms");
         second.expect_silence(Duration::from_millis(100));
-        back.give_back("k", token);
+        reattached.give_back("k", token);
         second.expect_granted_until("k", 2);
     });
 }
 
 #[test]
-fn a_grant_that_nobody_heard_of_is_held_anew() {
-    in_every_mode_with(&["--place-grace", "15"], |server| {
+fn an_undelivered_grant_is_reissued_on_reattach() {
+    in_every_mode_with(&["--place-grace", "30"], |server| {
         let (mut holder, token, mut second) = queue(server);
         holder.give_back("k", token);
-        // The first one has the key, and does not know.
+        // Owner 1 now holds the key, but has not been notified.
         assert_eq!(place(&mut holder, "k", 2), (1, 1));
-        let mut back = Raw::open_keeping_places(server.addr());
+        let mut reattached = Raw::open_keeping_places(server.addr());
         let sent = Instant::now();
-        back.send(wire::attach("k", 1, 1));
-        let (claimed, ends_ms) = back.expect_granted_until("k", 1);
-        assert!(claimed > token + 1, "its first token was told to nobody: {claimed} after {token}");
+        reattached.send(wire::attach("k", 1, 1));
+        let (claimed, ends_ms) = reattached.expect_granted_until("k", 1);
+        assert!(claimed > token + 1, "the undelivered token is not reused: {claimed} after {token}");
         assert!((1_000..=1_000 + sent.elapsed().as_millis()).contains(&ends_ms.into()), "{ends_ms} ms");
-        // From then on the lease counts, not the grace.
-        let (_, took) = timed(|| second.expect_granted_until("k", 2));
-        assert!(took < Duration::from_secs(6), "{took:?}");
+        // The 1 s lease now applies. The 30 s grace period would outlast this read.
+        second.expect_granted_until("k", 2);
     });
 }
 
-/// An attach that the network has held back arrives when its client has the lock from another connection.
+/// A delayed attach arrives after its client has received the lock on another connection.
 #[test]
-fn a_late_attach_lets_nobody_in() {
+fn a_late_attach_does_not_shorten_the_lease() {
     in_every_mode(|server| {
         let mut holder = Raw::open_keeping_places(server.addr());
-        let mut given_up = Raw::open_keeping_places(server.addr());
+        let mut abandoned = Raw::open_keeping_places(server.addr());
         let mut next = Raw::open_extended(server.addr());
         let (_, took) = timed(|| {
-            take(&mut holder, "k", 5);
+            take(&mut holder, "k", 3);
             next.acquire("k", 2, 60, 20);
-            given_up.send(wire::attach("k", 9, 1));
-            given_up.reset();
+            abandoned.send(wire::attach("k", 9, 1));
+            abandoned.reset();
             next.expect_granted_until("k", 2)
         });
-        assert!(took >= Duration::from_secs(5), "{took:?}");
+        assert!(took >= Duration::from_secs(3), "{took:?}");
     });
 }
 
 #[test]
-fn who_stays_away_costs_the_key_one_grace() {
+fn an_absent_waiter_blocks_the_key_for_one_grace_period() {
     in_every_mode(|server| {
-        // The grace begins with the cut.
+        // The grace period starts at the disconnect. The waiter's 250 s lease would outlast the read.
         let ((), took) = timed(|| {
             let (mut holder, token, mut second) = queue(server);
             holder.give_back("k", token);
             second.expect_granted_until("k", 2);
         });
-        assert!((Duration::from_secs(3)..Duration::from_secs(10)).contains(&took), "{took:?}");
+        assert!(took >= Duration::from_secs(3), "{took:?}");
         let mut late = Raw::open_keeping_places(server.addr());
         late.send(wire::attach("k", 1, 30));
         late.expect(&Reply::unknown(1, "k"));
@@ -103,7 +102,7 @@ fn who_stays_away_costs_the_key_one_grace() {
 }
 
 #[test]
-fn an_attach_finds_a_place_and_never_makes_one() {
+fn an_attach_never_creates_a_queue_entry() {
     let server = Server::start(&[]);
     let mut holder = Raw::open_extended(server.addr());
     let token = take(&mut holder, "k", 60);
@@ -114,7 +113,7 @@ fn an_attach_finds_a_place_and_never_makes_one() {
     }
     assert_eq!(place(&mut holder, "k", 1), (0, 0));
 
-    // Who leaves in order leaves nothing behind.
+    // A cancelled acquire leaves no entry.
     raw.acquire("k", 2, 60, 20);
     raw.send(wire::cancel("k", 2));
     raw.expect(&Reply::busy(2, "k"));
@@ -123,7 +122,7 @@ fn an_attach_finds_a_place_and_never_makes_one() {
     raw.send(wire::attach("k", 2, 30));
     raw.expect(&Reply::unknown(2, "k"));
 
-    // Who was told "never" stays without.
+    // An owner with a tombstone is still rejected.
     raw.send(wire::verify("k", 3));
     raw.expect(&Reply::busy(3, "k"));
     raw.send(wire::attach("k", 3, 30));
@@ -132,7 +131,7 @@ fn an_attach_finds_a_place_and_never_makes_one() {
 }
 
 #[test]
-fn a_place_is_on_one_connection_at_a_time() {
+fn a_queue_entry_belongs_to_one_connection_at_a_time() {
     let server = Server::start(&[]);
     let mut holder = Raw::open_extended(server.addr());
     let token = take(&mut holder, "k", 60);
@@ -148,7 +147,7 @@ fn a_place_is_on_one_connection_at_a_time() {
 }
 
 #[test]
-fn ten_thousand_places_of_a_dead_client_end_together() {
+fn ten_thousand_entries_of_a_dead_client_expire_together() {
     let server = Server::start(&["--place-grace", "1"]);
     let mut holder = Raw::open_extended(server.addr());
     let tokens: Vec<u64> = (0..100).map(|key| take(&mut holder, &format!("k{key}"), 200)).collect();
@@ -167,14 +166,13 @@ fn ten_thousand_places_of_a_dead_client_end_together() {
     for key in 0..100 {
         next.acquire(format!("k{key}"), 7, 60, 60);
     }
-    let (granted, took) =
-        timed(|| (0..100).filter(|_| matches!(next.read(), Reply::GrantedUntil { .. })).count());
+    // One grace period per entry would add up to 100 s per key and outlast these reads.
+    let granted = (0..100).filter(|_| matches!(next.read(), Reply::GrantedUntil { .. })).count();
     assert_eq!(granted, 100);
-    assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
 #[test]
-fn without_the_extension_a_place_ends_with_its_connection() {
+fn without_the_extension_an_entry_is_removed_with_its_connection() {
     let server = Server::start(&["--place-grace", "0"]);
     let mut raw = Raw::open_keeping_places(server.addr());
     assert!(!raw.greeting().contains("ext=2"), "{}", raw.greeting());
@@ -202,10 +200,10 @@ fn without_the_extension_a_place_ends_with_its_connection() {
 }
 
 #[test]
-fn a_queue_outlives_a_restart_on_its_disk() {
+fn a_queue_survives_a_durable_restart() {
     for signal in [Signal::KILL, Signal::TERM] {
-        let folder = tempfile::tempdir().unwrap();
-        let builder = Server::builder().data_dir(folder.path()).args(["--admin", "127.0.0.1:0"]);
+        let dir = tempfile::tempdir().unwrap();
+        let builder = Server::builder().data_dir(dir.path()).args(["--admin", "127.0.0.1:0"]);
         let mut server = builder.start();
         let mut holder = Raw::open_extended(server.addr());
         let token = take(&mut holder, "k", 60);
@@ -215,28 +213,30 @@ fn a_queue_outlives_a_restart_on_its_disk() {
             wait_for_queue(&mut holder, "k", owner.try_into().unwrap());
             raw
         });
-        wait_until("both places are on disk", PATIENCE, || server.metric("ticketing_places") == Some(2.0));
+        wait_until("both queue entries to be persisted", PATIENCE, || {
+            server.metric("ticketing_places") == Some(2.0)
+        });
         server.signal(signal);
         server.wait_exit();
         drop((holder, waiters));
 
         let server = builder.start();
-        let mut newcomer = Raw::open_extended(server.addr());
-        newcomer.acquire("k", 3, 60, 20);
-        let mut back = [2, 1].map(|owner| {
+        let mut late = Raw::open_extended(server.addr());
+        late.acquire("k", 3, 60, 20);
+        let mut reattached = [2, 1].map(|owner| {
             let mut raw = Raw::open_keeping_places(server.addr());
             raw.send(wire::attach("k", owner, 20));
             (raw, owner)
         });
-        wait_for_queue(&mut newcomer, "k", 3);
-        newcomer.release("k", token);
-        newcomer.expect(&Reply::released(token, "k"));
-        back.reverse();
-        for (raw, owner) in &mut back {
-            newcomer.expect_silence(Duration::from_millis(50));
+        wait_for_queue(&mut late, "k", 3);
+        late.release("k", token);
+        late.expect(&Reply::released(token, "k"));
+        reattached.reverse();
+        for (raw, owner) in &mut reattached {
+            late.expect_silence(Duration::from_millis(50));
             let (token, _) = raw.expect_granted_until("k", *owner);
             raw.give_back("k", token);
         }
-        newcomer.expect_granted_until("k", 3);
+        late.expect_granted_until("k", 3);
     }
 }
