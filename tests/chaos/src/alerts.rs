@@ -23,15 +23,12 @@ const SUSTAINED_STEPS: usize = 48;
 pub struct Scrapes(Vec<BTreeMap<String, f64>>);
 
 impl Scrapes {
-    /// `None` if `promtool` is missing, which is reported on standard error.
+    /// Creates an empty series. Panics if `promtool` is not installed.
     #[must_use]
-    #[allow(clippy::print_stderr)] // So that the log shows what was skipped.
-    pub fn if_available() -> Option<Self> {
-        let is_available = Command::new("promtool").arg("--version").output().is_ok();
-        if !is_available {
-            eprintln!("not tested: the command promtool is missing (Debian: apt install prometheus)");
-        }
-        is_available.then(Self::default)
+    pub fn new() -> Self {
+        let version = Command::new("promtool").arg("--version").output();
+        version.expect("promtool is required (Debian: apt install prometheus)");
+        Self::default()
     }
 
     /// Scrapes every node of a cluster.

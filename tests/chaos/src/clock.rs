@@ -1,9 +1,9 @@
-//! The one clock of all that is recorded.
+//! The clock for all recorded events.
 
 use rustix::time::{ClockId, clock_gettime};
 use ticketing_history::{Nanos, SECOND};
 
-/// Now, on the clock that client and server count leases by.
+/// The current `CLOCK_BOOTTIME`, which clients and servers also use for leases.
 #[must_use]
 pub fn now() -> Nanos {
     let time = clock_gettime(ClockId::Boottime);

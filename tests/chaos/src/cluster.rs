@@ -1,4 +1,4 @@
-//! A cluster of server processes, a host for each.
+//! A cluster of server processes, each on its own host.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -11,77 +11,76 @@ use serde::Deserialize;
 use tempfile::TempDir;
 use ticketing_test_support::{Raw, Server, binary, wait_until};
 
-use crate::{Host, Load, Network, Node, Proxy, Running, Way, disk};
+use crate::{Direction, Host, Load, Network, Node, Proxy, Running};
 
 /// The ports are the same on every host.
 const CLIENT: u16 = 5225;
 const PEER: u16 = 5235;
 
-/// Where the proxy of a node that is far away listens for its peers.
-const DISTANT_PEER: u16 = 5245;
+/// The port of the proxy that delays a node's peer traffic.
+const PEER_PROXY: u16 = 5245;
 
 const PEER_SECRET: &str = "the secret of the peers in tests";
 
-/// How long a cluster may take to come up, or to change in the way that is waited for.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The timeout for cluster startup and for every awaited state change.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How a cluster is to be set up.
+/// The configuration of a cluster.
 #[must_use]
 #[derive(Clone, Debug)]
 pub struct ClusterBuilder {
     nodes: usize,
     durable: bool,
-    noted: bool,
+    state_dir: bool,
     args: Vec<String>,
     env: Vec<(Host, &'static str, OsString)>,
-    slow_disks: Vec<(Host, Duration)>,
-    apart: Option<Duration>,
+    peer_delay: Option<Duration>,
     program: Option<PathBuf>,
 }
 
-/// What a node says of itself on its admin page.
+/// The `cluster` object of a node's `/status` response.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Status {
-    /// `leader`, `follower`, `learner`, `blank`...
+    /// `leader`, `follower`, `learner`, `blank`, etc.
     pub role: String,
-    /// Whether it grants locks.
+    /// Whether the node grants locks.
     pub serving: bool,
-    /// The cluster's identity, once it has one.
+    /// The cluster ID, once the cluster is initialized.
     pub identity: Option<String>,
-    /// Its node id, once it has one.
+    /// The node ID, once one is assigned.
     pub node: Option<u64>,
-    /// The term of its vote.
+    /// The node's current term.
     pub term: u64,
-    /// The node that it takes for the leader.
+    /// The leader, as known to this node.
     pub leader: Option<Member>,
-    /// Who has a vote.
+    /// The voting members.
     pub voters: Vec<Member>,
-    /// Who is about to have one.
+    /// The members that are catching up before they become voters.
     pub learners: Vec<Member>,
-    /// How far it has applied the log.
+    /// The last applied log index.
     pub applied: u64,
-    /// Of the applied state: equal on all nodes at equal `applied`.
+    /// A hash of the applied state. Nodes with equal `applied` have equal hashes.
     pub state_hash: String,
-    /// Keys that are held.
+    /// The number of held locks.
     pub held: u64,
-    /// Milliseconds since it has seen a majority.
+    /// Milliseconds since the last contact with a quorum.
     pub out_of_touch_ms: u64,
-    /// Memory that the log takes, in bytes.
+    /// The memory used by the log, in bytes.
     pub log_bytes: u64,
 }
 
-/// A member of the cluster, as a node names it.
+/// A cluster member, as reported in `/status`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Member {
-    /// Its node id.
+    /// The node ID.
     pub node: u64,
-    /// The name of its slot.
+    /// The member name.
     pub slot: String,
 }
 
-/// The whole admin page.
+/// The `/status` response.
 #[derive(Debug, Deserialize)]
-struct Page {
+struct StatusResponse {
     cluster: Option<Status>,
     waiters: Waiters,
     /// Earlier releases do not report it.
@@ -92,20 +91,20 @@ struct Page {
 #[derive(Debug, Deserialize)]
 struct Waiters {
     waiting: u64,
-    /// Nodes of the first release do not say it.
+    /// The first release does not report it.
     #[serde(default)]
     in_log: u64,
 }
 
-/// Nodes on hosts 0, 1, 2... of a network, and a host for clients.
+/// Nodes on hosts 0, 1, 2, ... of a network, plus one host for clients.
 #[must_use]
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
     slots: Vec<String>,
-    /// To the node on each host, for its peers; none if they are not apart.
-    lines: Vec<Proxy>,
-    folder: TempDir,
+    /// The proxy in front of each node's peer port. Empty unless a peer delay is configured.
+    peer_proxies: Vec<Proxy>,
+    dir: TempDir,
     network: Network,
 }
 
@@ -114,38 +113,37 @@ impl Default for ClusterBuilder {
         Self {
             nodes: 3,
             durable: false,
-            noted: false,
+            state_dir: false,
             args: Vec::new(),
             env: Vec::new(),
-            slow_disks: Vec::new(),
-            apart: None,
+            peer_delay: None,
             program: None,
         }
     }
 }
 
 impl ClusterBuilder {
-    /// How many nodes; 3 by default.
+    /// Sets the number of nodes. The default is 3.
     pub const fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// Every node keeps its state in a folder of its own.
+    /// Gives every node a data directory.
     pub const fn durable(mut self) -> Self {
         self.durable = true;
         self
     }
 
-    /// Every node keeps a note of the identity that it was in.
-    pub const fn noted(mut self) -> Self {
-        self.noted = true;
+    /// Gives every node a `--state-dir`, in which it records its cluster ID.
+    pub const fn state_dir(mut self) -> Self {
+        self.state_dir = true;
         self
     }
 
-    /// Lets the nodes bear with a late leader for as long as they can, for tests that need it to stay and
-    /// are not about that.
-    pub fn patient(self) -> Self {
+    /// Selects the longest election timeout (1.8 to 2.4 s), for tests that need the leader to stay in
+    /// office.
+    pub fn stable_leader(self) -> Self {
         self.arg("--peer-round-trip").arg("500")
     }
 
@@ -155,45 +153,38 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets a variable of the environment for the node on a host.
+    /// Sets an environment variable for the node on `host`.
     pub fn env(mut self, host: Host, name: &'static str, value: impl Into<OsString>) -> Self {
         self.env.push((host, name, value.into()));
         self
     }
 
-    /// Lets every fsync of the nodes on these hosts take so much longer; see
-    /// [`slow_disks_are_missing`](crate::slow_disks_are_missing).
-    pub fn slow_disks(mut self, hosts: &[Host], by: Duration) -> Self {
-        self.slow_disks.extend(hosts.iter().map(|&host| (host, by)));
+    /// Routes peer traffic through proxies that add this delay in each direction.
+    pub const fn peer_delay(mut self, one_way: Duration) -> Self {
+        self.peer_delay = Some(one_way);
         self
     }
 
-    /// Lets whatever nodes send to each other arrive so much later, each way.
-    pub const fn apart(mut self, one_way: Duration) -> Self {
-        self.apart = Some(one_way);
-        self
-    }
-
-    /// Lets the nodes be servers of another release, until each is [exchanged](Node::exchange).
+    /// Runs the server of another release on each node, until [`Node::restart_with`] replaces it.
     pub fn program(mut self, path: PathBuf) -> Self {
         self.program = Some(path);
         self
     }
 
-    /// Starts the nodes, gives the cluster its identity, and waits until it has a leader.
+    /// Starts the nodes, initializes the cluster and waits for a leader.
     pub fn start(&self) -> Cluster {
         self.start_on(Network::new(self.nodes + 1))
     }
 
-    /// The same in a [`Lab`](crate::Lab), or nothing where there can be none; then what passes
-    /// between two hosts cannot be cut.
-    #[must_use]
-    pub fn start_in_lab(&self) -> Option<Cluster> {
-        let network = Network::new(self.nodes + 1);
-        network.lab().is_some().then(|| self.start_on(network))
+    /// Like [`Self::start`], but always in a [`Lab`](crate::Lab), so that the network can be partitioned.
+    ///
+    /// # Panics
+    /// If a lab is unavailable.
+    pub fn start_in_lab(&self) -> Cluster {
+        self.start_on(Network::namespaces(self.nodes + 1))
     }
 
-    /// The same on a network that may have more hosts.
+    /// Like [`Self::start`], on a network that may have additional hosts.
     pub fn start_on(&self, network: Network) -> Cluster {
         let mut cluster = self.prepare_on(network);
         cluster.nodes.iter_mut().for_each(Node::start);
@@ -202,18 +193,19 @@ impl ClusterBuilder {
         cluster
     }
 
-    /// The nodes, none of which runs yet.
+    /// Configures the nodes without starting them.
     pub fn prepare(&self) -> Cluster {
         self.prepare_on(Network::new(self.nodes + 1))
     }
 
     fn prepare_on(&self, network: Network) -> Cluster {
-        let folder = tempfile::tempdir().expect("a folder for the cluster");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let slots: Vec<String> = ('a'..).take(self.nodes).map(String::from).collect();
-        let lines = self.apart.map(|one_way| lines(&network, self.nodes, one_way)).unwrap_or_default();
-        let mut cluster = Cluster { nodes: Vec::new(), slots, lines, folder, network };
-        let mut file = std::fs::File::create(cluster.secret()).expect("room for the peer secret");
-        file.write_all(PEER_SECRET.as_bytes()).expect("room for the peer secret");
+        let peer_proxies =
+            self.peer_delay.map(|one_way| peer_proxies(&network, self.nodes, one_way)).unwrap_or_default();
+        let mut cluster = Cluster { nodes: Vec::new(), slots, peer_proxies, dir, network };
+        let mut file = std::fs::File::create(cluster.secret()).expect("create the peer secret file");
+        file.write_all(PEER_SECRET.as_bytes()).expect("write the peer secret");
         for index in 0..self.nodes {
             let node = self.node(&cluster, index, Host(index));
             cluster.nodes.push(node);
@@ -221,7 +213,7 @@ impl ClusterBuilder {
         cluster
     }
 
-    /// The node of a slot, on this host.
+    /// Configures the node for member `index` on `host`.
     fn node(&self, cluster: &Cluster, index: usize, host: Host) -> Node {
         let slot = &cluster.slots[index];
         let ip = cluster.network.ip(host);
@@ -236,59 +228,56 @@ impl ClusterBuilder {
         if self.durable {
             builder = builder.data_dir(&cluster.data_dir(index));
         }
-        if self.noted {
-            builder = builder.arg("--state-dir").arg(cluster.folder.path().join(format!("{slot}.state")));
+        if self.state_dir {
+            builder = builder.arg("--state-dir").arg(cluster.dir.path().join(format!("{slot}.state")));
         }
         for (_, name, value) in self.env.iter().filter(|(of, ..)| *of == host) {
             builder = builder.env(name, value);
         }
-        for (_, by) in self.slow_disks.iter().filter(|(of, _)| *of == host) {
-            builder = disk::slow(builder, *by);
-        }
-        Node::new(cluster.network.place(host), SocketAddr::new(ip, CLIENT), builder)
+        Node::new(cluster.network.location(host), SocketAddr::new(ip, CLIENT), builder)
     }
 
-    /// A node that is to take the slot of another one, from a host of its own.
+    /// Configures a node on `host` to replace the member that runs on `of`.
     #[must_use]
     pub fn successor(&self, cluster: &Cluster, of: Host, host: Host) -> Node {
         self.node(cluster, of.0, host)
     }
 }
 
-/// A long line to each node.
-fn lines(network: &Network, nodes: usize, one_way: Duration) -> Vec<Proxy> {
-    let line = |host| {
+/// Starts a delaying proxy in front of each node's peer port.
+fn peer_proxies(network: &Network, nodes: usize, one_way: Duration) -> Vec<Proxy> {
+    let start_proxy = |host| {
         let at = |port| SocketAddr::new(network.ip(host), port);
-        let proxy = Proxy::start(at(DISTANT_PEER), at(PEER), &network.place(host));
-        proxy.delay(Way::There, one_way, Duration::ZERO);
-        proxy.delay(Way::Back, one_way, Duration::ZERO);
+        let proxy = Proxy::start(at(PEER_PROXY), at(PEER), &network.location(host));
+        proxy.delay(Direction::Upstream, one_way, Duration::ZERO);
+        proxy.delay(Direction::Downstream, one_way, Duration::ZERO);
         proxy
     };
-    (0..nodes).map(Host).map(line).collect()
+    (0..nodes).map(Host).map(start_proxy).collect()
 }
 
 impl Cluster {
-    /// Three nodes, or as many as the builder says.
+    /// A builder for a cluster of three nodes by default.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder::default()
     }
 
-    /// What lies between its hosts.
+    /// The network between the hosts.
     #[must_use]
     pub const fn network(&self) -> &Network {
         &self.network
     }
 
-    /// The file with the secret of the peers.
+    /// The path of the peer secret file.
     #[must_use]
     pub fn secret(&self) -> PathBuf {
-        self.folder.path().join("peer.secret")
+        self.dir.path().join("peer.secret")
     }
 
-    /// Where a durable node keeps its state.
+    /// The data directory of a durable node.
     #[must_use]
     pub fn data_dir(&self, index: usize) -> PathBuf {
-        self.folder.path().join(&self.slots[index])
+        self.dir.path().join(&self.slots[index])
     }
 
     /// The value of `--cluster`.
@@ -297,65 +286,64 @@ impl Cluster {
         self.slots_with(usize::MAX, Host(0))
     }
 
-    /// The same, with one of the slots on another host.
+    /// The value of `--cluster`, with member `moved` on host `to`.
     fn slots_with(&self, moved: usize, to: Host) -> String {
         let addresses = |(index, slot): (usize, &String)| {
             let host = if index == moved { to } else { Host(index) };
-            let peer = self.lines.get(host.0).map_or_else(|| self.peer_address(host), Proxy::addr);
+            let peer = self.peer_proxies.get(host.0).map_or_else(|| self.peer_address(host), Proxy::addr);
             format!("{slot}={peer}@{}", self.address(host))
         };
         self.slots.iter().enumerate().map(addresses).collect::<Vec<_>>().join(",")
     }
 
-    /// Gives the cluster its identity, from the host of the first node, and waits until all take part.
+    /// Runs `init` on the first host and waits until every node is a voter.
     pub fn init(&self) {
-        let (done, said) = self.try_init(&[]);
-        assert!(done, "init was refused:\n{said}");
-        // That is done once a majority has a leader.
-        self.wait_whole();
+        let (done, output) = self.try_init(&[]);
+        assert!(done, "init failed:\n{output}");
+        // `init` returns as soon as a quorum has elected a leader.
+        self.wait_all_voters();
     }
 
-    /// Asks for an identity, with these arguments too; whether there is one now, and what
-    /// was said. Unless they say otherwise, no client holds a lock of an earlier one.
+    /// Runs `init` with additional arguments, and returns whether it succeeded and its output. The
+    /// restart grace period is 0 unless `args` sets it.
     #[must_use]
     pub fn try_init(&self, args: &[&str]) -> (bool, String) {
         let (slots, secret) = (self.slots(), self.secret());
         let mut all = vec!["init", "--cluster", &slots, "--peer-secret-file"];
-        all.push(secret.to_str().expect("a path of letters"));
+        all.push(secret.to_str().expect("a UTF-8 path"));
         if !args.contains(&"--restart-grace") {
             all.extend(["--restart-grace", "0"]);
         }
         self.run(Host(0), &[&all[..], args].concat())
     }
 
-    /// Where the node on a host serves its admin pages, for processes on that host.
+    /// The admin address of a node, which is reachable only from its own host.
     #[must_use]
     pub fn admin(&self, of: Host) -> String {
         self.server(of).admin_addr().to_string()
     }
 
-    /// Lets another process take the slot of the node on a host; whether that was
-    /// allowed, and what was said.
+    /// Runs `replace` for the member on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn try_replace(&self, host: Host) -> (bool, String) {
         self.run(host, &["replace", &self.slots[host.0], "--admin", &self.admin(host)])
     }
 
-    /// Lets all nodes write what the release before cannot read; whether that was allowed, and what was
-    /// said.
+    /// Runs `finish-upgrade`, which enables log records that the previous release cannot read. Returns
+    /// whether it succeeded, and its output.
     #[must_use]
     pub fn finish_upgrade(&self, host: Host) -> (bool, String) {
         self.run(host, &["finish-upgrade", "--admin", &self.admin(host)])
     }
 
-    /// Runs a subcommand of the server on a host; whether it succeeded, and what it said.
+    /// Runs a server subcommand on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn run(&self, host: Host, args: &[&str]) -> (bool, String) {
         self.run_program(host, binary("ticketing-server", "ticketing-server"), args)
     }
 
-    /// Takes locks and gives them back as fast as 64 tasks can, for so many cycles; whether all
-    /// was well, and what the benchmark said.
+    /// Runs the contended benchmark (64 tasks) for `cycles` acquire/release cycles. Returns whether it
+    /// succeeded, and its output.
     #[must_use]
     pub fn full_load(&self, cycles: u64) -> (bool, String) {
         let addresses: Vec<String> = self.addresses().iter().map(SocketAddr::to_string).collect();
@@ -364,74 +352,74 @@ impl Cluster {
         self.ticketing(self.client(), &args)
     }
 
-    /// Runs the command line on a host; whether it succeeded, and what it said.
+    /// Runs the CLI on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn ticketing(&self, host: Host, args: &[&str]) -> (bool, String) {
         self.run_program(host, binary("ticketing-cli", "ticketing"), args)
     }
 
     fn run_program(&self, host: Host, program: PathBuf, args: &[&str]) -> (bool, String) {
-        let output = self.network.place(host).within(|| {
+        let output = self.network.location(host).within(|| {
             let mut command = Command::new(program);
             command.args(args).stdin(Stdio::null()).output()
         });
-        let output = output.expect("a process");
-        let said = [output.stdout, output.stderr].concat();
-        (output.status.success(), String::from_utf8_lossy(&said).into_owned())
+        let output = output.expect("run the command");
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.success(), String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// Where clients find the node on a host.
+    /// The client address of the node on a host.
     #[must_use]
     pub fn address(&self, of: Host) -> SocketAddr {
         SocketAddr::new(self.network.ip(of), CLIENT)
     }
 
-    /// Where peers find the node on a host.
+    /// The peer address of the node on a host.
     #[must_use]
     pub fn peer_address(&self, of: Host) -> SocketAddr {
         SocketAddr::new(self.network.ip(of), PEER)
     }
 
-    /// The line over which peers reach the node on a host.
+    /// The proxy through which peers reach the node on a host.
     ///
     /// # Panics
-    /// If the nodes are not [apart](ClusterBuilder::apart).
+    /// If no [peer delay](ClusterBuilder::peer_delay) is configured.
     #[must_use]
-    pub fn line_to(&self, host: Host) -> &Proxy {
-        &self.lines[host.0]
+    pub fn proxy_to(&self, host: Host) -> &Proxy {
+        &self.peer_proxies[host.0]
     }
 
-    /// Where clients find the nodes.
+    /// The client addresses of all nodes.
     #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.hosts().map(|host| self.address(host)).collect()
     }
 
-    /// The host that is left to the clients: the one after those of the nodes.
+    /// The client host, which follows the hosts of the nodes.
     #[must_use]
     pub fn client(&self) -> Host {
         Host(self.nodes.len())
     }
 
-    /// Does something on the host of the clients, on a thread of its own.
+    /// Runs `work` on a new thread on the client host.
     pub fn as_client<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        self.network.place(self.client()).within(work)
+        self.network.location(self.client()).within(work)
     }
 
-    /// Lets clients loose on their host.
+    /// Starts a workload on the client host.
     #[must_use]
     pub fn load(&self, load: &Load) -> Running {
-        load.start(&self.network.place(self.client()), &self.addresses(), 0)
+        load.start(&self.network.location(self.client()), &self.addresses(), 0)
     }
 
-    /// A session with the node on a host, from the host of the clients.
+    /// Opens a session from the client host to a node.
     #[must_use]
     #[track_caller]
     pub fn session(&self, with: Host) -> Raw {
-        self.try_session(with).unwrap_or_else(|| panic!("{with:?} does not let a client in"))
+        self.try_session(with).unwrap_or_else(|| panic!("{with:?} rejected the session"))
     }
 
-    /// The same, or `None`: the node does not let it in.
+    /// Like [`Self::session`], but returns `None` if the node rejects the session.
     #[must_use]
     pub fn try_session(&self, with: Host) -> Option<Raw> {
         let addr = self.address(with);
@@ -455,31 +443,31 @@ impl Cluster {
         self.nodes[host.0].server()
     }
 
-    /// What a node says of itself; `None`: it says nothing.
+    /// The status of a node, or `None` if it does not respond.
     #[must_use]
     pub fn status(&self, host: Host) -> Option<Status> {
-        self.page(host)?.cluster
+        self.status_response(host)?.cluster
     }
 
-    /// How many acquires wait at a node; `None`: it says nothing.
+    /// The number of waiters at a node, or `None` if it does not respond.
     #[must_use]
     pub fn waiting(&self, host: Host) -> Option<u64> {
-        Some(self.page(host)?.waiters.waiting)
+        Some(self.status_response(host)?.waiters.waiting)
     }
 
-    /// How many of those who wait at a node have a place in the log; `None`: it says nothing.
+    /// The number of a node's waiters that are replicated, or `None` if it does not respond.
     #[must_use]
-    pub fn places(&self, host: Host) -> Option<u64> {
-        Some(self.page(host)?.waiters.in_log)
+    pub fn replicated_waiters(&self, host: Host) -> Option<u64> {
+        Some(self.status_response(host)?.waiters.in_log)
     }
 
-    /// How many grants the nodes have counted as lost with their connection.
+    /// The total of `ticketing_lost_grants_total` over all nodes.
     #[must_use]
     pub fn lost_grants(&self) -> u64 {
         self.nodes.iter().map(Node::lost_grants).sum()
     }
 
-    /// The HTTP status and body of an admin page of a node; `None`: it does not respond.
+    /// The HTTP status and body of an admin response, or `None` if the node does not respond.
     #[must_use]
     pub fn admin_get(&self, host: Host, path: &str) -> Option<(u16, String)> {
         self.nodes[host.0].admin(path)
@@ -488,65 +476,65 @@ impl Cluster {
     /// The degradations that a node reports; empty if it does not respond.
     #[must_use]
     pub fn degraded(&self, host: Host) -> Vec<String> {
-        self.page(host).map(|page| page.degraded).unwrap_or_default()
+        self.status_response(host).map(|status_response| status_response.degraded).unwrap_or_default()
     }
 
     /// Waits until a node reports this degradation.
     #[track_caller]
     pub fn wait_degraded(&self, host: Host, reason: &str) {
-        wait_until(reason, PATIENCE, || self.degraded(host).iter().any(|reported| reported == reason));
+        wait_until(reason, TIMEOUT, || self.degraded(host).iter().any(|reported| reported == reason));
     }
 
-    fn page(&self, host: Host) -> Option<Page> {
+    fn status_response(&self, host: Host) -> Option<StatusResponse> {
         let (code, body) = self.nodes[host.0].admin("/status")?;
         assert_eq!(code, 200, "{body}");
         Some(serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}")))
     }
 
-    /// The node that serves, in the highest term of those that do.
+    /// The serving leader with the highest term.
     #[must_use]
     pub fn leader(&self) -> Option<Host> {
         self.leader_among(|_| true)
     }
 
-    /// Waits until a node leads.
+    /// Waits for a ready leader.
     #[track_caller]
     pub fn wait_leader(&self) -> Host {
         let mut leader = None;
-        wait_until("a leader", PATIENCE, || {
+        wait_until("a leader", TIMEOUT, || {
             leader = self.leader().filter(|&host| self.is_ready(host));
             leader.is_some()
         });
         leader.expect("a leader")
     }
 
-    /// Waits until a leader serves on another host than this one.
+    /// Waits for a ready leader on a host other than `not`.
     #[track_caller]
-    pub fn wait_leader_but(&self, not: Host) -> Host {
+    pub fn wait_leader_other_than(&self, not: Host) -> Host {
         let mut leader = None;
-        wait_until("another leader", PATIENCE, || {
+        wait_until("another leader", TIMEOUT, || {
             leader = self.leader_among(|host| host != not).filter(|&host| self.is_ready(host));
             leader.is_some()
         });
         leader.expect("a leader")
     }
 
-    /// A leader says that it serves a moment before it answers clients as one.
+    /// A leader reports `serving` shortly before it accepts client requests.
     fn is_ready(&self, host: Host) -> bool {
         matches!(self.nodes[host.0].admin("/readyz"), Some((200, _)))
     }
 
     fn leader_among(&self, wanted: impl Fn(Host) -> bool) -> Option<Host> {
-        let leads = |host| self.status(host).filter(|status| status.role == "leader" && status.serving);
+        let serving_status =
+            |host| self.status(host).filter(|status| status.role == "leader" && status.serving);
         let leaders = self.hosts().filter(|&host| wanted(host));
-        leaders.filter_map(|host| Some((leads(host)?.term, host))).max().map(|(_, host)| host)
+        leaders.filter_map(|host| Some((serving_status(host)?.term, host))).max().map(|(_, host)| host)
     }
 
-    /// Waits until the process that runs on each host is the node of its slot, with a vote,
-    /// and all of them agree on that.
+    /// Waits until every running process is a voter and all nodes agree on the membership.
     #[track_caller]
-    pub fn wait_whole(&self) {
-        self.wait("a vote for every process", |statuses| {
+    pub fn wait_all_voters(&self) {
+        self.wait("every node to be a voter", |statuses| {
             let nodes: Option<Vec<u64>> = statuses.iter().map(|status| status.as_ref()?.node).collect();
             let Some(mut nodes) = nodes else { return false };
             nodes.sort_unstable();
@@ -558,11 +546,11 @@ impl Cluster {
         });
     }
 
-    /// Waits until what the nodes say of themselves is as wanted; `None` stands for a node
-    /// that says nothing.
+    /// Waits until the statuses of the nodes satisfy `wanted`. A node that does not respond has the
+    /// status `None`.
     #[track_caller]
     pub fn wait(&self, what: &str, mut wanted: impl FnMut(&[Option<Status>]) -> bool) {
-        wait_until(what, PATIENCE, || {
+        wait_until(what, TIMEOUT, || {
             let statuses: Vec<_> = self.hosts().map(|host| self.status(host)).collect();
             wanted(&statuses)
         });

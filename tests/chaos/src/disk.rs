@@ -1,56 +1,66 @@
-//! Disks that are slow: every fsync of a process is held up by strace, which tampers with
-//! system calls and leaves all others alone.
+//! A disk that becomes slow or hangs while its server runs.
 
-pub(crate) mod faulty;
-
-use std::process::{Command, Stdio};
-use std::sync::LazyLock;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
+use tempfile::TempDir;
 use ticketing_test_support::ServerBuilder;
 
-/// What a program is run under.
-fn tampering(by: Duration) -> Vec<String> {
-    let delay = format!("inject=fsync,fdatasync,sync_file_range:delay_enter={}", by.as_micros());
-    // Its own output goes nowhere. It runs beside the program, which keeps the process id.
-    let words = [
-        "strace",
-        "-D",
-        "-f",
-        "--seccomp-bpf",
-        "-qq",
-        "-o",
-        "/dev/null",
-        "-e",
-        "trace=fsync,fdatasync,sync_file_range",
-        "-e",
-    ];
-    words.into_iter().map(str::to_owned).chain([delay]).collect()
-}
+/// Controls the fsyncs of the servers that are started with its [environment](Self::env).
+#[derive(Debug)]
+pub struct FaultyDisk(TempDir);
 
-/// Why there can be no slow disks here; `None`: there can.
-#[must_use]
-pub fn slow_disks_are_missing() -> Option<&'static str> {
-    static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
-        let words = tampering(Duration::from_micros(1));
-        let mut command = Command::new(&words[0]);
-        command
-            .args(&words[1..])
-            .arg("true")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        match command.status() {
-            Err(_) => Some("the command strace is missing (Debian: apt install strace)"),
-            Ok(status) if !status.success() => Some("strace may not trace anything here"),
-            Ok(_) => None,
-        }
-    });
-    *MISSING
-}
+impl FaultyDisk {
+    /// A healthy disk. Compiles the library to preload with `cc`.
+    #[must_use]
+    pub fn build() -> Self {
+        let disk = Self(tempfile::tempdir().expect("a temporary directory"));
+        fs::write(disk.path("faulty.c"), include_str!("disk/faulty.c")).expect("a writable directory");
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "-o", "faulty.so", "faulty.c"]).current_dir(&disk.0);
+        assert!(cc.status().expect("a C compiler named cc").success());
+        disk
+    }
 
-/// A server each of whose fsyncs takes so much longer.
-pub(crate) fn slow(server: ServerBuilder, by: Duration) -> ServerBuilder {
-    let words = tampering(by);
-    server.under(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    /// The environment variables that put a server on this disk.
+    #[must_use]
+    pub fn env(&self) -> [(&'static str, PathBuf); 2] {
+        [("LD_PRELOAD", self.path("faulty.so")), ("FAULTY_DISK", self.path("control"))]
+    }
+
+    /// Gives a standalone server a data directory on this disk.
+    pub fn attach(&self, server: ServerBuilder) -> ServerBuilder {
+        let server = server.data_dir(&self.path("data"));
+        self.env().into_iter().fold(server, |server, (name, value)| server.env(name, value))
+    }
+
+    /// Blocks every fsync until [`Self::repair`].
+    pub fn hang(&self) {
+        self.hang_files("/");
+    }
+
+    /// Blocks the fsyncs of files whose path contains `pattern`.
+    pub fn hang_files(&self, pattern: &str) {
+        self.control(&format!("-1 {pattern}"));
+    }
+
+    /// Adds `delay` to every fsync.
+    pub fn slow_down(&self, delay: Duration) {
+        self.control(&format!("{} /", delay.as_millis()));
+    }
+
+    /// Lets blocked and future fsyncs proceed.
+    pub fn repair(&self) {
+        self.control("");
+    }
+
+    fn control(&self, line: &str) {
+        fs::write(self.path("control"), line).expect("a writable directory");
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
 }

@@ -1,8 +1,8 @@
-//! Hosts on one switch, each in a network namespace of its own.
+//! Hosts in separate network namespaces, connected by a bridge.
 //!
-//! All of it, the switch included, is in namespaces of this lab, so labs share
-//! nothing, and the machine around them sees nothing. Their names carry the process
-//! id: what a killed run left behind is found by it and removed by the next lab.
+//! The bridge has its own namespace too, so labs are isolated from each other and from the machine's
+//! network. Namespace names contain the process ID, which lets the next lab find and remove the leftovers
+//! of a killed run.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -12,13 +12,13 @@ use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::{Cut, Host};
+use crate::{Host, Partition};
 
-/// Every namespace of every lab begins with this, then the process id, the number of
-/// the lab in its process, and the host.
+/// Namespace names consist of this prefix, the process ID, the lab's number within the process, and the
+/// host.
 const PREFIX: &str = "ticketing-lab-";
 
-/// Network namespaces, joined by a switch; gone when dropped.
+/// A set of bridged network namespaces, which are deleted on drop.
 #[derive(Debug)]
 pub struct Lab {
     name: String,
@@ -26,25 +26,28 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Why there can be no lab here; `None`: there can.
+    /// The reason why labs cannot be created on this machine, if any.
     #[must_use]
-    pub fn is_missing() -> Option<&'static str> {
+    pub fn unavailable_reason() -> Option<&'static str> {
         static MISSING: LazyLock<Option<String>> = LazyLock::new(|| probe().err());
 
         MISSING.as_deref()
     }
 
-    /// This many hosts, which all hear each other.
+    /// Creates `hosts` fully connected hosts.
     ///
     /// # Panics
-    /// If the system has no room for it; see [`Lab::is_missing`].
+    /// If labs are unavailable; see [`Lab::unavailable_reason`].
     #[must_use]
     pub fn new(hosts: usize) -> Self {
         static LABS: AtomicUsize = AtomicUsize::new(0);
 
+        if let Some(reason) = Self::unavailable_reason() {
+            panic!("cannot create network namespaces: {reason}");
+        }
         remove_leftovers();
         let name = format!("{PREFIX}{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
-        // From here on, a panic takes down what was set up so far.
+        // Constructed first, so that a panic during setup deletes the namespaces.
         let lab = Self { name, hosts };
         let switch = lab.switch();
         run(&["ip", "netns", "add", &switch]);
@@ -80,20 +83,19 @@ impl Lab {
 
     /// The address of a host.
     #[must_use]
-    #[allow(clippy::unused_self)] // Every lab has the same addresses, but only a lab has any.
+    #[allow(clippy::unused_self)] // All labs use the same addresses, but they exist only inside a lab.
     pub fn ip(&self, host: Host) -> IpAddr {
         let last = u8::try_from(host.0 + 1).expect("fewer than 255 hosts");
         Ipv4Addr::new(10, 77, 0, last).into()
     }
 
-    /// Carries a cut out, in place of the one before, and loses this percentage of
-    /// what passes between any two hosts.
-    pub fn apply(&self, cut: &Cut, loss_percent: u8) {
+    /// Replaces the current partition, and drops `loss_percent` of the packets between any two hosts.
+    pub fn apply(&self, cut: &Partition, loss_percent: u8) {
         for host in self.all() {
             let mut rules = String::new();
-            // Dropped where it arrives, so that the sender learns nothing.
-            for unheard in cut.unheard_by(host) {
-                let _ = writeln!(rules, "ip saddr {} drop", self.ip(unheard));
+            // Packets are dropped at the receiver, so that the sender gets no error.
+            for blocked in cut.blocked_senders(host) {
+                let _ = writeln!(rules, "ip saddr {} drop", self.ip(blocked));
             }
             if loss_percent > 0 {
                 let _ = writeln!(rules, "iif eth0 numgen random mod 100 < {loss_percent} drop");
@@ -102,11 +104,11 @@ impl Lab {
                 "table inet faults\ndelete table inet faults\ntable inet faults {{\nchain arriving {{\n\
                  type filter hook input priority 0; policy accept;\n{rules}}}\n}}\n"
             );
-            feed(&["ip", "netns", "exec", &self.netns(host), "nft", "-f", "-"], &script);
+            run_with_input(&["ip", "netns", "exec", &self.netns(host), "nft", "-f", "-"], &script);
         }
     }
 
-    /// Limits what a host can send and receive; `None`: no limit.
+    /// Limits the bandwidth of a host in both directions. `None` removes the limit.
     pub fn rate(&self, host: Host, kbit: Option<u32>) {
         for (netns, device) in [(self.netns(host), "eth0".to_owned()), (self.switch(), port(host))] {
             let root = ["tc", "-n", &netns, "qdisc"];
@@ -117,7 +119,7 @@ impl Lab {
                     let bucket = ["tbf", "rate", &rate, "burst", "4kb", "latency", "400ms"];
                     run(&[&root[..], &["replace"], &of_device, &bucket].concat());
                 }
-                // It may have had none.
+                // The command fails if there was no limit.
                 None => drop(try_run(&[&root[..], &["del"], &of_device].concat(), "")),
             }
         }
@@ -133,15 +135,15 @@ impl Drop for Lab {
     }
 }
 
-/// Tries what a lab is made of.
+/// Checks for the privileges and tools that a lab requires.
 fn probe() -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
-        return Err("network namespaces take root".to_owned());
+        return Err("root is required".to_owned());
     }
     let paths = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = |tool: &&str| std::env::split_paths(&paths).any(|folder| folder.join(tool).is_file());
-    if let Some(tool) = ["ip", "tc", "nft"].into_iter().find(|tool| !is_there(tool)) {
-        return Err(format!("the command {tool} is missing (Debian: apt install iproute2 nftables)"));
+    let is_installed = |tool: &&str| std::env::split_paths(&paths).any(|dir| dir.join(tool).is_file());
+    if let Some(tool) = ["ip", "tc", "nft"].into_iter().find(|tool| !is_installed(tool)) {
+        return Err(format!("{tool} is not installed (Debian: apt install iproute2 nftables)"));
     }
     let netns = format!("{PREFIX}{}-probe", std::process::id());
     try_run(&["ip", "netns", "add", &netns], "")?;
@@ -154,7 +156,7 @@ fn port(host: Host) -> String {
     format!("port{}", host.0)
 }
 
-/// Ends the labs of processes that are gone, with whatever runs in them.
+/// Deletes the labs of processes that have exited, and kills everything that runs in them.
 fn remove_leftovers() {
     let names = std::fs::read_dir("/run/netns").into_iter().flatten().flatten();
     for name in names.filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -166,7 +168,7 @@ fn remove_leftovers() {
                 let pid = pid.parse().ok().and_then(rustix::process::Pid::from_raw);
                 let _ = pid.map(|pid| rustix::process::kill_process(pid, rustix::process::Signal::KILL));
             }
-            // Another lab may be doing the same.
+            // Another lab may be deleting the same namespace.
             let _ = try_run(&["ip", "netns", "del", &name], "");
         }
     }
@@ -174,11 +176,11 @@ fn remove_leftovers() {
 
 #[track_caller]
 fn run(words: &[&str]) {
-    feed(words, "");
+    run_with_input(words, "");
 }
 
 #[track_caller]
-fn feed(words: &[&str], input: &str) {
+fn run_with_input(words: &[&str], input: &str) {
     try_run(words, input).unwrap_or_else(|error| panic!("{error}"));
 }
 
@@ -188,8 +190,8 @@ fn try_run(words: &[&str], input: &str) -> Result<(), String> {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(&error))?;
-    // It may end without reading.
-    let _ = child.stdin.take().expect("its input").write_all(input.as_bytes());
+    // The command may exit without reading its input.
+    let _ = child.stdin.take().expect("a piped stdin").write_all(input.as_bytes());
     let output = child.wait_with_output().map_err(|error| failed(&error))?;
     if output.status.success() { Ok(()) } else { Err(failed(&String::from_utf8_lossy(&output.stderr))) }
 }

@@ -1,4 +1,4 @@
-//! Many real clients on few keys, and the record of what they saw.
+//! A workload of real clients that contend for a few keys and record a history.
 
 mod worker;
 
@@ -12,42 +12,42 @@ use ticketing::TicketBroker;
 use ticketing_history::{Event, History, Nanos, Note, Op};
 use ticketing_test_support::wait_until;
 
-use crate::{Place, now};
+use crate::{Location, now};
 
-/// What the clients do. Chances are in percent.
+/// The parameters of a workload. Probabilities are in percent.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Clients with connections of their own, each on a thread of its own.
+    /// The number of clients, each with its own connections and thread.
     pub brokers: usize,
-    /// How many of each client's tasks want a lock at a time.
+    /// The number of concurrent tasks per client.
     pub workers: usize,
-    /// Keys that all of them share.
+    /// The number of shared keys.
     pub keys: usize,
-    /// Seed of every choice; the interleaving is the machine's.
+    /// The seed for all random choices. Thread scheduling remains nondeterministic.
     pub seed: u64,
-    /// Waits to choose from, in seconds.
+    /// The acquire timeouts to choose from, in seconds.
     pub waits: &'static [u8],
-    /// Leases to choose from, in seconds.
+    /// The lease durations to choose from, in seconds.
     pub leases: &'static [u8],
-    /// The longest time for which a lock is held, unless its holder oversleeps.
+    /// The maximum hold time, except when `oversleep` applies.
     pub hold: Duration,
-    /// The longest pause of a worker before its next acquire.
+    /// The maximum pause before a worker's next acquire.
     pub pause: Duration,
-    /// Chance that a waiting acquire is asked for its place.
-    pub place: u32,
-    /// Chance that an acquire is given up after a random part of its wait.
-    pub give_up: u32,
-    /// Chance that a ticket is dropped instead of released.
+    /// The probability that a waiter queries its queue position.
+    pub query_position: u32,
+    /// The probability that an acquire is cancelled after a random part of its timeout.
+    pub cancel: u32,
+    /// The probability that a ticket is dropped instead of released.
     pub drop: u32,
-    /// Chance that a lock is never released.
+    /// The probability that a lock is never released.
     pub forget: u32,
-    /// Chance that a lock is held until after its lease.
+    /// The probability that a lock is held past its lease.
     pub oversleep: u32,
-    /// Chance that a lock is released twice, at the same time or one after the other.
+    /// The probability that a lock is released twice concurrently.
     pub repeat: u32,
-    /// Chance that an acquire of unknown outcome is cleared up.
+    /// The probability that an indeterminate acquire is verified.
     pub verify: u32,
-    /// The secret shared with the servers.
+    /// The client secret.
     pub secret: &'static str,
 }
 
@@ -62,8 +62,8 @@ impl Default for Load {
             leases: &[2, 5, 30],
             hold: Duration::from_millis(3),
             pause: Duration::from_millis(3),
-            place: 10,
-            give_up: 3,
+            query_position: 10,
+            cancel: 3,
             drop: 3,
             forget: 0,
             oversleep: 0,
@@ -74,7 +74,7 @@ impl Default for Load {
     }
 }
 
-/// Clients at work.
+/// A running workload.
 #[derive(Debug)]
 pub struct Running {
     shared: Arc<Shared>,
@@ -85,23 +85,23 @@ pub struct Running {
 #[derive(Debug, Default)]
 struct Shared {
     stop: AtomicBool,
-    /// Acquires that were granted so far.
+    /// The number of grants so far.
     granted: AtomicU64,
-    /// The last of them.
+    /// The time of the latest grant.
     last_grant: AtomicU64,
 }
 
 impl Load {
-    /// Lets clients loose in a place, on servers at these addresses. They are told of no
-    /// others, so their numbers in the history begin at `first_process`.
+    /// Starts the clients at a location. Their process numbers in the history start at `first_process`,
+    /// so that the histories of several workloads can be merged.
     #[must_use]
-    pub fn start(&self, place: &Place, addresses: &[SocketAddr], first_process: u64) -> Running {
+    pub fn start(&self, location: &Location, addresses: &[SocketAddr], first_process: u64) -> Running {
         let shared = Arc::new(Shared::default());
         let threads = (0..self.brokers).map(|number| {
-            let (load, place, addresses) = (self.clone(), place.clone(), addresses.to_vec());
+            let (load, location, addresses) = (self.clone(), location.clone(), addresses.to_vec());
             let (shared, process) = (Arc::clone(&shared), first_process + number as u64);
             std::thread::spawn(move || {
-                place.enter();
+                location.enter();
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
                 runtime.expect("a runtime").block_on(load.client(&addresses, process, shared))
             })
@@ -109,11 +109,11 @@ impl Load {
         Running { threads: threads.collect(), shared, notes: Mutex::default() }
     }
 
-    /// The life of one client.
+    /// Runs one client until the workload stops.
     async fn client(self, addresses: &[SocketAddr], process: u64, shared: Arc<Shared>) -> Vec<Op> {
         let addresses = addresses.iter().map(ToString::to_string);
         let broker = TicketBroker::builder().addresses(addresses).secret(self.secret).build();
-        let broker = broker.expect("a broker");
+        let broker = broker.expect("a valid client configuration");
         let record = worker::Record::new(process);
         let longest = self.waits.iter().max().copied().unwrap_or(0);
         let workers: Vec<_> = (0..self.workers)
@@ -133,9 +133,9 @@ impl Load {
             while !worker.is_finished() && !shared.stop.load(Ordering::Relaxed) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            // What hangs for longer than anything may is left open in the record.
-            let patience = Duration::from_secs(u64::from(longest) + 60);
-            if let Ok(Err(error)) = tokio::time::timeout(patience, worker).await {
+            // An operation that outlasts every timeout stays incomplete in the history.
+            let timeout = Duration::from_secs(u64::from(longest) + 60);
+            if let Ok(Err(error)) = tokio::time::timeout(timeout, worker).await {
                 std::panic::resume_unwind(error.into_panic());
             }
         }
@@ -145,40 +145,40 @@ impl Load {
 }
 
 impl Running {
-    /// How many acquires were granted so far.
+    /// The number of grants so far.
     #[must_use]
     pub fn granted(&self) -> u64 {
         self.shared.granted.load(Ordering::Relaxed)
     }
 
-    /// Waits until this many more have been granted.
+    /// Waits for `more` additional grants.
     #[track_caller]
-    pub fn wait_granted(&self, more: u64, patience: Duration) {
+    pub fn wait_granted(&self, more: u64, timeout: Duration) {
         let enough = self.granted() + more;
-        wait_until(&format!("{more} more grants"), patience, || self.granted() >= enough);
+        wait_until(&format!("{more} more grants"), timeout, || self.granted() >= enough);
     }
 
-    /// When an acquire was granted last.
+    /// The time of the latest grant.
     #[must_use]
     pub fn last_grant(&self) -> Nanos {
         self.shared.last_grant.load(Ordering::Relaxed)
     }
 
-    /// Does something to the world, and notes it with the times around it.
-    pub fn noting<T>(&self, event: Event, deed: impl FnOnce() -> T) -> T {
+    /// Runs `action` and records `event` in the history with its start and end times.
+    pub fn record_event<T>(&self, event: Event, action: impl FnOnce() -> T) -> T {
         let from = now();
-        let done = deed();
+        let done = action();
         let note = Note { from, to: now(), event };
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).push(note);
         done
     }
 
-    /// The same, for the reader of a violation.
-    pub fn remarking<T>(&self, text: &str, deed: impl FnOnce() -> T) -> T {
-        self.noting(Event::Remark { text: text.to_owned() }, deed)
+    /// Runs `action` and records a remark, which appears in violation reports.
+    pub fn annotate<T>(&self, text: &str, action: impl FnOnce() -> T) -> T {
+        self.record_event(Event::Remark { text: text.to_owned() }, action)
     }
 
-    /// Lets the clients come to an end, and returns what they saw.
+    /// Stops the clients and returns their history.
     #[must_use]
     pub fn finish(self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);

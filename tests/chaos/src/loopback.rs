@@ -1,16 +1,16 @@
-//! Hosts that are addresses of this machine, with a proxy on every way between two.
+//! Hosts on loopback addresses, with a proxy on every link.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::{Cut, Host, Place, Proxy, Way};
+use crate::{Direction, Host, Location, Partition, Proxy};
 
-/// Addresses of this machine, and proxies between them, made when they are asked for.
+/// Loopback addresses, and the proxies between them, which are started on demand.
 #[derive(Debug)]
 pub struct Loopback {
-    /// The second and third byte of all its addresses.
+    /// The second and third octets of all its addresses.
     net: [u8; 2],
     hosts: usize,
     state: Mutex<State>,
@@ -18,20 +18,20 @@ pub struct Loopback {
 
 #[derive(Debug, Default)]
 struct State {
-    /// From whom, to whom, to which port.
+    /// Keyed by source host, destination host and destination port.
     proxies: BTreeMap<(Host, Host, u16), Proxy>,
-    cut: Cut,
+    cut: Partition,
 }
 
 impl Loopback {
-    /// This many hosts, with addresses that no other such network uses now.
+    /// Creates `hosts` hosts in a /24 derived from the process ID, to avoid concurrent networks.
     #[must_use]
     pub fn new(hosts: usize) -> Self {
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
 
         let number =
             std::process::id().wrapping_mul(31).wrapping_add(NETWORKS.fetch_add(1, Ordering::Relaxed));
-        // 127.0 is everybody's.
+        // Avoid 127.0.0.0/24, which other programs use.
         let [_, _, low, high] = (number % 65_000 + 256).to_be_bytes();
         Self { net: [low, high], hosts, state: Mutex::default() }
     }
@@ -48,22 +48,21 @@ impl Loopback {
         Ipv4Addr::new(127, second, third, u8::try_from(last).expect("fewer than 100 hosts")).into()
     }
 
-    /// What `from` must dial to reach this port of `to`: the proxy between them.
+    /// The address of the proxy through which `from` reaches this port of `to`.
     #[must_use]
     pub fn route(&self, from: Host, to: Host, port: u16) -> SocketAddr {
         let mut state = self.lock();
         let State { proxies, cut } = &mut *state;
         let proxy = proxies.entry((from, to, port)).or_insert_with(|| {
             let listen = SocketAddr::new(self.address(from.0 + 101), 0);
-            Proxy::start(listen, SocketAddr::new(self.ip(to), port), &Place::default())
+            Proxy::start(listen, SocketAddr::new(self.ip(to), port), &Location::default())
         });
         apply(cut, from, to, proxy);
         proxy.addr()
     }
 
-    /// Carries a cut out, in place of the one before: bytes stop on their way, on
-    /// connections that stay open.
-    pub fn cut(&self, cut: &Cut) {
+    /// Replaces the current partition. Blocked connections stall but stay open.
+    pub fn cut(&self, cut: &Partition) {
         let mut state = self.lock();
         state.cut = cut.clone();
         for ((from, to, _), proxy) in &state.proxies {
@@ -76,7 +75,7 @@ impl Loopback {
     }
 }
 
-fn apply(cut: &Cut, from: Host, to: Host, proxy: &Proxy) {
-    proxy.stall(Way::There, cut.is_cut(from, to));
-    proxy.stall(Way::Back, cut.is_cut(to, from));
+fn apply(cut: &Partition, from: Host, to: Host, proxy: &Proxy) {
+    proxy.stall(Direction::Upstream, cut.is_cut(from, to));
+    proxy.stall(Direction::Downstream, cut.is_cut(to, from));
 }

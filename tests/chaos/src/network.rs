@@ -1,4 +1,4 @@
-//! Hosts that can be cut off from each other, on whatever the system offers.
+//! A network that can be partitioned, built from namespaces or from proxies.
 
 use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
@@ -7,26 +7,26 @@ use std::os::fd::AsFd as _;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::loopback::Loopback;
-use crate::{Cut, Lab};
+use crate::{Lab, Partition};
 
-/// One machine of a [`Network`], by its number.
+/// The index of a host in a [`Network`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Host(pub usize);
 
-/// Where a process or a thread runs.
+/// The network namespace in which a process or thread runs.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct Location {
     netns: Option<String>,
 }
 
-impl Place {
-    /// The network namespace, if it is not the machine's own.
+impl Location {
+    /// The name of the namespace, or `None` for the machine's own.
     #[must_use]
     pub fn netns(&self) -> Option<&str> {
         self.netns.as_deref()
     }
 
-    /// Moves the calling thread there, for good: sockets that it opens are of that host.
+    /// Moves the calling thread into the namespace permanently. Its new sockets belong to that host.
     pub fn enter(&self) {
         if let Some(name) = &self.netns {
             let file = File::open(format!("/run/netns/{name}")).expect("a network namespace");
@@ -34,7 +34,7 @@ impl Place {
         }
     }
 
-    /// Does something there, on a thread of its own.
+    /// Runs `work` on a new thread in the namespace.
     pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         std::thread::scope(|scope| {
             let thread = scope.spawn(|| {
@@ -49,33 +49,42 @@ impl Place {
 /// Hosts, numbered from 0.
 #[derive(Debug)]
 pub enum Network {
-    /// Namespaces, and packets that are dropped.
+    /// Network namespaces. Partitions drop packets.
     Lab(Lab),
-    /// Addresses of this machine, and proxies that hold bytes back. It takes no root.
+    /// Loopback addresses. Partitions stall proxies. Does not require root.
     Loopback(Loopback),
 }
 
 impl Network {
-    /// This many hosts: a lab, or where there can be none, proxies.
+    /// Creates a lab if possible, and a loopback network otherwise. For tests that work on both.
     #[must_use]
-    #[allow(clippy::print_stderr)] // So that a log tells what was tested.
+    #[allow(clippy::print_stderr)] // The test output records which network was used.
     pub fn new(hosts: usize) -> Self {
-        match Lab::is_missing() {
-            None => Self::Lab(Lab::new(hosts)),
+        match Lab::unavailable_reason() {
+            None => Self::namespaces(hosts),
             Some(why) => {
-                eprintln!("no network namespaces, proxies instead: {why}");
+                eprintln!("using loopback addresses instead of network namespaces: {why}");
                 Self::loopback(hosts)
             }
         }
     }
 
-    /// This many hosts behind proxies, wherever it runs.
+    /// Creates a lab.
+    ///
+    /// # Panics
+    /// If labs are unavailable; see [`Lab::unavailable_reason`].
+    #[must_use]
+    pub fn namespaces(hosts: usize) -> Self {
+        Self::Lab(Lab::new(hosts))
+    }
+
+    /// Creates a loopback network, which requires no privileges.
     #[must_use]
     pub fn loopback(hosts: usize) -> Self {
         Self::Loopback(Loopback::new(hosts))
     }
 
-    /// The address at which a host listens.
+    /// The IP address of a host.
     #[must_use]
     pub fn ip(&self, host: Host) -> IpAddr {
         match self {
@@ -84,16 +93,16 @@ impl Network {
         }
     }
 
-    /// Where processes and threads of a host run.
+    /// The location of a host's processes and threads.
     #[must_use]
-    pub fn place(&self, host: Host) -> Place {
+    pub fn location(&self, host: Host) -> Location {
         match self {
-            Self::Lab(lab) => Place { netns: Some(lab.netns(host)) },
-            Self::Loopback(_) => Place::default(),
+            Self::Lab(lab) => Location { netns: Some(lab.netns(host)) },
+            Self::Loopback(_) => Location::default(),
         }
     }
 
-    /// What `from` must dial to reach this port of `to` over the network.
+    /// The address at which `from` reaches this port of `to`.
     #[must_use]
     pub fn route(&self, from: Host, to: Host, port: u16) -> SocketAddr {
         match self {
@@ -102,20 +111,20 @@ impl Network {
         }
     }
 
-    /// Carries a cut out, in place of the one before.
-    pub fn cut(&self, cut: &Cut) {
+    /// Replaces the current partition.
+    pub fn cut(&self, cut: &Partition) {
         match self {
             Self::Lab(lab) => lab.apply(cut, 0),
             Self::Loopback(loopback) => loopback.cut(cut),
         }
     }
 
-    /// Ends every cut and every loss.
+    /// Removes the partition and any packet loss.
     pub fn heal(&self) {
-        self.cut(&Cut::none());
+        self.cut(&Partition::none());
     }
 
-    /// The lab, for what only a lab can do: loss and rates.
+    /// The lab, if this network is one. Only a lab supports packet loss and bandwidth limits.
     #[must_use]
     pub const fn lab(&self) -> Option<&Lab> {
         match self {

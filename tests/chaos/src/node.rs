@@ -1,4 +1,4 @@
-//! A server process that comes and goes.
+//! A restartable server process.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,51 +7,51 @@ use std::time::Duration;
 
 use ticketing_test_support::{Server, ServerBuilder, Signal, metric};
 
-use crate::Place;
+use crate::Location;
 
-/// How long a node may take to answer its admin page.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout of an admin request.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server process that can be killed, paused, and started again with the same settings.
 #[derive(Debug)]
 pub struct Node {
-    place: Place,
+    location: Location,
     builder: ServerBuilder,
     server: Option<Server>,
-    /// What earlier processes counted.
+    /// The lost grants counted by earlier processes.
     lost_grants: u64,
 }
 
 impl Node {
-    /// A node whose process is started like this, in this place. It does not run yet.
+    /// Configures a node without starting it.
     #[must_use]
-    pub fn new(place: Place, listen: SocketAddr, builder: ServerBuilder) -> Self {
+    pub fn new(location: Location, listen: SocketAddr, builder: ServerBuilder) -> Self {
         let builder = builder.listen(listen).admin();
-        let builder = match place.netns() {
+        let builder = match location.netns() {
             Some(netns) => builder.netns(netns),
             None => builder,
         };
-        Self { place, builder, server: None, lost_grants: 0 }
+        Self { location, builder, server: None, lost_grants: 0 }
     }
 
-    /// Starts a process, and waits until it listens. Whatever an earlier one had only in
-    /// memory is gone.
+    /// Starts a process and waits until it is listening. The in-memory state of an earlier process is
+    /// lost.
     pub fn start(&mut self) {
-        assert!(self.server.is_none(), "it runs already");
+        assert!(self.server.is_none(), "the node is already running");
         self.server = Some(self.builder.start());
     }
 
-    /// Starts a process that may end at once.
+    /// Starts a process that is allowed to fail.
     ///
     /// # Errors
-    /// Its exit status and its log, if it ends before it listens.
+    /// The exit status and the log, if the process exits before it listens.
     pub fn try_start(&mut self) -> Result<(), (ExitStatus, String)> {
-        assert!(self.server.is_none(), "it runs already");
+        assert!(self.server.is_none(), "the node is already running");
         self.server = Some(self.builder.try_start()?);
         Ok(())
     }
 
-    /// Kills the process, at whatever it is.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.lost_grants = self.lost_grants();
         if let Some(server) = self.server.take() {
@@ -59,47 +59,47 @@ impl Node {
         }
     }
 
-    /// Kills the process and starts another one.
+    /// Kills the process and starts a new one.
     pub fn restart(&mut self) {
         self.kill();
         self.start();
     }
 
-    /// Tells the process to end in order, and waits until it has.
+    /// Sends SIGTERM and waits for a graceful exit.
     pub fn stop(&mut self) {
         self.lost_grants = self.lost_grants();
         if let Some(mut server) = self.server.take() {
             server.signal(Signal::TERM);
             let status = server.wait_exit();
-            assert!(status.success(), "it ended with {status}:\n{}", server.log());
+            assert!(status.success(), "the server exited with {status}:\n{}", server.log());
         }
     }
 
-    /// Ends the process in order, and starts another release in its place; `None`: the server of this
-    /// workspace.
-    pub fn exchange(&mut self, program: Option<PathBuf>) {
+    /// Stops the process gracefully and starts the server of another release. `None` selects this
+    /// workspace's server.
+    pub fn restart_with(&mut self, program: Option<PathBuf>) {
         self.stop();
         self.builder = self.builder.clone().program(program);
         self.start();
     }
 
-    /// Stops the process in its tracks.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.server().signal(Signal::STOP);
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     pub fn resume(&self) {
         self.server().signal(Signal::CONT);
     }
 
-    /// Whether a process runs.
+    /// Whether the process is running.
     #[must_use]
     pub fn is_running(&mut self) -> bool {
         self.server.as_mut().is_some_and(Server::is_running)
     }
 
-    /// How its process has ended; `None`: it runs, or was killed here.
+    /// The exit status, or `None` if the process is running or was killed by the test.
     #[must_use]
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.server.as_mut().and_then(Server::exit_status)
@@ -111,22 +111,22 @@ impl Node {
         self.server.as_ref().expect("a running server")
     }
 
-    /// How many grants its processes have counted as lost with their connection; a process that does not
-    /// answer is left out.
+    /// The total of `ticketing_lost_grants_total` over this node's processes, omitting any that did not
+    /// respond.
     #[must_use]
     pub fn lost_grants(&self) -> u64 {
         let page = self.admin("/metrics").map_or_else(String::new, |(_, page)| page);
         let counted = metric(&page, "ticketing_lost_grants_total").unwrap_or_default();
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // A count.
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // The metric is a counter.
         let counted = counted as u64;
         self.lost_grants + counted
     }
 
-    /// Fetches an admin page from the node's own host, so that no cut is in the way; HTTP
-    /// status and body. `None`: no process runs, or it does not answer.
+    /// Sends an admin request from the node's own host, so that partitions do not affect it. Returns the
+    /// HTTP status and body, or `None` if the node is down or does not respond.
     #[must_use]
     pub fn admin(&self, path: &str) -> Option<(u16, String)> {
         let server = self.server.as_ref()?;
-        self.place.within(|| server.try_admin_get(path, PATIENCE)).ok()
+        self.location.within(|| server.try_admin_get(path, ADMIN_TIMEOUT)).ok()
     }
 }

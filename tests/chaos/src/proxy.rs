@@ -1,5 +1,4 @@
-//! A TCP proxy that can hold bytes back, let them come late or slowly, or end a connection
-//! after a given one.
+//! A TCP proxy that can stall, delay or throttle traffic, or close a connection at a given byte.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,74 +14,74 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::Place;
+use crate::Location;
 
-/// Chunks of a direction that are on their way at most; more are left to TCP.
-const ON_THE_WAY: usize = 256;
+/// The maximum number of buffered chunks per direction, beyond which TCP backpressure applies.
+const MAX_BUFFERED_CHUNKS: usize = 256;
 
 /// A direction through a proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// From whoever connected.
-    There,
-    /// To whoever connected.
-    Back,
+pub enum Direction {
+    /// From the client to the target.
+    Upstream,
+    /// From the target to the client.
+    Downstream,
 }
 
-/// What happens to bytes of one direction.
+/// The faults applied to one direction.
 #[derive(Clone, Copy, Debug, Default)]
-struct Weather {
+struct Faults {
     stalled: bool,
     delay: Duration,
     jitter: Duration,
-    /// Bytes a second, over all connections.
+    /// Bytes per second, shared by all connections.
     rate: Option<u32>,
-    /// The connection ends when this many bytes of the direction have passed in all.
+    /// Closes the connection once this many bytes in total have passed in this direction.
     cut_at: Option<u64>,
 }
 
-/// One direction, over all connections.
+/// The state of one direction, shared by all connections.
 #[derive(Debug)]
 struct Link {
-    weather: watch::Sender<Weather>,
+    faults: watch::Sender<Faults>,
     passed: AtomicU64,
-    /// When the line has carried all that was put on it so far.
-    is_free: Mutex<Instant>,
+    /// The time at which the link finishes transmitting the bytes queued so far.
+    idle_at: Mutex<Instant>,
 }
 
 #[derive(Debug)]
 struct Shared {
     target: SocketAddr,
-    there: Link,
-    back: Link,
-    /// Counts up whenever all connections must end.
+    upstream: Link,
+    downstream: Link,
+    /// Incremented to close all connections.
     cuts: watch::Sender<u64>,
     refuses: watch::Sender<bool>,
-    /// Whether it should listen, and whether it does.
+    /// The requested and the actual state of the listener.
     should_listen: watch::Sender<bool>,
     listens: AtomicBool,
 }
 
 impl Link {
-    /// Puts so many bytes on the line; returns when it has carried them.
-    fn carry(&self, bytes: usize, rate: u32) -> Instant {
-        let mut is_free = self.is_free.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Queues `bytes` on the link and returns the time at which their transmission completes.
+    fn transmit(&self, bytes: usize, rate: u32) -> Instant {
+        let mut idle_at = self.idle_at.lock().unwrap_or_else(PoisonError::into_inner);
         let takes = Duration::from_secs(bytes as u64) / rate.max(1);
-        *is_free = (*is_free).max(Instant::now()) + takes;
-        *is_free
+        *idle_at = (*idle_at).max(Instant::now()) + takes;
+        *idle_at
     }
 }
 
 impl Shared {
-    const fn link(&self, way: Way) -> &Link {
-        match way {
-            Way::There => &self.there,
-            Way::Back => &self.back,
+    const fn link(&self, direction: Direction) -> &Link {
+        match direction {
+            Direction::Upstream => &self.upstream,
+            Direction::Downstream => &self.downstream,
         }
     }
 }
 
-/// Passes connections on to another address; ends with its connections when dropped.
+/// Forwards connections to a target address. Dropping the proxy closes them.
 #[derive(Debug)]
 pub struct Proxy {
     addr: SocketAddr,
@@ -91,23 +90,31 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Listens in this place (port 0: any), and passes connections on from there.
+    /// Listens on `listen` (port 0 picks a free port) and connects to `target`, both at the given
+    /// location.
     #[must_use]
-    pub fn start(listen: SocketAddr, target: SocketAddr, place: &Place) -> Self {
+    pub fn start(listen: SocketAddr, target: SocketAddr, location: &Location) -> Self {
         let link = || Link {
-            weather: watch::Sender::default(),
+            faults: watch::Sender::default(),
             passed: AtomicU64::new(0),
-            is_free: Mutex::new(Instant::now()),
+            idle_at: Mutex::new(Instant::now()),
         };
         let (cuts, refuses) = (watch::Sender::default(), watch::Sender::default());
         let (should_listen, listens) = (watch::Sender::new(true), AtomicBool::new(true));
-        let shared =
-            Arc::new(Shared { target, there: link(), back: link(), cuts, refuses, should_listen, listens });
+        let shared = Arc::new(Shared {
+            target,
+            upstream: link(),
+            downstream: link(),
+            cuts,
+            refuses,
+            should_listen,
+            listens,
+        });
         let (running, stop) = oneshot::channel();
         let (ready, addr) = std::sync::mpsc::channel();
-        let (place, served) = (place.clone(), Arc::clone(&shared));
+        let (location, served) = (location.clone(), Arc::clone(&shared));
         std::thread::spawn(move || {
-            place.enter();
+            location.enter();
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
             let _ = runtime.block_on(async {
@@ -115,12 +122,12 @@ impl Proxy {
                     Ok(listener) => listener,
                     Err(error) => return ready.send(Err(error)),
                 };
-                let told = ready.send(listener.local_addr());
+                let sent = ready.send(listener.local_addr());
                 tokio::select! {
                     () = listen_on_demand(listener, served) => {}
                     _ = stop => {}
                 }
-                told
+                sent
             });
         });
         let addr =
@@ -128,52 +135,52 @@ impl Proxy {
         Self { addr, shared, _running: running }
     }
 
-    /// Where it listens.
+    /// The listening address.
     #[must_use]
     pub const fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Holds the bytes of a direction back, or lets them go on; nobody is told.
-    pub fn stall(&self, way: Way, stalled: bool) {
+    /// Stalls or resumes one direction, without notifying either side.
+    pub fn stall(&self, direction: Direction, stalled: bool) {
         self.shared
-            .link(way)
-            .weather
-            .send_if_modified(|weather| std::mem::replace(&mut weather.stalled, stalled) != stalled);
+            .link(direction)
+            .faults
+            .send_if_modified(|faults| std::mem::replace(&mut faults.stalled, stalled) != stalled);
     }
 
-    /// Lets what comes from now on arrive later, by `delay` and up to `jitter` more, in order.
-    pub fn delay(&self, way: Way, delay: Duration, jitter: Duration) {
+    /// Delays subsequent data by `delay` plus up to `jitter`, preserving its order.
+    pub fn delay(&self, direction: Direction, delay: Duration, jitter: Duration) {
         self.shared
-            .link(way)
-            .weather
-            .send_modify(|weather| (weather.delay, weather.jitter) = (delay, jitter));
+            .link(direction)
+            .faults
+            .send_modify(|faults| (faults.delay, faults.jitter) = (delay, jitter));
     }
 
-    /// Carries no more than so many bytes a second from now on; `None`: as many as come.
-    pub fn rate(&self, way: Way, bytes: Option<u32>) {
-        self.shared.link(way).weather.send_modify(|weather| weather.rate = bytes);
+    /// Limits one direction to `bytes` per second. `None` removes the limit.
+    pub fn rate(&self, direction: Direction, bytes: Option<u32>) {
+        self.shared.link(direction).faults.send_modify(|faults| faults.rate = bytes);
     }
 
-    /// Ends, in the middle of whatever it is, the connection whose byte is the next but
-    /// `bytes` of that direction. That byte is not passed on.
-    pub fn cut_after(&self, way: Way, bytes: u64) {
-        let link = self.shared.link(way);
+    /// Forwards `bytes` more bytes in one direction, then closes the connection that sends the next byte,
+    /// without forwarding that byte.
+    pub fn cut_after(&self, direction: Direction, bytes: u64) {
+        let link = self.shared.link(direction);
         let cut_at = Some(link.passed.load(Ordering::Relaxed) + bytes);
-        link.weather.send_modify(|weather| weather.cut_at = cut_at);
+        link.faults.send_modify(|faults| faults.cut_at = cut_at);
     }
 
-    /// Ends all connections now.
+    /// Closes all connections.
     pub fn cut(&self) {
         self.shared.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// Ends new connections at once, or serves them again.
+    /// Sets whether new connections are closed immediately after they are accepted.
     pub fn refuse(&self, refuses: bool) {
         self.shared.refuses.send_replace(refuses);
     }
 
-    /// Closes the listening socket, so that the system refuses connections, or opens it again.
+    /// Closes or reopens the listening socket. While it is closed, the kernel refuses connections.
     pub fn listen(&self, listens: bool) {
         self.shared.should_listen.send_replace(listens);
         wait_until("the proxy's listener", PATIENCE, || {
@@ -181,10 +188,10 @@ impl Proxy {
         });
     }
 
-    /// How many bytes of a direction have been passed on.
+    /// The number of bytes forwarded in one direction.
     #[must_use]
-    pub fn passed(&self, way: Way) -> u64 {
-        self.shared.link(way).passed.load(Ordering::Relaxed)
+    pub fn passed(&self, direction: Direction) -> u64 {
+        self.shared.link(direction).passed.load(Ordering::Relaxed)
     }
 }
 
@@ -206,43 +213,46 @@ async fn listen_on_demand(mut listener: TcpListener, shared: Arc<Shared>) {
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     loop {
         match listener.accept().await {
-            Ok((near, _)) if !*shared.refuses.borrow() => {
-                tokio::spawn(connection(near, Arc::clone(&shared)));
+            Ok((client, _)) if !*shared.refuses.borrow() => {
+                tokio::spawn(connection(client, Arc::clone(&shared)));
             }
             Ok(_) => {}
-            // Out of descriptors, for instance: it may pass.
+            // The error may be transient, such as descriptor exhaustion.
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }
 }
 
-async fn connection(near: TcpStream, shared: Arc<Shared>) {
+async fn connection(client: TcpStream, shared: Arc<Shared>) {
     let mut cuts = shared.cuts.subscribe();
     let serve = async {
-        let far = TcpStream::connect(shared.target).await?;
-        near.set_nodelay(true)?;
-        far.set_nodelay(true)?;
-        let (near_read, near_write) = near.into_split();
-        let (far_read, far_write) = far.into_split();
-        tokio::try_join!(pass(near_read, far_write, &shared.there), pass(far_read, near_write, &shared.back))
+        let target = TcpStream::connect(shared.target).await?;
+        client.set_nodelay(true)?;
+        target.set_nodelay(true)?;
+        let (client_read, client_write) = client.into_split();
+        let (target_read, target_write) = target.into_split();
+        tokio::try_join!(
+            pass(client_read, target_write, &shared.upstream),
+            pass(target_read, client_write, &shared.downstream)
+        )
     };
-    // Both ends see that it is over, however it ended.
+    // Both sockets are closed in either case.
     tokio::select! {
         _ = serve => {}
         _ = cuts.changed() => {}
     }
 }
 
-/// A piece of the stream, and when it arrives.
+/// A delivery time and the bytes to deliver.
 type Chunk = (Instant, Vec<u8>);
 
-/// Passes one direction of a connection on until its end, which is passed on too.
+/// Forwards one direction of a connection, including its EOF.
 async fn pass(read: OwnedReadHalf, write: OwnedWriteHalf, link: &Link) -> io::Result<()> {
-    let (sender, receiver) = mpsc::channel(ON_THE_WAY);
-    tokio::try_join!(take_in(read, sender, link), give_out(write, receiver, link)).map(drop)
+    let (sender, receiver) = mpsc::channel(MAX_BUFFERED_CHUNKS);
+    tokio::try_join!(read_chunks(read, sender, link), write_chunks(write, receiver, link)).map(drop)
 }
 
-async fn take_in(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link: &Link) -> io::Result<()> {
+async fn read_chunks(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link: &Link) -> io::Result<()> {
     let mut buffer = vec![0; 16 * 1024];
     let mut latest = Instant::now();
     loop {
@@ -250,10 +260,10 @@ async fn take_in(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link: &Li
         if length == 0 {
             return Ok(());
         }
-        let Weather { delay, jitter, rate, .. } = *link.weather.borrow();
+        let Faults { delay, jitter, rate, .. } = *link.faults.borrow();
         if let Some(rate) = rate {
-            // The next bytes of this connection come behind what others have put on the line.
-            tokio::time::sleep_until(link.carry(length, rate)).await;
+            // The link is shared, so these bytes queue behind those of other connections.
+            tokio::time::sleep_until(link.transmit(length, rate)).await;
         }
         latest = latest.max(Instant::now() + delay + jitter.mul_f64(rand::rng().random()));
         if sender.send((latest, buffer[..length].to_vec())).await.is_err() {
@@ -262,15 +272,15 @@ async fn take_in(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link: &Li
     }
 }
 
-async fn give_out(
+async fn write_chunks(
     mut write: OwnedWriteHalf,
     mut receiver: mpsc::Receiver<Chunk>,
     link: &Link,
 ) -> io::Result<()> {
-    let mut weather = link.weather.subscribe();
+    let mut faults = link.faults.subscribe();
     while let Some((arrives, chunk)) = receiver.recv().await {
         tokio::time::sleep_until(arrives).await;
-        let Ok(now) = weather.wait_for(|weather| !weather.stalled).await.map(|weather| *weather) else {
+        let Ok(now) = faults.wait_for(|faults| !faults.stalled).await.map(|faults| *faults) else {
             return Ok(());
         };
         let length = chunk.len() as u64;
@@ -279,8 +289,8 @@ async fn give_out(
         let passes = cut_at.map_or(length, |cut_at| cut_at.saturating_sub(before));
         write.write_all(&chunk[..usize::try_from(passes).expect("part of a chunk")]).await?;
         if let Some(cut_at) = cut_at {
-            link.weather.send_if_modified(|weather| {
-                weather.cut_at = weather.cut_at.filter(|&next| next != cut_at);
+            link.faults.send_if_modified(|faults| {
+                faults.cut_at = faults.cut_at.filter(|&next| next != cut_at);
                 false
             });
             return Err(io::ErrorKind::ConnectionAborted.into());

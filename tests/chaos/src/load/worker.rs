@@ -1,4 +1,4 @@
-//! One task that wants locks, one after the other.
+//! A task that acquires and releases locks in a loop.
 
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -13,10 +13,10 @@ use ticketing_history::{Call, Nanos, Op, Outcome, Returned};
 use super::{Load, Shared};
 use crate::now;
 
-/// How long a verify is tried.
-const VERIFY: Duration = Duration::from_secs(5);
+/// The timeout of a verify.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The operations of one client.
+/// The recorded operations of one client.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     process: u64,
@@ -107,15 +107,15 @@ impl Worker {
 
     async fn acquire(&mut self, key: &str, wait_secs: u8, lease_secs: u8) -> Option<Ticket> {
         let (wait, lease) = (Duration::from_secs(wait_secs.into()), Duration::from_secs(lease_secs.into()));
-        let patience = if self.chance(self.load.give_up) { self.up_to(wait) } else { Duration::MAX };
-        let curious = self.chance(self.load.place) && wait_secs > 0;
+        let timeout = if self.chance(self.load.cancel) { self.up_to(wait) } else { Duration::MAX };
+        let queries_position = self.chance(self.load.query_position) && wait_secs > 0;
         let op = self.record.invoke(key, Call::acquire(wait_secs, lease_secs));
         let acquire = self.broker.acquire(key, wait, lease);
-        let placement = curious.then(|| acquire.placement());
-        let answer = tokio::time::timeout(patience, self.watched(op, acquire, placement)).await;
+        let placement = queries_position.then(|| acquire.placement());
+        let result = tokio::time::timeout(timeout, self.await_with_position(op, acquire, placement)).await;
         let at = now();
-        match answer {
-            Err(_given_up) => {
+        match result {
+            Err(_cancelled) => {
                 self.record.end_at(op, at, Outcome::GivenBack);
                 None
             }
@@ -131,8 +131,8 @@ impl Worker {
         }
     }
 
-    /// The acquire, and beside it the question for its place.
-    async fn watched(
+    /// Awaits the acquire, and concurrently queries its queue position.
+    async fn await_with_position(
         &self,
         op: usize,
         acquire: Acquire,
@@ -142,7 +142,7 @@ impl Worker {
         if let Some(placement) = placement {
             tokio::select! {
                 biased;
-                answer = &mut acquire => return answer,
+                result = &mut acquire => return result,
                 place = placement.place() => if place.is_ok_and(|place| place.place > 0) {
                     self.record.seen_in_queue(op);
                 },
@@ -152,7 +152,7 @@ impl Worker {
     }
 
     fn granted(&self, op: usize, at: Nanos, ticket: &Ticket) {
-        // The time first: what is left is counted from later than that.
+        // Read the clock first, so that the recorded expiry is never later than the real one.
         let ends = now() + u64::try_from(ticket.remaining().as_nanos()).expect("at most a lease");
         self.record.end_at(op, at, Outcome::Granted { token: ticket.token(), ends: Some(ends) });
         self.shared.granted.fetch_add(1, Ordering::Relaxed);
@@ -161,7 +161,7 @@ impl Worker {
 
     async fn verify(&self, key: &str, of: usize, error: &TicketError) -> Option<Ticket> {
         let op = self.record.invoke(key, Call::Verify { of: self.record.id(of) });
-        match error.verify(VERIFY).await {
+        match error.verify(VERIFY_TIMEOUT).await {
             Ok(Verdict::Held(ticket)) => {
                 self.granted(op, now(), &ticket);
                 Some(ticket)
@@ -211,7 +211,7 @@ impl Worker {
     }
 }
 
-/// How an acquire ended that has no ticket.
+/// The outcome of an acquire that failed.
 fn not_granted(kind: ErrorKind) -> Outcome {
     match kind {
         ErrorKind::Timeout => Outcome::TimedOut,
@@ -223,7 +223,7 @@ fn not_granted(kind: ErrorKind) -> Outcome {
             Outcome::NotSent
         }
         ErrorKind::NotHeld | ErrorKind::ReleaseUnconfirmed | ErrorKind::Unsupported => {
-            panic!("an acquire ended as {kind}")
+            panic!("unexpected acquire error: {kind}")
         }
     }
 }
@@ -239,6 +239,8 @@ fn released(outcome: &Result<(), TicketError>) -> Outcome {
         | ErrorKind::Busy
         | ErrorKind::Indeterminate
         | ErrorKind::InsufficientLease)
-        | kind @ (ErrorKind::InvalidInput | ErrorKind::Unsupported) => panic!("a release ended as {kind}"),
+        | kind @ (ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
+            panic!("unexpected release error: {kind}")
+        }
     }
 }

@@ -1,8 +1,8 @@
-//! The harness on trial: faults do what they are called, and what clients of a real
-//! server see under them is judged.
+//! Tests of the harness itself: each fault has its intended effect, and the checker accepts the histories
+//! of a standalone server under those faults.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod lab;
-mod places;
 mod proxies;
-mod single;
+mod queues;
+mod standalone;

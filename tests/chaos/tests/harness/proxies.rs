@@ -1,28 +1,28 @@
-//! Bytes that are held back, come late, or end a connection.
+//! Tests of the proxy's faults.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use ticketing_chaos::{Cut, Host, Loopback, Place, Proxy, Way};
+use ticketing_chaos::{Direction, Host, Location, Loopback, Partition, Proxy};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A proxy, and the listener behind it.
+/// Starts a proxy and the listener that it forwards to.
 fn proxy() -> (Proxy, TcpListener) {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let listener = TcpListener::bind(any).unwrap();
-    (Proxy::start(any, listener.local_addr().unwrap(), &Place::default()), listener)
+    (Proxy::start(any, listener.local_addr().unwrap(), &Location::default()), listener)
 }
 
-/// The two ends of a connection through it.
+/// Connects through a proxy and returns both ends.
 fn connect(addr: SocketAddr, listener: &TcpListener) -> (TcpStream, TcpStream) {
-    let near = TcpStream::connect(addr).unwrap();
-    let far = listener.accept().unwrap().0;
-    for end in [&near, &far] {
-        end.set_read_timeout(Some(PATIENCE)).unwrap();
+    let client = TcpStream::connect(addr).unwrap();
+    let server = listener.accept().unwrap().0;
+    for end in [&client, &server] {
+        end.set_read_timeout(Some(TIMEOUT)).unwrap();
     }
-    (near, far)
+    (client, server)
 }
 
 fn read(stream: &mut TcpStream, length: usize) -> Vec<u8> {
@@ -31,7 +31,7 @@ fn read(stream: &mut TcpStream, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// What comes until the end, however it ends.
+/// Reads until EOF or an error.
 fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut buffer = [0; 64];
@@ -42,92 +42,92 @@ fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 #[track_caller]
-fn silent(stream: &mut TcpStream) {
+fn expect_no_data(stream: &mut TcpStream) {
     stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    stream.read_exact(&mut [0]).expect_err("silence");
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.read_exact(&mut [0]).expect_err("no data");
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
 }
 
 #[test]
-fn bytes_and_ends_pass() {
+fn data_and_eof_are_forwarded() {
     let (proxy, listener) = proxy();
-    let (mut near, mut far) = connect(proxy.addr(), &listener);
-    near.write_all(b"there").unwrap();
-    assert_eq!(read(&mut far, 5), b"there");
-    near.shutdown(std::net::Shutdown::Write).unwrap();
-    assert_eq!(read_to_end(&mut far), b"");
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
+    client.write_all(b"there").unwrap();
+    assert_eq!(read(&mut server, 5), b"there");
+    client.shutdown(std::net::Shutdown::Write).unwrap();
+    assert_eq!(read_to_end(&mut server), b"");
     // The other direction is still open.
-    far.write_all(b"and back").unwrap();
-    drop(far);
-    assert_eq!(read_to_end(&mut near), b"and back");
-    assert_eq!((proxy.passed(Way::There), proxy.passed(Way::Back)), (5, 8));
+    server.write_all(b"and back").unwrap();
+    drop(server);
+    assert_eq!(read_to_end(&mut client), b"and back");
+    assert_eq!((proxy.passed(Direction::Upstream), proxy.passed(Direction::Downstream)), (5, 8));
 }
 
 #[test]
-fn a_connection_ends_after_any_byte() {
+fn a_connection_can_be_cut_at_any_byte() {
     let (proxy, listener) = proxy();
     let text = b"0123456789";
     for cut in 0..=9 {
-        let (mut near, mut far) = connect(proxy.addr(), &listener);
-        proxy.cut_after(Way::There, cut);
-        near.write_all(text).unwrap();
-        assert_eq!(read_to_end(&mut far), &text[..usize::try_from(cut).unwrap()], "cut after {cut}");
-        assert_eq!(read_to_end(&mut near), b"");
+        let (mut client, mut server) = connect(proxy.addr(), &listener);
+        proxy.cut_after(Direction::Upstream, cut);
+        client.write_all(text).unwrap();
+        assert_eq!(read_to_end(&mut server), &text[..usize::try_from(cut).unwrap()], "cut after {cut}");
+        assert_eq!(read_to_end(&mut client), b"");
     }
-    // Each cut is for one connection.
-    let (mut near, mut far) = connect(proxy.addr(), &listener);
-    near.write_all(text).unwrap();
-    assert_eq!(read(&mut far, 10), text);
-    proxy.cut_after(Way::Back, 3);
-    far.write_all(text).unwrap();
-    assert_eq!(read_to_end(&mut near), b"012");
+    // Each cut affects only one connection.
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
+    client.write_all(text).unwrap();
+    assert_eq!(read(&mut server, 10), text);
+    proxy.cut_after(Direction::Downstream, 3);
+    server.write_all(text).unwrap();
+    assert_eq!(read_to_end(&mut client), b"012");
 }
 
 #[test]
 fn one_direction_stalls() {
     let (proxy, listener) = proxy();
-    let (mut near, mut far) = connect(proxy.addr(), &listener);
-    proxy.stall(Way::Back, true);
-    near.write_all(b"question").unwrap();
-    assert_eq!(read(&mut far, 8), b"question");
-    far.write_all(b"answer").unwrap();
-    silent(&mut near);
-    proxy.stall(Way::Back, false);
-    assert_eq!(read(&mut near, 6), b"answer");
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
+    proxy.stall(Direction::Downstream, true);
+    client.write_all(b"question").unwrap();
+    assert_eq!(read(&mut server, 8), b"question");
+    server.write_all(b"answer").unwrap();
+    expect_no_data(&mut client);
+    proxy.stall(Direction::Downstream, false);
+    assert_eq!(read(&mut client, 6), b"answer");
 }
 
 #[test]
-fn bytes_come_late() {
+fn data_is_delayed() {
     let (proxy, listener) = proxy();
-    let (mut near, mut far) = connect(proxy.addr(), &listener);
-    proxy.delay(Way::There, Duration::from_millis(300), Duration::from_millis(50));
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
+    proxy.delay(Direction::Upstream, Duration::from_millis(300), Duration::from_millis(50));
     let start = Instant::now();
-    near.write_all(b"slow").unwrap();
-    read(&mut far, 4);
+    client.write_all(b"slow").unwrap();
+    read(&mut server, 4);
     assert!(start.elapsed() >= Duration::from_millis(300), "{:?}", start.elapsed());
 }
 
 #[test]
-fn a_line_carries_so_much_a_second_over_all_connections() {
+fn the_rate_limit_is_shared_by_all_connections() {
     let (proxy, listener) = proxy();
     let mut connections = [connect(proxy.addr(), &listener), connect(proxy.addr(), &listener)];
-    proxy.rate(Way::There, Some(100_000));
+    proxy.rate(Direction::Upstream, Some(100_000));
     let start = Instant::now();
-    for (near, _) in &mut connections {
-        near.write_all(&[7; 15_000]).unwrap();
+    for (client, _) in &mut connections {
+        client.write_all(&[7; 15_000]).unwrap();
     }
-    for (_, far) in &mut connections {
-        read(far, 15_000);
+    for (_, server) in &mut connections {
+        read(server, 15_000);
     }
     assert!(start.elapsed() >= Duration::from_millis(300), "{:?}", start.elapsed());
 }
 
 #[test]
-fn all_connections_end() {
+fn all_connections_can_be_cut_or_refused() {
     let (proxy, listener) = proxy();
-    let (mut near, mut far) = connect(proxy.addr(), &listener);
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
     proxy.cut();
-    assert_eq!((read_to_end(&mut near), read_to_end(&mut far)), (vec![], vec![]));
+    assert_eq!((read_to_end(&mut client), read_to_end(&mut server)), (vec![], vec![]));
     proxy.refuse(true);
     assert_eq!(read_to_end(&mut TcpStream::connect(proxy.addr()).unwrap()), b"");
     proxy.refuse(false);
@@ -135,24 +135,24 @@ fn all_connections_end() {
 }
 
 #[test]
-fn hosts_on_loopback_can_be_cut_off() {
+fn loopback_hosts_can_be_partitioned() {
     let network = Loopback::new(3);
     let [a, b, c] = [0, 1, 2].map(Host);
     let listener = TcpListener::bind((network.ip(b), 7000)).unwrap();
-    network.cut(&Cut::one_way(b, a));
-    // A way that is asked for later is cut too.
+    network.cut(&Partition::one_way(b, a));
+    // The partition also applies to routes created later.
     let (mut of_a, mut to_a) = connect(network.route(a, b, 7000), &listener);
     let (mut of_c, mut to_c) = connect(network.route(c, b, 7000), &listener);
     of_a.write_all(b"1").unwrap();
     assert_eq!(read(&mut to_a, 1), b"1");
     to_a.write_all(b"2").unwrap();
     to_c.write_all(b"3").unwrap();
-    silent(&mut of_a);
+    expect_no_data(&mut of_a);
     assert_eq!(read(&mut of_c, 1), b"3");
-    network.cut(&Cut::isolate(c, &[a, b, c]));
+    network.cut(&Partition::isolate(c, &[a, b, c]));
     assert_eq!(read(&mut of_a, 1), b"2");
     to_c.write_all(b"4").unwrap();
-    silent(&mut of_c);
-    network.cut(&Cut::none());
+    expect_no_data(&mut of_c);
+    network.cut(&Partition::none());
     assert_eq!(read(&mut of_c, 1), b"4");
 }

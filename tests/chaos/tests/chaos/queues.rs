@@ -1,0 +1,178 @@
+//! Queues survive a leader change or a lost connection, and keep their order.
+
+use std::net::SocketAddr;
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use ticketing::embed::{Embedded, block_on};
+use ticketing::{ErrorKind, TicketBroker};
+use ticketing_chaos::{Cluster, Host, Partition, Proxy};
+use ticketing_test_support::wait_until;
+
+use super::client::Client;
+use super::{Samples, TIMEOUT, wait_converged};
+
+const KEYS: usize = 10;
+
+/// The number of waiters per key.
+const QUEUE: usize = 100;
+
+/// An acquire timeout that no test reaches.
+const WAIT: Duration = Duration::from_secs(250);
+
+fn key(number: usize) -> String {
+    format!("event-{number}")
+}
+
+/// A waiter's key number and queue position, and its token or error.
+type Served = (usize, usize, Result<u64, ErrorKind>);
+
+/// Starts a client that queues the waiters for one key, in order.
+fn queue_up(
+    cluster: &Cluster,
+    proxies: &[Proxy],
+    number: usize,
+    positions: std::ops::Range<usize>,
+    results: &Sender<Served>,
+) -> Embedded {
+    let addresses = match proxies {
+        [] => cluster.addresses(),
+        proxies => proxies.iter().map(Proxy::addr).collect(),
+    };
+    let builder = TicketBroker::builder()
+        .addresses(addresses.iter().map(ToString::to_string))
+        .only_configured(!proxies.is_empty());
+    let embedded = cluster.as_client(|| Embedded::start(builder).unwrap());
+    // Requests that wait for a connection are sent in no particular order.
+    block_on(embedded.broker().wait_ready(TIMEOUT)).unwrap();
+    for position in positions {
+        let acquire = embedded.broker().acquire(&key(number), WAIT, Duration::from_secs(60));
+        let results = results.clone();
+        embedded.submit(acquire, move |outcome| {
+            let outcome = outcome.expect("the client is open").map(|ticket| ticket.token());
+            // The ticket has been dropped, so the next grant is already in flight.
+            let _ = results.send((number, position, outcome.map_err(|error| error.kind())));
+        });
+    }
+    embedded
+}
+
+/// Injects a leader fault while 1,000 waiters are queued for ten keys. Returns the time from the release
+/// of the keys to the first grant.
+fn serve_across_failover(fault: impl FnOnce(&mut Cluster, Host)) -> Duration {
+    let mut cluster = Cluster::builder().start();
+    serve_in_order(&mut cluster, &[], |cluster, leader| {
+        fault(cluster, leader);
+        cluster.wait_leader_other_than(leader)
+    })
+}
+
+/// Asserts that every waiter is served in order after `fault`, which returns the resulting leader. Clients
+/// connect through `proxies`, unless that is empty.
+fn serve_in_order(
+    cluster: &mut Cluster,
+    proxies: &[Proxy],
+    fault: impl FnOnce(&mut Cluster, Host) -> Host,
+) -> Duration {
+    cluster.wait_all_voters();
+    let held: Vec<u64> = (0..KEYS).map(|number| Client::new(cluster).take(&key(number), 0, 250)).collect();
+    let (results, served) = channel();
+    let queue = |cluster: &Cluster, positions: std::ops::Range<usize>| -> Vec<Embedded> {
+        (0..KEYS).map(|number| queue_up(cluster, proxies, number, positions.clone(), &results)).collect()
+    };
+    let queues = queue(cluster, 0..QUEUE);
+    let leader = cluster.wait_leader();
+    wait_until("all queue entries to be replicated", TIMEOUT, || {
+        cluster.replicated_waiters(leader) == Some((KEYS * QUEUE) as u64)
+    });
+
+    let next = fault(cluster, leader);
+    // These waiters arrive while the others are still looking for the leader.
+    let late = queue(cluster, QUEUE..QUEUE + 2);
+    wait_until("the late waiters", TIMEOUT, || {
+        cluster.waiting(next).is_some_and(|waiting| waiting == (KEYS * (QUEUE + 2)) as u64)
+    });
+    let start = Instant::now();
+    for (number, token) in held.into_iter().enumerate() {
+        Client::new(cluster).release(&key(number), token);
+    }
+
+    let mut order = vec![Vec::new(); KEYS];
+    let mut took = None;
+    for _ in 0..KEYS * (QUEUE + 2) {
+        let (number, position, outcome) = served.recv_timeout(TIMEOUT).expect("every waiter is served");
+        took.get_or_insert(start.elapsed());
+        order[number]
+            .push((outcome.unwrap_or_else(|why| panic!("{position} of {}: {why}", key(number))), position));
+    }
+    for (number, mut order) in order.into_iter().enumerate() {
+        order.sort_unstable();
+        let positions = order.iter().map(|(_, position)| *position);
+        assert!(positions.eq(0..QUEUE + 2), "{} was granted out of order: {order:?}", key(number));
+    }
+    queues.iter().chain(&late).for_each(Embedded::close);
+    cluster.network().heal();
+    if !cluster.node(leader).is_running() {
+        cluster.node(leader).start();
+    }
+    cluster.wait_all_voters();
+    wait_converged(cluster);
+    took.expect("a waiter was served")
+}
+
+#[test]
+fn queues_survive_a_leader_crash() {
+    let mut times = Samples::default();
+    times.add(serve_across_failover(|cluster, leader| cluster.node(leader).kill()));
+    times.report("first grant from a restored queue");
+}
+
+#[test]
+fn queues_survive_a_leader_shutdown() {
+    serve_across_failover(|cluster, leader| cluster.node(leader).stop());
+}
+
+#[test]
+#[ignore = "requires root, iproute2 and nftables"]
+fn queues_survive_an_unreachable_leader() {
+    let mut cluster = Cluster::builder().start_in_lab();
+    serve_in_order(&mut cluster, &[], |cluster, leader| {
+        let others: Vec<Host> =
+            cluster.hosts().chain([cluster.client()]).filter(|host| *host != leader).collect();
+        cluster.network().cut(&Partition::isolate(leader, &others));
+        cluster.wait_leader_other_than(leader)
+    });
+}
+
+/// Starts a proxy in front of each node's client port.
+fn start_proxies(cluster: &Cluster) -> Vec<Proxy> {
+    let (network, client) = (cluster.network(), cluster.client());
+    let proxy = |host| {
+        Proxy::start(SocketAddr::new(network.ip(client), 0), cluster.address(host), &network.location(client))
+    };
+    cluster.hosts().map(proxy).collect()
+}
+
+#[test]
+fn queues_survive_the_loss_of_every_connection() {
+    let mut cluster = Cluster::builder().stable_leader().start();
+    let proxies = start_proxies(&cluster);
+    serve_in_order(&mut cluster, &proxies, |_, leader| {
+        proxies.iter().for_each(Proxy::cut);
+        leader
+    });
+}
+
+/// Waiters reconnect often enough to reattach within the grace period.
+#[test]
+fn queues_survive_an_outage_for_most_of_the_grace_period() {
+    let mut cluster = Cluster::builder().stable_leader().arg("--place-grace").arg("10").start();
+    let proxies = start_proxies(&cluster);
+    serve_in_order(&mut cluster, &proxies, |_, leader| {
+        proxies.iter().for_each(|proxy| proxy.refuse(true));
+        proxies.iter().for_each(Proxy::cut);
+        std::thread::sleep(Duration::from_secs(8));
+        proxies.iter().for_each(|proxy| proxy.refuse(false));
+        leader
+    });
+}

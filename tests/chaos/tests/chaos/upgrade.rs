@@ -1,0 +1,160 @@
+//! Compatibility with earlier releases: mixed clusters, rolling upgrades and rollbacks.
+
+mod data_directories;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running, Scrapes};
+use ticketing_test_support::{Raw, Reply, wait_until, wire};
+
+use super::client::Client;
+use super::levels::{assert_features_work, wait_for_features};
+use super::{TIMEOUT, finish_and_check, finish_and_check_dense, load};
+
+/// The server of the release whose highest feature level is this one.
+fn released(level: u8) -> PathBuf {
+    std::env::var_os(format!("TICKETING_LEVEL_{level}_SERVER")).expect("set by cargo xtask upgrade").into()
+}
+
+/// Performs a rolling restart into another release under load, with the leader last.
+fn rolling_restart(cluster: &mut Cluster, running: &Running, program: Option<&PathBuf>) {
+    let leader = cluster.wait_leader();
+    let (last, first): (Vec<Host>, Vec<Host>) = cluster.hosts().partition(|&host| host == leader);
+    for host in [first, last].concat() {
+        running.wait_granted(50, TIMEOUT);
+        let what = format!("{host:?} restarts as {program:?}");
+        running.annotate(&what, || cluster.node(host).restart_with(program.cloned()));
+        cluster.wait_all_voters();
+    }
+    running.wait_granted(100, TIMEOUT);
+}
+
+/// Renews until the lease is extended. The log then has a record that the level 1 release cannot read.
+fn wait_renewed(cluster: &Cluster, held: u64) {
+    let addr = cluster.address(cluster.wait_leader());
+    let mut renewing = cluster.as_client(|| Raw::open_renewing(addr));
+    wait_until("a lease is renewed", TIMEOUT, || is_renewed(&mut renewing, held));
+}
+
+fn is_renewed(renewing: &mut Raw, held: u64) -> bool {
+    renewing.send(wire::renew("held", held, 250));
+    match renewing.read() {
+        Reply::Renewed { token, ends_ms, .. } if token == held => ends_ms > 0,
+        other => panic!("expected a renewal, got {other:?}"),
+    }
+}
+
+/// Upgrades a cluster under load, rolls it back, upgrades it again, and finishes the upgrade.
+fn upgrade(builder: ClusterBuilder) -> (Cluster, u64) {
+    let mut cluster = builder.program(released(1)).start();
+    let mut raw = cluster.session(cluster.wait_leader());
+    assert!(!raw.greeting().contains(";ext=3"), "an earlier release");
+    let held = raw.take("held", 1, 250);
+    let running = cluster.load(&load());
+    let leader = cluster.wait_leader();
+    let first = cluster.hosts().find(|&host| host != leader).unwrap();
+    let mut scrapes = Scrapes::new();
+    scrapes.scrape_cluster(&cluster);
+    running.annotate("the first node is upgraded", || cluster.node(first).restart_with(None));
+    cluster.wait_all_voters();
+    cluster.wait_degraded(first, "features_disabled");
+    scrapes.scrape_cluster(&cluster);
+    scrapes.assert_fires_at_once("TicketingFeaturesDisabled");
+    let (is_finished, output) = cluster.finish_upgrade(first);
+    assert!(!is_finished && output.contains("not every node runs this release"), "{output}");
+    rolling_restart(&mut cluster, &running, None);
+
+    // Give the leader time to poll the members' feature levels and to replicate a waiter, which it must
+    // not do yet.
+    let addr = cluster.address(cluster.wait_leader());
+    let mut waiting = cluster.as_client(|| Raw::open_keeping_places(addr));
+    let mut renewing = cluster.as_client(|| Raw::open_renewing(addr));
+    waiting.send(wire::acquire("held", 2, 60, 60));
+    std::thread::sleep(Duration::from_secs(3));
+    assert!(!is_renewed(&mut renewing, held));
+
+    rolling_restart(&mut cluster, &running, Some(&released(1)));
+    rolling_restart(&mut cluster, &running, None);
+    wait_until("all nodes are known to be upgraded", TIMEOUT, || cluster.finish_upgrade(first).0);
+    // The result is replicated before it is acknowledged, so it survives a crash of the node that
+    // handled the request.
+    running.annotate("the node that finished the upgrade is killed", || cluster.node(first).kill());
+    cluster.node(first).start();
+    cluster.wait_all_voters();
+    wait_renewed(&cluster, held);
+    running.wait_granted(100, TIMEOUT);
+    finish_and_check_dense(running, &cluster);
+    (cluster, held)
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases, and promtool"]
+fn a_released_cluster_is_upgraded_under_load() {
+    let (mut cluster, held) = upgrade(Cluster::builder());
+    // A node that restarts without state learns from its peers that the upgrade is finished.
+    let leader = cluster.wait_leader();
+    cluster.node(leader).kill();
+    cluster.wait_leader_other_than(leader);
+    cluster.node(leader).start();
+    cluster.wait_all_voters();
+    wait_renewed(&cluster, held);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases, and promtool"]
+fn a_released_cluster_with_data_directories_is_upgraded_under_load() {
+    let (mut cluster, held) = upgrade(Cluster::builder().durable());
+    let hosts: Vec<Host> = cluster.hosts().collect();
+    hosts.iter().for_each(|&host| cluster.node(host).kill());
+    hosts.iter().for_each(|&host| cluster.node(host).start());
+    // The nodes recover from disk that the upgrade is finished.
+    wait_renewed(&cluster, held);
+}
+
+/// A cluster that already has renewals is upgraded under load, rolled back, and upgraded again. Its features
+/// work at every step.
+fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
+    let mut cluster = builder.stable_leader().program(released(2)).start();
+    wait_for_features(&cluster);
+    let held = Client::new(&cluster).take("held", 0, 250);
+    let running = cluster.load(&load());
+    rolling_restart(&mut cluster, &running, None);
+    wait_for_features(&cluster);
+    rolling_restart(&mut cluster, &running, Some(&released(2)));
+
+    cluster.node(Host(0)).restart_with(None);
+    cluster.wait_all_voters();
+    let (is_finished, output) = cluster.finish_upgrade(Host(0));
+    assert!(!is_finished && output.contains("not every node runs this release"), "{output}");
+    rolling_restart(&mut cluster, &running, None);
+    finish_and_check(running, &cluster);
+    Client::new(&cluster).release("held", held);
+    cluster
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_at_level_2_is_upgraded_under_load_and_then_rejects_that_release() {
+    let mut cluster = upgrade_from_level_2(Cluster::builder());
+    wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
+    cluster.node(Host(0)).restart_with(Some(released(2)));
+    wait_until("the old release is rejected", TIMEOUT, || {
+        cluster.server(Host(0)).log().contains("this node supports at most 2: upgrade it")
+    });
+    assert_features_work(&cluster, "finished");
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_down() {
+    let mut cluster = upgrade_from_level_2(Cluster::builder().durable());
+    cluster.hosts().for_each(|host| cluster.node(host).kill());
+    [Host(0), Host(1)].into_iter().for_each(|host| cluster.node(host).start());
+    assert_features_work(&cluster, "unfinished");
+    let (is_finished, output) = cluster.finish_upgrade(Host(0));
+    assert!(!is_finished && output.contains("c, which is unreachable"), "{output}");
+    cluster.node(Host(2)).start();
+    wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
+    assert_features_work(&cluster, "finished");
+}

@@ -1,0 +1,117 @@
+//! This release opens the data directories that earlier releases wrote. All nodes are down during the
+//! upgrade, so the state can come only from disk.
+
+use std::net::SocketAddr;
+
+use ticketing_chaos::Cluster;
+use ticketing_test_support::{Raw, Reply, Server, Signal};
+
+use super::released;
+
+/// A graceful shutdown and a crash.
+const SIGNALS: [Signal; 2] = [Signal::TERM, Signal::KILL];
+
+/// A `--log-memory` small enough that the data directory gets a snapshot as well as a WAL.
+const LOG_MEMORY: &str = "4096";
+
+/// The state that an earlier release acknowledged.
+struct Acknowledged {
+    domain: String,
+    held: Vec<(String, u64)>,
+    released: Vec<(String, u64)>,
+}
+
+impl Acknowledged {
+    /// Acquires 300 keys and releases every second one. The highest token belongs to a released lock, so it
+    /// cannot be inferred from the held ones.
+    fn write(addr: SocketAddr) -> Self {
+        let mut session = Raw::open(addr);
+        let mut state = Self { domain: domain(&session), held: Vec::new(), released: Vec::new() };
+        assert_ne!(state.domain, "0".repeat(32), "a data directory has its own fencing domain");
+        for owner in 0..300 {
+            let key = format!("key-{owner}");
+            let token = session.take(&key, owner, 250);
+            if owner % 2 == 0 {
+                state.held.push((key, token));
+            } else {
+                session.give_back(&key, token);
+                state.released.push((key, token));
+            }
+        }
+        state
+    }
+
+    fn verify(&self, addr: SocketAddr) {
+        let mut session = Raw::open(addr);
+        assert_eq!(domain(&session), self.domain);
+        let highest = self.released.last().unwrap().1;
+        for (key, _) in &self.released {
+            let token = session.take(key, 1000, 250);
+            assert!(token > highest, "token {token} after {highest}");
+        }
+        for (key, token) in &self.held {
+            session.acquire(key, 1000, 0, 250);
+            session.expect(&Reply::timed_out(1000, key));
+            session.give_back(key, *token);
+        }
+    }
+}
+
+fn domain(session: &Raw) -> String {
+    let (_, rest) = session.greeting().split_once(";domain=").unwrap();
+    rest.split([';', ' ']).next().unwrap().to_owned()
+}
+
+fn open_standalone(level: u8) {
+    for signal in SIGNALS {
+        let dir = tempfile::tempdir().unwrap();
+        let builder = Server::builder().data_dir(dir.path()).args(["--log-memory", LOG_MEMORY]);
+        let mut old = builder.clone().program(Some(released(level))).start();
+        let state = Acknowledged::write(old.addr());
+        old.signal(signal);
+        assert_eq!(old.wait_exit().success(), signal == Signal::TERM);
+        state.verify(builder.start().addr());
+    }
+}
+
+fn open_cluster(level: u8) {
+    for signal in SIGNALS {
+        let builder = Cluster::builder().stable_leader().durable().arg("--log-memory").arg(LOG_MEMORY);
+        let mut cluster = builder.program(released(level)).start();
+        let addr = cluster.address(cluster.wait_leader());
+        let state = cluster.as_client(|| Acknowledged::write(addr));
+        for host in cluster.hosts() {
+            let node = cluster.node(host);
+            if signal == Signal::TERM { node.stop() } else { node.kill() }
+        }
+        cluster.hosts().for_each(|host| cluster.node(host).restart_with(None));
+        cluster.wait_all_voters();
+        let addr = cluster.address(cluster.wait_leader());
+        cluster.as_client(|| state.verify(addr));
+        crate::wait_converged(&cluster);
+    }
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_standalone_server_opens_level_1_data() {
+    open_standalone(1);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_standalone_server_opens_level_2_data() {
+    open_standalone(2);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_opens_level_1_data() {
+    open_cluster(1);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_opens_level_2_data() {
+    open_cluster(2);
+}
