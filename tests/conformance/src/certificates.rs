@@ -1,4 +1,4 @@
-//! Certificates, made anew for each run.
+//! Certificates, generated for each run.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::scenario::{Ca, NodeTls};
 
-/// Both authorities. A client is told only of the known one.
+/// The two certificate authorities. Clients are configured to trust only `known`.
 pub(crate) struct Authorities {
     known: CertifiedIssuer<'static, KeyPair>,
     other: CertifiedIssuer<'static, KeyPair>,

@@ -1,5 +1,4 @@
-//! Plays the client's part: has the runner make the calls, in order, and
-//! compares what comes of them.
+//! Runs the client steps of a scenario: sends each call to the runner and checks its outcome.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -9,81 +8,80 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Map, Value, json};
 use tokio::time::sleep;
 
+use crate::case_state::CaseState;
 use crate::runner::{ConnectionReply, Pending, Reply, Runner};
 use crate::scenario::{
-    BrokerCall, Call, ClientStep, ConnectionLike, Detail, Do, Expected, Key, Kind, Range, Trust, Until,
+    BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, Range, Trust, Until,
 };
-use crate::stage::Stage;
 
-/// Pause between two looks at a broker's connections.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// Interval at which an `until` step polls the client's connections.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The types of the runner's language cannot say what a call needs, and the
-/// scenario allows that.
+/// The runner's language cannot express a call, and the scenario permits that.
 #[derive(Debug)]
 pub(crate) struct Inexpressible(String);
 
 impl fmt::Display for Inexpressible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "this language cannot say {:?}", self.0)
+        write!(f, "this language cannot express {:?}", self.0)
     }
 }
 
 impl std::error::Error for Inexpressible {}
 
-/// A call that was made.
-struct Made {
+/// A call that has been started and whose outcome has not been checked yet.
+struct StartedCall {
     pending: Pending,
     may_be_inexpressible: bool,
 }
 
 pub(crate) struct Client<'a> {
-    stage: &'a Stage,
+    case_state: &'a CaseState,
     runner: Runner,
-    /// File with the certificate of the known authority, and its text.
+    /// Path and PEM text of the trusted CA certificate.
     ca: Option<(String, String)>,
-    made: HashMap<String, Made>,
-    /// Number of each call that was made.
-    numbers: HashMap<String, u64>,
-    /// Brokers that are not closed yet.
+    started: HashMap<String, StartedCall>,
+    /// The ID of each started call, by name.
+    ids: HashMap<String, u64>,
+    /// Names of the clients that are still open.
     brokers: Vec<String>,
     /// Calls whose tickets are still held.
     tickets: Vec<String>,
 }
 
 impl<'a> Client<'a> {
-    pub(crate) fn new(stage: &'a Stage, runner: Runner, ca: Option<(String, String)>) -> Self {
-        let (made, numbers) = (HashMap::new(), HashMap::new());
-        Self { stage, runner, ca, made, numbers, brokers: Vec::new(), tickets: Vec::new() }
+    pub(crate) fn new(case_state: &'a CaseState, runner: Runner, ca: Option<(String, String)>) -> Self {
+        let (started, ids) = (HashMap::new(), HashMap::new());
+        Self { case_state, runner, ca, started, ids, brokers: Vec::new(), tickets: Vec::new() }
     }
 
     pub(crate) async fn play(&mut self, steps: Vec<ClientStep>) -> anyhow::Result<()> {
         for (index, step) in steps.into_iter().enumerate() {
-            let told = format!("client, step {}", index + 1);
-            self.stage.client_at(format!("step {}, {step:?}", index + 1));
+            let label = format!("client, step {}", index + 1);
+            self.case_state.client_at(format!("step {}, {step:?}", index + 1));
             match step {
-                ClientStep::Do(step) => self.make(step).await.context(told)?,
+                ClientStep::Do(step) => self.start_call(step).await.context(label)?,
                 ClientStep::Outcome(outcome) => {
-                    self.settle(&outcome.of, &outcome.is, outcome.within_ms).await.context(told)?;
+                    self.expect_outcome(&outcome.of, &outcome.is, outcome.within_ms).await.context(label)?;
                 }
-                ClientStep::Until(until) => self.until(&until).await.context(told)?,
-                ClientStep::Signal(name) => self.stage.signal(&name),
-                ClientStep::Await(name) => self.stage.signalled(&name).await,
+                ClientStep::Until(until) => self.until(&until).await.context(label)?,
+                ClientStep::Signal(name) => self.case_state.signal(&name),
+                ClientStep::Await(name) => self.case_state.signalled(&name).await,
                 ClientStep::Since(since) => {
-                    self.stage.since(&since).map_err(anyhow::Error::msg).context(told)?;
+                    self.case_state.since(&since).map_err(anyhow::Error::msg).context(label)?;
                 }
                 ClientStep::PauseMs(ms) => sleep(Duration::from_millis(ms)).await,
             }
         }
-        self.stage.client_at("its part is over".into());
+        self.case_state.client_at("all steps completed".into());
         Ok(())
     }
 
-    /// Closes the brokers that are still there. It gives nothing back, since that is on no script:
-    /// the tickets are detached before.
+    /// Closes the clients that are still open. Tickets are detached first, because no script
+    /// expects their release.
     pub(crate) async fn close(&mut self) -> anyhow::Result<()> {
         for ticket in std::mem::take(&mut self.tickets) {
-            let of = self.numbers.get(&ticket).copied();
+            let of = self.ids.get(&ticket).copied();
             self.finish("detach", &ticket, json!({ "of": of })).await?;
         }
         for broker in std::mem::take(&mut self.brokers) {
@@ -92,54 +90,54 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// A call that is on no script, and must be done.
+    /// Makes a cleanup call that is not part of the scenario. It must succeed.
     async fn finish(&mut self, kind: &str, what: &str, call: Value) -> anyhow::Result<()> {
-        let told = format!("the last {kind} of {what:?}");
-        self.stage.client_at(told.clone());
-        let pending = self.runner.call(kind, fields(call), self.stage)?;
+        let label = format!("the final {kind} of {what:?}");
+        self.case_state.client_at(label.clone());
+        let pending = self.runner.call(kind, fields(call), self.case_state)?;
         let reply = pending.reply.await.context("the runner dropped the call")?;
-        self.check(&told, &Expected(vec![Detail::of(Kind::Done)]), None, &reply).await
+        self.check(&label, &Expected(vec![Detail::of(Kind::Done)]), None, &reply).await
     }
 
-    async fn make(&mut self, step: Do) -> anyhow::Result<()> {
+    async fn start_call(&mut self, step: Do) -> anyhow::Result<()> {
         let name = step.name().to_owned();
         if let Call::Release(of) | Call::Drop(of) | Call::Detach(of) = &step.call {
             self.tickets.retain(|held| held != of);
         }
         let fields = self.fields(&name, &step.call)?;
-        let pending = self.runner.call(step.call.kind(), fields, self.stage)?;
-        self.numbers.insert(name.clone(), pending.id);
-        // Code that blocks in an acquire can do neither of the two.
+        let pending = self.runner.call(step.call.kind(), fields, self.case_state)?;
+        self.ids.insert(name.clone(), pending.id);
+        // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
         let needs_async = matches!(step.call, Call::Cancel(_) | Call::Place(_));
         let may_be_inexpressible = step.may_be_inexpressible || needs_async;
-        self.made.insert(name.clone(), Made { pending, may_be_inexpressible });
+        self.started.insert(name.clone(), StartedCall { pending, may_be_inexpressible });
         let done = Expected(vec![Detail::of(Kind::Done)]);
         let expected = match (&step.is, step.call.is_instant()) {
             (Some(expected), _) => expected,
             (None, true) => &done,
             (None, false) => return Ok(()),
         };
-        let kind = self.settle(&name, expected, step.within_ms).await?;
+        let kind = self.expect_outcome(&name, expected, step.within_ms).await?;
         if let (Call::Broker(_), Kind::Done) = (&step.call, kind) {
             self.brokers.push(name);
         } else if let Call::Close { broker } = &step.call {
             self.brokers.retain(|open| open != broker);
-            // It has given back what its tickets held.
+            // Closing released the locks of all its tickets.
             self.tickets.clear();
         }
         Ok(())
     }
 
-    /// Waits for the outcome of a call and compares it.
-    async fn settle(
+    /// Waits for the outcome of a call and checks it.
+    async fn expect_outcome(
         &mut self,
         name: &str,
         expected: &Expected,
         within: Option<Range>,
     ) -> anyhow::Result<Kind> {
-        let made = self.made.remove(name).with_context(|| format!("{name:?} has no outcome to come"))?;
-        let reply = made.pending.reply.await.context("the runner dropped the call")?;
-        if made.may_be_inexpressible && reply.kind == Kind::Inexpressible {
+        let started = self.started.remove(name).with_context(|| format!("{name:?} is not a pending call"))?;
+        let reply = started.pending.reply.await.context("the runner dropped the call")?;
+        if started.may_be_inexpressible && reply.kind == Kind::Inexpressible {
             return Err(Inexpressible(name.to_owned()).into());
         }
         self.check(name, expected, within, &reply).await?;
@@ -150,7 +148,7 @@ impl<'a> Client<'a> {
     }
 
     fn fields(&self, name: &str, call: &Call) -> anyhow::Result<Map<String, Value>> {
-        let of = call.of().and_then(|earlier| self.numbers.get(earlier));
+        let of = call.of().and_then(|earlier| self.ids.get(earlier));
         let mut fields = fields(match call {
             Call::Broker(broker) => self.broker_fields(name, broker)?,
             Call::WaitReady { timeout, .. } | Call::Verify { timeout, .. } => json!({ "timeout": timeout.0 }),
@@ -188,7 +186,7 @@ impl<'a> Client<'a> {
         let tls = match &broker.tls {
             None => Value::Null,
             Some(tls) => {
-                let ca = || self.ca.as_ref().context("a client cannot know the authority: no node has TLS");
+                let ca = || self.ca.as_ref().context("the client needs a CA, but no node uses TLS");
                 let mut fields = fields(match tls.trust {
                     Trust::KnownFile => json!({ "ca_file": ca()?.0 }),
                     Trust::KnownPem => json!({ "ca_pem": ca()?.1 }),
@@ -218,21 +216,21 @@ impl<'a> Client<'a> {
         let mut last = String::new();
         loop {
             let fields = fields(json!({ "broker": until.broker }));
-            let pending = self.runner.call("connections", fields, self.stage)?;
+            let pending = self.runner.call("connections", fields, self.case_state)?;
             let reply = pending.reply.await.context("the runner dropped the call")?;
-            if until.connections.iter().all(|like| like.is_among(&reply.connections)) {
+            if until.connections.iter().all(|pattern| pattern.is_among(&reply.connections)) {
                 return Ok(());
             }
             let seen = format!("{:?}", reply.connections);
             if seen != last {
-                self.stage.record(format_args!("until: not yet {seen}"));
+                self.case_state.record(format_args!("until: still waiting, got {seen}"));
                 last = seen;
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Compares an outcome with those that are right.
+    /// Checks an outcome against the expected alternatives.
     async fn check(
         &self,
         name: &str,
@@ -240,11 +238,11 @@ impl<'a> Client<'a> {
         within: Option<Range>,
         reply: &Reply,
     ) -> anyhow::Result<()> {
-        let mut wrong = match expected.iter().find(|detail| detail.kind == reply.kind) {
+        let mut mismatches = match expected.iter().find(|detail| detail.kind == reply.kind) {
             Some(detail) => {
-                // A script that cut a frame short may learn the owner after the client has its outcome.
-                let owner = match detail.wanted_owner() {
-                    Some(owner) => Some(self.stage.bound(&owner).await),
+                // A script that truncates a frame may read the owner only after the client has returned.
+                let owner = match detail.expected_owner() {
+                    Some(owner) => Some(self.case_state.bound(&owner).await),
                     None => None,
                 };
                 detail.differences(owner, reply)
@@ -256,16 +254,16 @@ impl<'a> Client<'a> {
             }
         };
         if let Some(within) = within.filter(|within| !within.contains_ms(reply.elapsed_ms)) {
-            wrong.push(format!("duration: expected {within}, got {:.1} ms", reply.elapsed_ms));
+            mismatches.push(format!("duration: expected {within}, got {:.1} ms", reply.elapsed_ms));
         }
-        ensure!(wrong.is_empty(), "the outcome of {name:?}: {}", wrong.join("; "));
+        ensure!(mismatches.is_empty(), "the outcome of {name:?}: {}", mismatches.join("; "));
         Ok(())
     }
 }
 
-impl ConnectionLike {
+impl ConnectionPattern {
     fn is_among(&self, connections: &[ConnectionReply]) -> bool {
-        let alike = |connection: &&ConnectionReply| {
+        let matches = |connection: &&ConnectionReply| {
             connection.address == self.address
                 && self.open.is_none_or(|open| open == connection.open)
                 && (self.leads.is_none() || self.leads == connection.leads)
@@ -275,11 +273,11 @@ impl ConnectionLike {
                     connection.last_error.as_ref().is_some_and(|error| error.contains(text.as_str()))
                 })
         };
-        connections.iter().filter(alike).count() == self.count
+        connections.iter().filter(matches).count() == self.count
     }
 }
 
-/// A key that is no text travels in hexadecimal.
+/// A key that is not valid UTF-8 is sent in hexadecimal.
 fn key_field(key: &Key) -> (String, Value) {
     match key {
         Key::Text(text) => ("key".into(), text.clone().into()),

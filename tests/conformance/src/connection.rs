@@ -1,48 +1,55 @@
-//! Plays one script on one connection.
+//! Runs one script on one connection.
 
 use std::time::{Duration, Instant};
 
 use ticketing_protocol::handshake;
 use tokio::time::{sleep, timeout};
 
-use crate::frames::{self, Pattern, shown};
-use crate::scenario::{Answer, Cut, DOMAIN, ExpectResponse, Greet, How, Open, Request, SendPieces, Step};
-use crate::stage::{ConnectionId, Stage};
-use crate::wire::Wire;
+use crate::case_state::{CaseState, ConnectionId};
+use crate::frames::{self, Pattern, escaped};
+use crate::scenario::{
+    CloseMode, Cut, DOMAIN, ExpectResponse, Greet, Open, Request, Response, SendPieces, Step,
+};
+use crate::stream::Stream;
 
-/// Why a script did not come to its end.
+/// Why a script did not complete.
 pub(crate) enum Stop {
-    /// The client did something else than the script says.
-    Wrong(String),
-    /// The client ended the connection where something was to come.
+    /// The client deviated from the script.
+    Mismatch(String),
+    /// The client closed the connection while the script expected more.
     Ended,
 }
 
 impl From<String> for Stop {
     fn from(why: String) -> Self {
-        Self::Wrong(why)
+        Self::Mismatch(why)
     }
 }
 
 pub(crate) struct Connection<'a> {
     id: ConnectionId,
-    stage: &'a Stage,
+    case_state: &'a CaseState,
     /// `None` once the script has reset it.
-    wire: Option<Wire>,
-    /// Received and not looked at yet.
+    stream: Option<Stream>,
+    /// Bytes that have been received but not consumed.
     pending: Vec<u8>,
     own_address: &'a str,
     nonce: String,
-    /// The fields by which a client takes what was offered.
+    /// The handshake fields with which the client must accept the offered extensions.
     offered: &'static str,
 }
 
 impl<'a> Connection<'a> {
-    pub(crate) const fn new(id: ConnectionId, stage: &'a Stage, own_address: &'a str, wire: Wire) -> Self {
+    pub(crate) const fn new(
+        id: ConnectionId,
+        case_state: &'a CaseState,
+        own_address: &'a str,
+        stream: Stream,
+    ) -> Self {
         Self {
             id,
-            stage,
-            wire: Some(wire),
+            case_state,
+            stream: Some(stream),
             pending: Vec::new(),
             own_address,
             nonce: String::new(),
@@ -50,18 +57,17 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Plays the script, then watches that nothing more comes until the client
-    /// ends the connection.
+    /// Runs the script, then checks that the client sends nothing more before it closes the connection.
     pub(crate) async fn play(&mut self, script: &[Step]) -> Result<(), Stop> {
         for (index, step) in script.iter().enumerate() {
-            self.stage.at_step(&self.id, Some(format!("step {}, {step:?}", index + 1)));
+            self.case_state.at_step(&self.id, Some(format!("step {}, {step:?}", index + 1)));
             self.step(step).await.map_err(|stop| match stop {
-                Stop::Wrong(why) => Stop::Wrong(format!("{}, step {}: {why}", self.id, index + 1)),
+                Stop::Mismatch(why) => Stop::Mismatch(format!("{}, step {}: {why}", self.id, index + 1)),
                 Stop::Ended => Stop::Ended,
             })?;
         }
-        self.stage.at_step(&self.id, None);
-        self.nothing_more().await.map_err(|why| format!("{}: {why}", self.id).into())
+        self.case_state.at_step(&self.id, None);
+        self.expect_eof().await.map_err(|why| format!("{}: {why}", self.id).into())
     }
 
     async fn step(&mut self, step: &Step) -> Result<(), Stop> {
@@ -72,22 +78,22 @@ impl<'a> Connection<'a> {
             Step::ExpectLine(expected) => self.expect_line(expected).await,
             Step::Expect(request) => self.expect_all(std::slice::from_ref(request)).await,
             Step::ExpectAll(requests) => self.expect_all(requests).await,
-            Step::Send(answers) => {
-                let bytes = self.encoded(answers)?;
+            Step::Send(responses) => {
+                let bytes = self.encoded(responses)?;
                 self.write(&bytes).await
             }
             Step::SendPieces(pieces) => self.send_pieces(pieces).await,
             Step::Cut(cut) => self.cut(cut).await,
             Step::Close(how) => self.close(*how).await,
             Step::Signal(name) => {
-                self.stage.signal(name);
+                self.case_state.signal(name);
                 Ok(())
             }
             Step::Await(name) => {
-                self.stage.signalled(name).await;
+                self.case_state.signalled(name).await;
                 Ok(())
             }
-            Step::Since(since) => Ok(self.stage.since(since)?),
+            Step::Since(since) => Ok(self.case_state.since(since)?),
             Step::ExpectSilenceMs(ms) => self.expect_silence(Duration::from_millis(*ms)).await,
             Step::ExpectKeepAlive(expected) => {
                 let start = Instant::now();
@@ -103,7 +109,7 @@ impl<'a> Connection<'a> {
                 }
                 Err(format!("a keep-alive after {ms:.1} ms; expected {}", expected.within_ms).into())
             }
-            Step::ExpectEnd(_) => Ok(self.nothing_more().await?),
+            Step::ExpectEnd(_) => Ok(self.expect_eof().await?),
             Step::DiscardUntilEnd(_) => {
                 while self.read().await.is_ok() {
                     self.pending.clear();
@@ -111,7 +117,7 @@ impl<'a> Connection<'a> {
                 Ok(())
             }
             Step::TlsFails(_) => {
-                Err("this step belongs first into a script of a node with TLS".to_owned().into())
+                Err("`tls_fails` must be the first step, on a node with TLS".to_owned().into())
             }
         }
     }
@@ -123,7 +129,7 @@ impl<'a> Connection<'a> {
         let secret = open.secret.clone();
         self.expect_response(&ExpectResponse { secret, ..ExpectResponse::default() }).await?;
         let leader = open.leader.clone().unwrap_or_else(|| self.own_address.to_owned());
-        let bytes = self.encoded(&[Answer::Leader(leader)])?;
+        let bytes = self.encoded(&[Response::Leader(leader)])?;
         self.write(&bytes).await
     }
 
@@ -168,18 +174,18 @@ impl<'a> Connection<'a> {
                 if line[..at] == *expected.as_bytes() {
                     return Ok(());
                 }
-                return Err(format!("expected the line {expected:?}, got {:?}", shown(&line)).into());
+                return Err(format!("expected the line {expected:?}, got {:?}", escaped(&line)).into());
             }
             self.read().await?;
         }
     }
 
-    /// Reads as many frames as there are requests; each must be one of them.
+    /// Reads one frame for each expected request, in any order.
     async fn expect_all(&mut self, requests: &[Request]) -> Result<(), Stop> {
         let mut missing: Vec<&Request> = requests.iter().collect();
         while !missing.is_empty() {
             let frame = self.frame().await?;
-            let known = self.stage.with_owners(|owners| {
+            let known = self.case_state.with_owners(|owners| {
                 let fits = |request: &&Request| Pattern::new(request, owners).is(&frame);
                 let at = missing.iter().position(fits)?;
                 Some(Pattern::new(missing.remove(at), owners).bind(&frame, owners))
@@ -187,19 +193,19 @@ impl<'a> Connection<'a> {
             match known {
                 Some(bound) => bound?,
                 None => {
-                    return Err(format!("expected {}, got {:?}", any_of(&missing), shown(&frame)).into());
+                    return Err(format!("expected {}, got {:?}", any_of(&missing), escaped(&frame)).into());
                 }
             }
         }
         Ok(())
     }
 
-    /// The next frame, keep-alives before it skipped.
+    /// Reads the next frame, skipping keep-alives.
     async fn frame(&mut self) -> Result<Vec<u8>, Stop> {
         loop {
             self.skip_keep_alives();
             let length = frames::length(&self.pending);
-            match length.map_err(|why| format!("{why}: {:?}", shown(&self.pending)))? {
+            match length.map_err(|why| format!("{why}: {:?}", escaped(&self.pending)))? {
                 Some(length) => return Ok(self.pending.drain(..length).collect()),
                 None => self.read().await?,
             }
@@ -227,13 +233,13 @@ impl<'a> Connection<'a> {
     }
 
     fn unexpected(&self, expected: &str) -> Stop {
-        format!("expected {expected}, got {:?}", shown(&self.pending)).into()
+        format!("expected {expected}, got {:?}", escaped(&self.pending)).into()
     }
 
-    fn encoded(&self, answers: &[Answer]) -> Result<Vec<u8>, String> {
-        self.stage.with_owners(|owners| {
+    fn encoded(&self, responses: &[Response]) -> Result<Vec<u8>, String> {
+        self.case_state.with_owners(|owners| {
             let all: Result<Vec<_>, _> =
-                answers.iter().map(|answer| frames::answer(answer, owners)).collect();
+                responses.iter().map(|response| frames::response(response, owners)).collect();
             all.map(|frames| frames.concat())
         })
     }
@@ -248,11 +254,10 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// Takes the first `after` bytes of the frame and closes. What the client
-    /// sent of that frame besides still arrives after an end of stream; more
-    /// than that frame must not.
+    /// Reads the first `after` bytes of the frame and closes the connection. After a FIN, the rest
+    /// of that frame may still arrive, but nothing beyond it.
     async fn cut(&mut self, cut: &Cut) -> Result<(), Stop> {
-        let pattern = self.stage.with_owners(|owners| Pattern::new(&cut.frame, owners));
+        let pattern = self.case_state.with_owners(|owners| Pattern::new(&cut.frame, owners));
         loop {
             self.skip_keep_alives();
             if self.pending.len() >= cut.after {
@@ -264,36 +269,36 @@ impl<'a> Connection<'a> {
             return Err(self.unexpected(&format!("{:?}", cut.frame)));
         }
         self.close(cut.how).await?;
-        while self.wire.is_some() && self.read().await.is_ok() {}
+        while self.stream.is_some() && self.read().await.is_ok() {}
         let length = frames::length(&self.pending)?.unwrap_or(self.pending.len());
         if !pattern.begins_with(&self.pending[..length]) {
             return Err(self.unexpected(&format!("{:?}", cut.frame)));
         }
         let frame: Vec<u8> = self.pending.drain(..length).collect();
-        Ok(self.stage.with_owners(|owners| pattern.bind(&frame, owners))?)
+        Ok(self.case_state.with_owners(|owners| pattern.bind(&frame, owners))?)
     }
 
-    async fn close(&mut self, how: How) -> Result<(), Stop> {
-        self.stage.record(format_args!("{} closes: {how:?}", self.id));
-        let closed = match (how, self.wire.as_mut()) {
-            (_, None) => return Err("the connection is closed already".to_owned().into()),
-            (How::Fin, Some(wire)) => wire.end(),
-            (How::CloseNotify, Some(wire)) => wire.end_politely().await,
-            (How::Rst, Some(_)) => self.wire.take().map_or(Ok(()), Wire::reset),
+    async fn close(&mut self, how: CloseMode) -> Result<(), Stop> {
+        self.case_state.record(format_args!("{} closes: {how:?}", self.id));
+        let closed = match (how, self.stream.as_mut()) {
+            (_, None) => return Err("the connection is already closed".to_owned().into()),
+            (CloseMode::Fin, Some(stream)) => stream.end(),
+            (CloseMode::CloseNotify, Some(stream)) => stream.close_notify().await,
+            (CloseMode::Rst, Some(_)) => self.stream.take().map_or(Ok(()), Stream::reset),
         };
-        // A client that has closed first has what it wants.
+        // An error means that the client closed first, which has the same effect.
         drop(closed);
         Ok(())
     }
 
-    async fn nothing_more(&mut self) -> Result<(), String> {
+    async fn expect_eof(&mut self) -> Result<(), String> {
         loop {
             self.skip_keep_alives();
             if !self.pending.is_empty() {
-                // What else is on its way belongs into the report.
+                // Collect any further bytes in flight for the error message.
                 let _ =
                     timeout(Duration::from_millis(50), async { while self.read().await.is_ok() {} }).await;
-                return Err(format!("nothing more was to come, got {:?}", shown(&self.pending)));
+                return Err(format!("expected no more data, got {:?}", escaped(&self.pending)));
             }
             if self.read().await.is_err() {
                 return Ok(());
@@ -303,22 +308,22 @@ impl<'a> Connection<'a> {
 
     async fn read(&mut self) -> Result<(), Stop> {
         let had = self.pending.len();
-        let read = match &mut self.wire {
-            Some(wire) => wire.read(&mut self.pending).await,
+        let read = match &mut self.stream {
+            Some(stream) => stream.read(&mut self.pending).await,
             None => 0,
         };
         if read == 0 {
             return Err(Stop::Ended);
         }
-        self.stage.received(&self.id, &self.pending[had..]);
+        self.case_state.received(&self.id, &self.pending[had..]);
         Ok(())
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
-        self.stage.record(format_args!("{} -> {}", self.id, shown(bytes)));
-        match &mut self.wire {
-            Some(wire) => wire.write(bytes).await.map_err(|_| Stop::Ended),
-            None => Err("the connection is closed already".to_owned().into()),
+        self.case_state.record(format_args!("{} -> {}", self.id, escaped(bytes)));
+        match &mut self.stream {
+            Some(stream) => stream.write(bytes).await.map_err(|_| Stop::Ended),
+            None => Err("the connection is already closed".to_owned().into()),
         }
     }
 }
@@ -331,7 +336,7 @@ fn any_of(requests: &[&Request]) -> String {
     text.join(" or ")
 }
 
-/// The fields that offer extensions, and take them; 2 and 3 stand on 1.
+/// The handshake fields that offer or accept extensions. Extensions 2 and 3 require extension 1.
 const fn extensions(first: bool, places: bool, renewals: bool) -> &'static str {
     match (first, places, renewals) {
         (false, ..) => "",

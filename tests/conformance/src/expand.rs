@@ -1,21 +1,20 @@
-//! Many cases out of one scenario: what it leaves out, parameters, and steps that repeat.
+//! Expands a scenario into cases by applying defaults, parameters and repeated steps.
 //!
-//! `"for_each": {"k": {"from": 0, "to": 140}, "how": ["fin", "rst"]}` makes a
-//! case of each combination and puts its values where `{k}` and `{how}` stand.
-//! A value that is an object also gives its fields, as `{case.field}`.
-//! A list element `{"repeat": {"i": …}, "steps": […]}` becomes its steps, once
-//! for each value.
+//! `"for_each": {"k": {"from": 0, "to": 140}, "how": ["fin", "rst"]}` creates one case for each
+//! combination and substitutes its values for `{k}` and `{how}`. The fields of an object value are
+//! available as `{case.field}`. A list element `{"repeat": {"i": …}, "steps": […]}` is replaced by its
+//! steps, once for each value.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Value, json};
 
-/// A label longer than this tells nobody anything.
-const LONGEST_LABEL: usize = 24;
+/// Longer values are labelled by their index instead, to keep case names readable.
+const MAX_LABEL_LEN: usize = 24;
 
-/// Puts in what most scenarios leave out: the node `a` around its `connection` or `connections`, the node
-/// `nowhere`, which refuses, and the client's first call.
-pub(crate) fn complete(scenario: &mut Value) -> Result<()> {
-    let scenario = scenario.as_object_mut().context("a scenario is an object")?;
+/// Adds what most scenarios omit: node `a` around `connection` or `connections`, node `nowhere`,
+/// which refuses connections, and the call that builds the client.
+pub(crate) fn apply_defaults(scenario: &mut Value) -> Result<()> {
+    let scenario = scenario.as_object_mut().context("a scenario must be an object")?;
     let mut nodes = as_object(scenario.get("nodes"))?.clone();
     if !nodes.contains_key("a") {
         let only = scenario.remove("connection");
@@ -35,8 +34,8 @@ pub(crate) fn complete(scenario: &mut Value) -> Result<()> {
     Ok(())
 }
 
-/// The cases of a scenario: a label, empty where there is only one, and the
-/// scenario with everything put in place. With `only`, the case with that label.
+/// Returns the label and the expanded scenario of each case. The label is empty if there are no
+/// parameters. With `only`, returns just the case with that label.
 pub(crate) fn cases(mut scenario: Value, only: Option<&str>) -> Result<Vec<(String, Value)>> {
     let mut cases = vec![(String::new(), Value::Null)];
     let parameters = scenario.as_object_mut().and_then(|object| object.remove("for_each"));
@@ -74,10 +73,10 @@ fn as_object(value: Option<&Value>) -> Result<&Map<String, Value>> {
     }
 }
 
-/// A list as it is, or the numbers of `{"from": 1, "to": 9}`, both included.
+/// The elements of a list, or the inclusive range `{"from": 1, "to": 9}`.
 fn values(range: &Value) -> Result<Vec<Value>> {
     if let Value::Array(list) = range {
-        ensure!(!list.is_empty(), "a parameter without a value");
+        ensure!(!list.is_empty(), "a parameter needs at least one value");
         return Ok(list.clone());
     }
     let end = |name| range.get(name).and_then(Value::as_u64);
@@ -89,22 +88,22 @@ fn values(range: &Value) -> Result<Vec<Value>> {
 
 fn text_of(value: &Value, index: usize) -> String {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let plain = text.len() <= LONGEST_LABEL && text.bytes().all(|byte| byte.is_ascii_graphic());
+    let plain = text.len() <= MAX_LABEL_LEN && text.bytes().all(|byte| byte.is_ascii_graphic());
     if plain && !text.is_empty() { text } else { format!("#{index}") }
 }
 
-/// Puts `value` in the place of `{name}`: as it is where the text is nothing
-/// else, within the text otherwise. The fields of an object are `{name.field}`.
+/// Substitutes `value` for `{name}`. A string that is only the placeholder takes the value's JSON
+/// type; otherwise the value is interpolated. The fields of an object are `{name.field}`.
 fn substitute(target: &mut Value, name: &str, value: &Value) {
     for (field, inner) in value.as_object().into_iter().flatten() {
         substitute(target, &format!("{name}.{field}"), inner);
     }
-    let mark = format!("{{{name}}}");
+    let placeholder = format!("{{{name}}}");
     match target {
-        Value::String(text) if *text == mark => *target = value.clone(),
-        Value::String(text) if text.contains(&mark) => {
+        Value::String(text) if *text == placeholder => *target = value.clone(),
+        Value::String(text) if text.contains(&placeholder) => {
             let inner = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            *text = text.replace(&mark, &inner);
+            *text = text.replace(&placeholder, &inner);
         }
         Value::Array(list) => list.iter_mut().for_each(|item| substitute(item, name, value)),
         Value::Object(object) => object.values_mut().for_each(|item| substitute(item, name, value)),
@@ -131,11 +130,11 @@ fn unroll(value: &mut Value) -> Result<()> {
 }
 
 fn repeated(repeat: &Value, item: &Value) -> Result<Vec<Value>> {
-    let steps = item.get("steps").and_then(Value::as_array).context("a repeat without steps")?;
-    ensure!(as_object(Some(item))?.len() == 2, "a repeat has `repeat` and `steps` and nothing else");
+    let steps = item.get("steps").and_then(Value::as_array).context("`repeat` needs `steps`")?;
+    ensure!(as_object(Some(item))?.len() == 2, "`repeat` allows no other field than `steps`");
     let parameters = as_object(Some(repeat))?;
     let (Some((name, range)), 1) = (parameters.iter().next(), parameters.len()) else {
-        bail!("a repeat has one parameter");
+        bail!("`repeat` needs exactly one parameter");
     };
     let mut all = Vec::new();
     for value in values(range)? {
@@ -154,7 +153,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_scenario_is_completed() {
+    fn defaults_are_applied() {
         let broker = |addresses: [&str; 2]| json!({"do": {"call": {"broker": {"addresses": addresses}}}});
         let nowhere = json!({"listen": "never"});
         let only = json!({"max_connections": 1, "connections": [["x"]]});
@@ -173,7 +172,7 @@ mod tests {
                 json!({"nodes": {"nowhere": nowhere}, "client": [1, broker(["x", "y"])]}),
             ),
         ] {
-            complete(&mut scenario).unwrap();
+            apply_defaults(&mut scenario).unwrap();
             assert_eq!(scenario, completed);
         }
     }
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_a_parameter_go_together() {
+    fn fields_of_an_object_parameter_are_substituted() {
         let scenario =
             json!({"for_each": {"case": [{"in": "1.5", "out": 2}]}, "x": ["{case.in}", "{case.out}"]});
         assert_eq!(cases(scenario, None).unwrap()[0].1, json!({"x": ["1.5", 2]}));
@@ -204,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn invalid_parameters_are_rejected() {
         for bad in [
             json!({"for_each": {"k": []}}),
             json!({"for_each": {"k": {"from": 2, "to": 1}}}),

@@ -1,18 +1,18 @@
-//! Frames as bytes, built by hand from the tables of the specification.
+//! Frame encoding and matching, written directly from the protocol specification.
 //!
-//! The client's own codec is not used here on purpose: the same mistake on both
-//! sides would cancel out, and no correct codec can say what a broken server says.
+//! This deliberately does not use the client's codec: a bug on both sides would cancel out, and a
+//! correct codec cannot produce the malformed frames of a faulty server.
 
 use std::collections::HashMap;
 
-use crate::scenario::{AGrant, AnAcquire, Answer, ByteRange, Key, Owner, Request, from_hex};
+use crate::scenario::{AcquireRef, ByteRange, GrantRef, Key, Owner, Request, Response, from_hex};
 
-/// The owners that scripts have given a name.
+/// Maps the owner names that scripts use to the owner IDs that the client chose.
 #[derive(Debug, Default)]
 pub(crate) struct Owners(HashMap<String, u64>);
 
 impl Owners {
-    /// The owner of that name, or the number that it is.
+    /// Resolves a named or literal owner to its ID.
     pub(crate) fn get(&self, owner: &Owner) -> Option<u64> {
         match owner {
             Owner::Number(number) => Some(*number),
@@ -21,16 +21,16 @@ impl Owners {
     }
 
     fn of(&self, owner: &Owner) -> Result<[u8; 8], String> {
-        let number = self.get(owner).ok_or_else(|| format!("no acquire brought the owner {owner:?} yet"))?;
+        let number = self.get(owner).ok_or_else(|| format!("no acquire has bound owner {owner:?} yet"))?;
         Ok(number.to_be_bytes())
     }
 
-    /// Gives an owner that came in an acquire its name. An owner stands for one
-    /// acquire for ever: to see it again is to see a request sent again.
+    /// Binds a name to the owner ID of an acquire. An owner identifies exactly one acquire, so
+    /// seeing it twice means that the request was resent.
     fn bind(&mut self, name: &str, number: u64) -> Result<(), String> {
         match self.0.iter().find(|&(_, &known)| known == number) {
             Some((known, _)) => {
-                Err(format!("the acquire of {known:?} again (same owner), where {name:?} should be new"))
+                Err(format!("acquire {known:?} was resent (same owner); expected a new owner for {name:?}"))
             }
             None => {
                 self.0.insert(name.to_owned(), number);
@@ -40,8 +40,8 @@ impl Owners {
     }
 }
 
-/// The bytes of an answer.
-pub(crate) fn answer(answer: &Answer, owners: &Owners) -> Result<Vec<u8>, String> {
+/// Encodes a response.
+pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, String> {
     let frame = |op: u8, parts: &[&[u8]], text: &[u8]| {
         let mut bytes = vec![op];
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
@@ -49,40 +49,40 @@ pub(crate) fn answer(answer: &Answer, owners: &Owners) -> Result<Vec<u8>, String
         bytes.push(b'\n');
         bytes
     };
-    Ok(match answer {
-        Answer::Granted { token, owner, key } => {
+    Ok(match response {
+        Response::Granted { token, owner, key } => {
             frame(b'A', &[&token.0.to_be_bytes(), &owners.of(owner)?], key.bytes())
         }
-        Answer::GrantedUntil { token, owner, ends_ms, key } => {
+        Response::GrantedUntil { token, owner, ends_ms, key } => {
             frame(b'G', &[&token.0.to_be_bytes(), &owners.of(owner)?, &ends_ms.to_be_bytes()], key.bytes())
         }
-        Answer::TimedOut(AnAcquire { owner, key }) => frame(b'T', &[&owners.of(owner)?], key.bytes()),
-        Answer::Busy(AnAcquire { owner, key }) => frame(b'B', &[&owners.of(owner)?], key.bytes()),
-        Answer::Released(AGrant { token, key }) => frame(b'R', &[&token.0.to_be_bytes()], key.bytes()),
-        Answer::NotHeld(AGrant { token, key }) => frame(b'N', &[&token.0.to_be_bytes()], key.bytes()),
-        Answer::Place { owner, place, waiters, key } => {
+        Response::TimedOut(AcquireRef { owner, key }) => frame(b'T', &[&owners.of(owner)?], key.bytes()),
+        Response::Busy(AcquireRef { owner, key }) => frame(b'B', &[&owners.of(owner)?], key.bytes()),
+        Response::Released(GrantRef { token, key }) => frame(b'R', &[&token.0.to_be_bytes()], key.bytes()),
+        Response::NotHeld(GrantRef { token, key }) => frame(b'N', &[&token.0.to_be_bytes()], key.bytes()),
+        Response::Place { owner, place, waiters, key } => {
             frame(b'P', &[&owners.of(owner)?, &place.to_be_bytes(), &waiters.to_be_bytes()], key.bytes())
         }
-        Answer::Elsewhere(AnAcquire { owner, key }) => frame(b'W', &[&owners.of(owner)?], key.bytes()),
-        Answer::Unknown(AnAcquire { owner, key }) => frame(b'U', &[&owners.of(owner)?], key.bytes()),
-        Answer::Renewed { token, ends_ms, key } => {
+        Response::Elsewhere(AcquireRef { owner, key }) => frame(b'W', &[&owners.of(owner)?], key.bytes()),
+        Response::Unknown(AcquireRef { owner, key }) => frame(b'U', &[&owners.of(owner)?], key.bytes()),
+        Response::Renewed { token, ends_ms, key } => {
             frame(b'K', &[&token.0.to_be_bytes(), &ends_ms.to_be_bytes()], key.bytes())
         }
-        Answer::Moved(address) => frame(b'M', &[], address.as_bytes()),
-        Answer::Leader(address) => frame(b'L', &[], address.as_bytes()),
-        Answer::Error(reason) => frame(b'E', &[], reason.as_bytes()),
-        Answer::KeepAlive(count) => vec![b'\n'; *count],
-        Answer::Text(text) => text.clone().into_bytes(),
-        Answer::Hex(digits) => from_hex(digits)?,
+        Response::Moved(address) => frame(b'M', &[], address.as_bytes()),
+        Response::Leader(address) => frame(b'L', &[], address.as_bytes()),
+        Response::Error(reason) => frame(b'E', &[], reason.as_bytes()),
+        Response::KeepAlive(count) => vec![b'\n'; *count],
+        Response::Text(text) => text.clone().into_bytes(),
+        Response::Hex(digits) => from_hex(digits)?,
     })
 }
 
-/// What the bytes of a request must be.
+/// The expected bytes of a request.
 #[derive(Debug)]
 pub(crate) struct Pattern {
-    /// `None`: any byte, it belongs to a new owner.
+    /// `None` matches any byte, and is used for an owner that is not bound yet.
     bytes: Vec<Option<ByteRange>>,
-    /// Name of the new owner and where its bytes start.
+    /// Name and byte offset of the unbound owner.
     new_owner: Option<(String, usize)>,
 }
 
@@ -96,7 +96,7 @@ impl Pattern {
                 pattern.owner(owner, owners);
                 pattern.key(key);
             }
-            Request::Release(AGrant { token, key }) => {
+            Request::Release(GrantRef { token, key }) => {
                 pattern.exactly(b"R");
                 pattern.exactly(&token.0.to_be_bytes());
                 pattern.key(key);
@@ -120,7 +120,7 @@ impl Pattern {
         pattern
     }
 
-    fn about(&mut self, op: &[u8], acquire: &AnAcquire, owners: &Owners) {
+    fn about(&mut self, op: &[u8], acquire: &AcquireRef, owners: &Owners) {
         self.exactly(op);
         self.owner(&acquire.owner, owners);
         self.key(&acquire.key);
@@ -146,19 +146,20 @@ impl Pattern {
         self.exactly(b"\n");
     }
 
-    /// Whether `bytes` are how such a request starts.
+    /// Whether `bytes` is a prefix of a matching request.
     pub(crate) fn begins_with(&self, bytes: &[u8]) -> bool {
-        let fits =
-            |(wanted, &byte): (&Option<ByteRange>, &u8)| wanted.is_none_or(|wanted| wanted.contains(byte));
+        let fits = |(expected, &byte): (&Option<ByteRange>, &u8)| {
+            expected.is_none_or(|expected| expected.contains(byte))
+        };
         bytes.len() <= self.bytes.len() && self.bytes.iter().zip(bytes).all(fits)
     }
 
-    /// Whether `frame` is such a request.
+    /// Whether `frame` is a complete matching request.
     pub(crate) fn is(&self, frame: &[u8]) -> bool {
         frame.len() == self.bytes.len() && self.begins_with(frame)
     }
 
-    /// Remembers the owner that `frame`, which is such a request, brought.
+    /// Binds the owner in `frame`, which must match this pattern.
     pub(crate) fn bind(&self, frame: &[u8], owners: &mut Owners) -> Result<(), String> {
         let Some((name, at)) = &self.new_owner else { return Ok(()) };
         match frame.get(*at..*at + 8).and_then(|bytes| bytes.try_into().ok()) {
@@ -168,22 +169,21 @@ impl Pattern {
     }
 }
 
-/// Length, LF included, of the frame at the start of `bytes`; `None`: it is not
-/// complete.
+/// The length of the first frame in `bytes`, including its LF, or `None` if it is incomplete.
 pub(crate) fn length(bytes: &[u8]) -> Result<Option<usize>, String> {
     let header = match bytes.first() {
         None => return Ok(None),
         Some(b'A') => 10,
         Some(b'W' | b'K') => 9,
         Some(b'R' | b'C' | b'P' | b'V') => 8,
-        Some(op) => return Err(format!("{op:#04x} is no op of a client")),
+        Some(op) => return Err(format!("{op:#04x} is not a client opcode")),
     };
     let text = bytes.get(1 + header..).unwrap_or_default();
     Ok(text.iter().position(|&byte| byte == b'\n').map(|at| 1 + header + at + 1))
 }
 
-/// Bytes for a reader: visible ASCII as it is, the rest in hexadecimal.
-pub(crate) fn shown(bytes: &[u8]) -> String {
+/// Formats bytes for display, escaping everything except printable ASCII.
+pub(crate) fn escaped(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }
 
@@ -193,26 +193,26 @@ mod tests {
     use crate::scenario::Number;
 
     #[test]
-    fn answers_are_what_the_specification_draws() {
+    fn responses_match_the_specification() {
         let mut owners = Owners::default();
         owners.bind("o", 0x0a0b).unwrap();
         let (token, owner, key) = (Number(7), Owner::default(), Key::default());
-        let granted = Answer::Granted { token, owner: owner.clone(), key: key.clone() };
-        assert_eq!(answer(&granted, &owners).unwrap(), b"A\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\x0a\x0bk\n");
-        let until = Answer::GrantedUntil { token, owner: owner.clone(), ends_ms: 258, key: key.clone() };
+        let granted = Response::Granted { token, owner: owner.clone(), key: key.clone() };
+        assert_eq!(response(&granted, &owners).unwrap(), b"A\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\x0a\x0bk\n");
+        let until = Response::GrantedUntil { token, owner: owner.clone(), ends_ms: 258, key: key.clone() };
         assert_eq!(
-            answer(&until, &owners).unwrap(),
+            response(&until, &owners).unwrap(),
             b"G\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\x0a\x0b\0\0\x01\x02k\n"
         );
-        let place = Answer::Place { owner, place: 1, waiters: 2, key };
-        assert_eq!(answer(&place, &owners).unwrap(), b"P\0\0\0\0\0\0\x0a\x0b\0\0\0\x01\0\0\0\x02k\n");
-        assert_eq!(answer(&Answer::Error("bad_op".into()), &owners).unwrap(), b"Ebad_op\n");
-        let unknown = AnAcquire { owner: Owner::Named("p".into()), key: Key::default() };
-        assert!(answer(&Answer::Busy(unknown), &owners).is_err());
+        let place = Response::Place { owner, place: 1, waiters: 2, key };
+        assert_eq!(response(&place, &owners).unwrap(), b"P\0\0\0\0\0\0\x0a\x0b\0\0\0\x01\0\0\0\x02k\n");
+        assert_eq!(response(&Response::Error("bad_op".into()), &owners).unwrap(), b"Ebad_op\n");
+        let unknown = AcquireRef { owner: Owner::Named("p".into()), key: Key::default() };
+        assert!(response(&Response::Busy(unknown), &owners).is_err());
     }
 
     #[test]
-    fn an_acquire_brings_its_owner_once() {
+    fn an_owner_is_bound_only_once() {
         let acquire = |name: &str| Request::Acquire {
             owner: Owner::Named(name.into()),
             key: Key::default(),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_counted_before_their_end_is_sought() {
+    fn newlines_in_the_header_do_not_end_a_frame() {
         assert_eq!(length(b""), Ok(None));
         assert_eq!(length(b"A\n\n\n\n\n\n\n\n\n\nk"), Ok(None));
         assert_eq!(length(b"A\n\n\n\n\n\n\n\n\n\nk\nR"), Ok(Some(13)));

@@ -1,24 +1,23 @@
-//! Plays scripted servers to the Ticketing client of any language.
+//! Runs conformance scenarios against the Ticketing client of any language.
 //!
-//! It has the client, through a small runner in its language, make the calls of
-//! a scenario, plays the other end of the wire byte by byte, and judges both:
-//! what came of the calls, and what the client sent. README.md beside this
-//! crate says how to write a runner.
+//! A small runner in the client's language makes the calls of a scenario, while this program acts
+//! as the server, byte by byte. It checks both the outcomes of the calls and the bytes that the
+//! client sent. The README of this crate explains how to write a runner.
 
+mod case_state;
 mod certificates;
 mod client;
 mod compare;
 mod connection;
 mod expand;
 mod frames;
+mod load;
 mod node;
 mod play;
 mod report;
 mod runner;
 mod scenario;
-mod stage;
-mod table;
-mod wire;
+mod stream;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -28,10 +27,10 @@ use std::sync::Arc;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+use crate::case_state::CaseState;
 use crate::play::Verdict;
-use crate::stage::Stage;
 
-/// Plays scripted servers to the Ticketing client of any language.
+/// Runs conformance scenarios against the Ticketing client of any language.
 #[derive(Parser)]
 #[command(name = "ticketing-scripted-server", version)]
 struct Arguments {
@@ -41,25 +40,25 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Check every file of the table and print the name of each case.
+    /// Validate the scenario files and print the name of each case.
     List {
-        /// Folder with the scenario files.
+        /// Directory that contains the scenario files.
         table: PathBuf,
     },
-    /// Play one case with the runner at standard input and output.
+    /// Run one case, communicating with a runner over standard input and output.
     Play {
-        /// Folder with the scenario files.
+        /// Directory that contains the scenario files.
         table: PathBuf,
-        /// Name of the case, as `list` prints it.
+        /// Name of the case, as printed by `list`.
         case: String,
     },
     /// Print the results of several runners side by side.
     Report {
-        /// Folder with the scenario files: a case that failed, or that one of the
-        /// languages has not played, ends this with 1.
+        /// Directory that contains the scenario files. Exit with status 1 if any case failed or is
+        /// missing for a language.
         #[arg(long, value_name = "TABLE")]
         complete: Option<PathBuf>,
-        /// Files with a line of JSON for each case; a file's name is its language.
+        /// Result files with one JSON line per case. The file name is the language.
         results: Vec<PathBuf>,
     },
 }
@@ -68,7 +67,7 @@ fn main() -> ExitCode {
     match run(Arguments::parse().command) {
         Ok(code) => code,
         Err(error) => {
-            // Nothing is left to be told to if even this fails.
+            // If stderr is not writable, there is nowhere left to report the error.
             let _ = writeln!(io::stderr(), "ticketing-scripted-server: {error:#}");
             ExitCode::from(2)
         }
@@ -79,29 +78,29 @@ fn run(command: Command) -> Result<ExitCode> {
     match command {
         Command::List { table } => {
             let mut out = io::stdout().lock();
-            for case in table::load(&table)? {
+            for case in load::all(&table)? {
                 writeln!(out, "{}", case.name)?;
             }
             Ok(ExitCode::SUCCESS)
         }
         Command::Play { table, case } => {
-            let case = table::find(&table, &case)?;
-            let stage = Arc::new(Stage::new());
+            let case = load::find(&table, &case)?;
+            let case_state = Arc::new(CaseState::new());
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let verdict = runtime.block_on(play::play(&case, &stage))?;
-            runner::say(&verdict.line(&stage))?;
+            let verdict = runtime.block_on(play::play(&case, &case_state))?;
+            runner::write_line(&verdict.line(&case_state))?;
             Ok(if matches!(verdict, Verdict::Failed(_)) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
         }
         Command::Report { complete, results } => {
-            let cases = complete.as_deref().map(table::load).transpose()?.unwrap_or_default();
+            let cases = complete.as_deref().map(load::all).transpose()?.unwrap_or_default();
             let cases: Vec<String> = cases.into_iter().map(|case| case.name).collect();
             let report = report::read(&results, &cases)?;
             write!(io::stdout().lock(), "{}", report.table)?;
-            let flaws = if complete.is_some() { report.flaws } else { Vec::new() };
-            for flaw in &flaws {
-                writeln!(io::stderr(), "{flaw}")?;
+            let failures = if complete.is_some() { report.failures } else { Vec::new() };
+            for failure in &failures {
+                writeln!(io::stderr(), "{failure}")?;
             }
-            Ok(if flaws.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+            Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
     }
 }

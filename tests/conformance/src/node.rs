@@ -1,4 +1,4 @@
-//! One scripted server: its port, and which connection plays which script.
+//! One scripted server: its port, and the assignment of scripts to connections.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -10,20 +10,19 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
+use crate::case_state::{CaseState, ConnectionId};
 use crate::connection::{Connection, Stop};
 use crate::scenario::{Listen, Node, Open, Step, Then};
-use crate::stage::{ConnectionId, Stage};
-use crate::wire::{self, Wire};
+use crate::stream::{self, Stream};
 
-/// Connections that may wait for their accept.
+/// The listen backlog.
 const BACKLOG: i32 = 64;
 
-/// Our ports are none that the system gives to whoever asks for any: clients of servers that other tests
-/// have ended still dial those, and would play a part in our scenario.
+/// Below the ephemeral port range. Clients of other tests may still be reconnecting to ephemeral
+/// ports whose servers have exited, and would interfere with a scenario.
 const PORTS: Range<u16> = 20_000..32_000;
 
-/// A port of our own on which nothing listens yet, so that connecting to it is
-/// refused and nobody else can take it.
+/// A port that is bound but not listening yet, so connections are refused and no other process can take it.
 pub(crate) struct Port {
     socket: Socket,
     pub(crate) address: SocketAddr,
@@ -49,39 +48,39 @@ impl Port {
     }
 }
 
-/// A node that is ready to be played.
-pub(crate) struct Role {
+/// A node that is ready to start.
+pub(crate) struct PreparedNode {
     pub(crate) name: String,
     pub(crate) node: Node,
     pub(crate) port: Port,
     pub(crate) tls: Option<TlsAcceptor>,
 }
 
-impl Role {
-    /// The connections whose scripts must be played.
+impl PreparedNode {
+    /// The connections whose scripts must complete.
     pub(crate) fn scripts(&self) -> impl Iterator<Item = ConnectionId> {
         let name = self.name.clone();
         (1..=self.node.connections.len()).map(move |number| ConnectionId { node: name.clone(), number })
     }
 
-    /// Listens at once where the scenario says so, so that whoever is told the
-    /// address afterwards finds the port open.
-    pub(crate) fn start(self, stage: &Arc<Stage>) -> Result<()> {
+    /// Starts the node. With `listen: at_start`, the port is open before this returns, and so
+    /// before the client learns the address.
+    pub(crate) fn start(self, case_state: &Arc<CaseState>) -> Result<()> {
         let Self { name, node, port, tls } = self;
         let own_address = port.address.to_string();
-        let stage = Arc::clone(stage);
-        let cast = Cast { name, node, own_address, tls };
-        match cast.node.listen.clone() {
+        let case_state = Arc::clone(case_state);
+        let running = RunningNode { name, node, own_address, tls };
+        match running.node.listen.clone() {
             Listen::AtStart => {
                 let listener = port.listen()?;
-                tokio::spawn(async move { cast.serve(listener, &stage).await });
+                tokio::spawn(async move { running.serve(listener, &case_state).await });
             }
             Listen::After(signal) => {
                 tokio::spawn(async move {
-                    stage.signalled(&signal).await;
+                    case_state.signalled(&signal).await;
                     match port.listen() {
-                        Ok(listener) => cast.serve(listener, &stage).await,
-                        Err(error) => stage.fail(format!("cannot listen: {error:#}")),
+                        Ok(listener) => running.serve(listener, &case_state).await,
+                        Err(error) => case_state.fail(format!("cannot listen: {error:#}")),
                     }
                 });
             }
@@ -96,36 +95,36 @@ impl Role {
     }
 }
 
-struct Cast {
+struct RunningNode {
     name: String,
     node: Node,
     own_address: String,
     tls: Option<TlsAcceptor>,
 }
 
-impl Cast {
-    async fn serve(self, listener: TcpListener, stage: &Arc<Stage>) {
-        let cast = Arc::new(self);
+impl RunningNode {
+    async fn serve(self, listener: TcpListener, case_state: &Arc<CaseState>) {
+        let running = Arc::new(self);
         for number in 1.. {
             let stream = match listener.accept().await.context("accept") {
                 Ok((stream, _)) => stream,
-                Err(error) => return stage.fail(format!("{}: {error:#}", cast.name)),
+                Err(error) => return case_state.fail(format!("{}: {error:#}", running.name)),
             };
-            let id = ConnectionId { node: cast.name.clone(), number };
-            stage.at_step(&id, Some("accepted".into()));
-            stage.record(format_args!("{id} accepted"));
-            if cast.node.max_connections.is_some_and(|most| number > most) {
-                stage.fail(format!("{id}: one connection too many"));
+            let id = ConnectionId { node: running.name.clone(), number };
+            case_state.at_step(&id, Some("accepted".into()));
+            case_state.record(format_args!("{id} accepted"));
+            if running.node.max_connections.is_some_and(|max| number > max) {
+                case_state.fail(format!("{id}: max_connections exceeded"));
             }
-            let (cast, stage) = (Arc::clone(&cast), Arc::clone(stage));
+            let (running, case_state) = (Arc::clone(&running), Arc::clone(case_state));
             tokio::spawn(async move {
-                cast.play(&id, stream, &stage).await;
-                stage.ended(&id);
+                running.play(&id, stream, &case_state).await;
+                case_state.ended(&id);
             });
         }
     }
 
-    async fn play(&self, id: &ConnectionId, stream: TcpStream, stage: &Stage) {
+    async fn play(&self, id: &ConnectionId, stream: TcpStream, case_state: &CaseState) {
         let idle = [Step::Open(Open::default())];
         let listed = self.node.connections.get(id.number - 1).map(Vec::as_slice);
         let script = match (listed, self.node.then, self.node.connections.last()) {
@@ -133,7 +132,7 @@ impl Cast {
             (None, Then::RepeatLast, Some(last)) => last,
             (None, Then::Idle | Then::RepeatLast, _) => &idle,
             (None, Then::Reset, _) => {
-                let _ = wire::reset(&stream);
+                let _ = stream::reset(&stream);
                 return;
             }
         };
@@ -141,20 +140,21 @@ impl Cast {
             [Step::TlsFails(_), rest @ ..] => (true, rest),
             all => (false, all),
         };
-        let wire = match (Wire::accept(stream, self.tls.as_ref()).await, tls_fails) {
-            (Err(_), true) => return stage.at_step(id, None),
-            (Ok(_), true) => return stage.fail(format!("{id}: the TLS handshake succeeded")),
+        let stream = match (Stream::accept(stream, self.tls.as_ref()).await, tls_fails) {
+            (Err(_), true) => return case_state.at_step(id, None),
+            (Ok(_), true) => return case_state.fail(format!("{id}: the TLS handshake was expected to fail")),
             (Err(_), false) if listed.is_none() => return,
-            (Err(error), false) => return stage.fail(format!("{id}: no TLS handshake: {error}")),
-            (Ok(wire), false) => wire,
+            (Err(error), false) => return case_state.fail(format!("{id}: TLS handshake failed: {error}")),
+            (Ok(stream), false) => stream,
         };
-        match Connection::new(id.clone(), stage, &self.own_address, wire).play(script).await {
+        match Connection::new(id.clone(), case_state, &self.own_address, stream).play(script).await {
             Ok(()) => {}
-            Err(Stop::Wrong(why)) => stage.fail(why),
-            // A connection without a script of its own has nothing to be finished.
+            Err(Stop::Mismatch(why)) => case_state.fail(why),
+            // A connection beyond the listed scripts does not have to complete its script.
             Err(Stop::Ended) if listed.is_none() => {}
             Err(Stop::Ended) => {
-                stage.fail(format!("{id}: the client ended the connection{}", stage.positions()));
+                case_state
+                    .fail(format!("{id}: the client closed the connection early{}", case_state.positions()));
             }
         }
     }
@@ -165,10 +165,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_gives_our_ports_to_nobody() {
-        let given = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap();
-        let first: u16 = given.split_whitespace().next().unwrap().parse().unwrap();
-        assert!(PORTS.end <= first, "{given}");
+    fn ports_are_below_the_ephemeral_range() {
+        let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap();
+        let first: u16 = range.split_whitespace().next().unwrap().parse().unwrap();
+        assert!(PORTS.end <= first, "{range}");
         let port = Port::reserve([127, 0, 0, 1].into()).unwrap();
         assert!(PORTS.contains(&port.address.port()));
     }

@@ -1,4 +1,4 @@
-//! One run of one case: set the stage, play, judge.
+//! Runs one case: starts the nodes, runs the client steps, and returns the verdict.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,29 +8,29 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use crate::case_state::CaseState;
 use crate::certificates::Authorities;
 use crate::client::{Client, Inexpressible};
-use crate::node::{Port, Role};
+use crate::load::Case;
+use crate::node::{Port, PreparedNode};
 use crate::runner::Runner;
 use crate::scenario::{Call, ClientStep, Scenario};
-use crate::stage::Stage;
-use crate::table::Case;
 
-/// How long a client that failed may take to close.
-const LAST_CLOSE: Duration = Duration::from_secs(10);
+/// How long the client may take to close after a failure.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What became of a case.
+/// The result of a case.
 pub(crate) enum Verdict {
     Ok,
     Failed(String),
-    /// It cannot be tried: this language or this machine lacks something.
+    /// The case cannot run in this language or on this machine.
     NotApplicable(String),
 }
 
 impl Verdict {
-    /// The last line that a runner gets.
-    pub(crate) fn line(&self, stage: &Stage) -> Value {
-        let connections: Vec<Value> = stage
+    /// The last line that is sent to the runner.
+    pub(crate) fn line(&self, case_state: &CaseState) -> Value {
+        let connections: Vec<Value> = case_state
             .received_bytes()
             .into_iter()
             .map(|(id, bytes)| json!({ "node": id.node, "connection": id.number, "received_bytes": bytes }))
@@ -39,14 +39,14 @@ impl Verdict {
             Self::Ok => json!({ "end": "ok", "connections": connections }),
             Self::NotApplicable(why) => json!({ "end": "n/a", "why": why }),
             Self::Failed(why) => {
-                json!({ "end": "failed", "why": why, "connections": connections, "record": stage.take_record() })
+                json!({ "end": "failed", "why": why, "connections": connections, "record": case_state.take_record() })
             }
         }
     }
 }
 
-/// Plays the case with the runner at standard input and output.
-pub(crate) async fn play(case: &Case, stage: &Arc<Stage>) -> Result<Verdict> {
+/// Runs the case with the runner on standard input and output.
+pub(crate) async fn play(case: &Case, case_state: &Arc<CaseState>) -> Result<Verdict> {
     let hosts = case.scenario(|_| Some(([127, 0, 0, 1], 1).into()))?.nodes;
     let mut ports = BTreeMap::new();
     for (name, node) in hosts {
@@ -62,11 +62,11 @@ pub(crate) async fn play(case: &Case, stage: &Arc<Stage>) -> Result<Verdict> {
     let Scenario { nodes, client: steps, limit_s, .. } = scenario;
 
     let authorities = nodes.values().any(|node| node.tls.is_some()).then(Authorities::new).transpose()?;
-    let folder = tempfile::tempdir().context("cannot make a folder for the certificate")?;
+    let directory = tempfile::tempdir().context("cannot create a directory for the certificate")?;
     let ca = match &authorities {
         None => None,
         Some(authorities) => {
-            let path = folder.path().join("ca.pem");
+            let path = directory.path().join("ca.pem");
             std::fs::write(&path, authorities.known_pem()).context("cannot write the certificate")?;
             Some((path.display().to_string(), authorities.known_pem()))
         }
@@ -74,44 +74,43 @@ pub(crate) async fn play(case: &Case, stage: &Arc<Stage>) -> Result<Verdict> {
 
     let mut scripts = Vec::new();
     for (name, node) in nodes {
-        let port = ports.remove(&name).context("a node without a port")?;
+        let port = ports.remove(&name).context("a node has no port")?;
         let tls = match (&node.tls, &authorities) {
             (Some(tls), Some(authorities)) => Some(authorities.acceptor(tls)?),
             _ => None,
         };
-        let role = Role { name, node, port, tls };
-        scripts.extend(role.scripts());
-        role.start(stage)?;
+        let prepared = PreparedNode { name, node, port, tls };
+        scripts.extend(prepared.scripts());
+        prepared.start(case_state)?;
     }
 
-    let mut client = Client::new(stage, Runner::new(stage, secrets(&steps)), ca);
-    let whole = async {
+    let mut client = Client::new(case_state, Runner::new(case_state, secrets(&steps)), ca);
+    let run = async {
         client.play(steps).await?;
-        stage.played(&scripts).await;
+        case_state.scripts_completed(&scripts).await;
         client.close().await?;
-        stage.all_ended().await;
+        case_state.all_ended().await;
         Ok(())
     };
-    let judged = async {
+    let checked = async {
         tokio::select! {
             biased;
-            why = stage.failed() => Verdict::Failed(why),
-            outcome = whole => judge(outcome),
+            why = case_state.failed() => Verdict::Failed(why),
+            outcome = run => to_verdict(outcome),
         }
     };
-    let verdict = timeout(Duration::from_secs(limit_s), judged)
-        .await
-        .unwrap_or_else(|_| Verdict::Failed(format!("not over after {limit_s} s{}", stage.positions())));
+    let verdict = timeout(Duration::from_secs(limit_s), checked).await.unwrap_or_else(|_| {
+        Verdict::Failed(format!("timed out after {limit_s} s{}", case_state.positions()))
+    });
     if let Verdict::Ok = verdict {
-        return Ok(stage.failure().map_or(Verdict::Ok, Verdict::Failed));
+        return Ok(case_state.failure().map_or(Verdict::Ok, Verdict::Failed));
     }
-    // Our ports must stay ours until nobody dials them any more: the next
-    // scenario may be given the same ones.
-    let _ = timeout(LAST_CLOSE, client.close()).await;
+    // Hold the ports until the client has stopped reconnecting, because the next case may reuse them.
+    let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
     Ok(verdict)
 }
 
-fn judge(outcome: Result<()>) -> Verdict {
+fn to_verdict(outcome: Result<()>) -> Verdict {
     match outcome {
         Ok(()) => Verdict::Ok,
         Err(error) if error.is::<Inexpressible>() => Verdict::NotApplicable(format!("{error:#}")),
@@ -119,7 +118,7 @@ fn judge(outcome: Result<()>) -> Verdict {
     }
 }
 
-/// Secrets that no outcome may show; a very short one stands in any text.
+/// Secrets that must not appear in any outcome. Very short ones are skipped, as they match by chance.
 fn secrets(steps: &[ClientStep]) -> Vec<String> {
     let mut secrets = Vec::new();
     for step in steps {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 struct ResultLine {
     case: String,
-    /// `ok`, `failed` or `n/a`, as the verdict said.
+    /// The verdict: `ok`, `failed` or `n/a`.
     end: String,
     why: Option<String>,
 }
@@ -47,22 +47,21 @@ impl Cell {
 
 /// The results of several languages.
 pub(crate) struct Report {
-    /// Scenarios down, languages across; the cases of one scenario are counted together.
+    /// One row per scenario and one column per language. Each cell counts the cases of that scenario.
     pub(crate) table: String,
-    /// What keeps the promise of one behaviour in every language from being shown:
-    /// cases that failed, and cases of which a language says nothing.
-    pub(crate) flaws: Vec<String>,
+    /// The cases that failed or are missing in any language.
+    pub(crate) failures: Vec<String>,
 }
 
-/// Reads the results; `cases` are all that each language must have played.
+/// Reads the result files. Every language must have a result for each of `cases`.
 pub(crate) fn read(files: &[PathBuf], cases: &[String]) -> Result<Report> {
-    let (mut languages, mut flaws) = (Vec::new(), Vec::new());
+    let (mut languages, mut failures) = (Vec::new(), Vec::new());
     let mut rows: BTreeMap<String, Vec<Cell>> = BTreeMap::new();
     for (column, path) in files.iter().enumerate() {
         let text =
             std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         let language = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        let mut played = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for line in text.lines() {
             let line: ResultLine =
                 serde_json::from_str(line).with_context(|| format!("{}: {line}", path.display()))?;
@@ -73,14 +72,14 @@ pub(crate) fn read(files: &[PathBuf], cases: &[String]) -> Result<Report> {
                 "n/a" => row[column].not_applicable += 1,
                 _ => {
                     row[column].failed += 1;
-                    let why = line.why.as_deref().unwrap_or("no reason is told");
-                    flaws.push(format!("{language}: {} failed: {why}", line.case));
+                    let why = line.why.as_deref().unwrap_or("no reason given");
+                    failures.push(format!("{language}: {} failed: {why}", line.case));
                 }
             }
-            played.insert(line.case);
+            seen.insert(line.case);
         }
-        let missing = cases.iter().filter(|case| !played.contains(*case));
-        flaws.extend(missing.map(|case| format!("{language}: {case} is missing")));
+        let missing = cases.iter().filter(|case| !seen.contains(*case));
+        failures.extend(missing.map(|case| format!("{language}: {case} is missing")));
         languages.push(language);
     }
     let mut total = vec![Cell::default(); files.len()];
@@ -104,7 +103,7 @@ pub(crate) fn read(files: &[PathBuf], cases: &[String]) -> Result<Report> {
         out.truncate(out.trim_end().len());
         out.push('\n');
     }
-    Ok(Report { table: out, flaws })
+    Ok(Report { table: out, failures })
 }
 
 #[cfg(test)]
@@ -113,8 +112,8 @@ mod tests {
 
     #[test]
     fn cases_of_a_scenario_share_a_cell() {
-        let folder = tempfile::tempdir().unwrap();
-        let (one, two) = (folder.path().join("rust.jsonl"), folder.path().join("python.jsonl"));
+        let directory = tempfile::tempdir().unwrap();
+        let (one, two) = (directory.path().join("rust.jsonl"), directory.path().join("python.jsonl"));
         let lines = |ends: &[(&str, &str)]| -> String {
             let line =
                 |(case, end): &_| format!("{{\"case\":\"{case}\",\"end\":\"{end}\",\"why\":\"early\"}}\n");
@@ -123,7 +122,7 @@ mod tests {
         std::fs::write(&one, lines(&[("cut[k=1]", "ok"), ("cut[k=2]", "failed"), ("plain", "ok")])).unwrap();
         std::fs::write(&two, lines(&[("cut[k=1]", "ok"), ("cut[k=2]", "ok"), ("nan", "n/a")])).unwrap();
         let cases = ["cut[k=1]", "cut[k=2]", "nan", "plain"].map(str::to_owned);
-        let Report { table, flaws } = read(&[one, two], &cases).unwrap();
+        let Report { table, failures } = read(&[one, two], &cases).unwrap();
         let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(rows[0], ["scenario", "rust", "python"]);
         assert_eq!(rows[1], ["cut", "FAILED", "1/2", "ok", "2/2"]);
@@ -131,7 +130,7 @@ mod tests {
         assert_eq!(rows[3], ["plain", "ok", "-"]);
         assert_eq!(rows[4], ["all", "FAILED", "1/3", "ok", "2/3"]);
         assert_eq!(
-            flaws,
+            failures,
             ["rust: cut[k=2] failed: early", "rust: nan is missing", "python: plain is missing"]
         );
     }

@@ -1,5 +1,5 @@
-//! The line to the runner: a call is one line of JSON to it, an outcome is one
-//! line of JSON back, in any order.
+//! The runner protocol: each call is one line of JSON to the runner, and each outcome is one line
+//! of JSON from it, in any order.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead as _, Write as _};
@@ -9,18 +9,18 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 
+use crate::case_state::CaseState;
 use crate::scenario::Kind;
-use crate::stage::Stage;
 
-/// How a call ended, as the runner tells it.
+/// The outcome of a call, as reported by the runner.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Reply {
     pub(crate) id: u64,
     pub(crate) kind: Kind,
-    /// From just before the call to its outcome, by a monotonic clock.
+    /// Time from just before the call to its outcome, on a monotonic clock.
     pub(crate) elapsed_ms: f64,
-    /// Text of an error, with that of its causes.
+    /// The error message, followed by the messages of its causes.
     pub(crate) message: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) owner: Option<String>,
@@ -34,7 +34,7 @@ pub(crate) struct Reply {
     pub(crate) connections: Vec<ConnectionReply>,
 }
 
-/// One connection of a broker, as the client tells it.
+/// The status of one connection, as reported by the client.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConnectionReply {
@@ -54,39 +54,40 @@ pub(crate) struct Runner {
     next_id: u64,
 }
 
-/// A call that was made; its number names it on the line.
+/// A call in progress, identified by its ID in the runner protocol.
 pub(crate) struct Pending {
     pub(crate) id: u64,
     pub(crate) reply: oneshot::Receiver<Reply>,
 }
 
 impl Runner {
-    /// Reads the runner's lines from now on. Whatever is wrong with them fails
-    /// the scenario, and so does a secret that shows up in one.
-    pub(crate) fn new(stage: &Arc<Stage>, secrets: Vec<String>) -> Self {
+    /// Starts reading the runner's output. An invalid line, or one that contains a secret, fails
+    /// the scenario.
+    pub(crate) fn new(case_state: &Arc<CaseState>, secrets: Vec<String>) -> Self {
         let waiting = Arc::new(Mutex::new(Waiting::new()));
-        let (table, stage) = (Arc::clone(&waiting), Arc::clone(stage));
-        // A thread of its own: it ends with the process, whatever it waits for.
+        let (table, case_state) = (Arc::clone(&waiting), Arc::clone(case_state));
+        // A detached thread, so that a blocked read does not prevent the process from exiting.
         std::thread::spawn(move || {
             for line in io::stdin().lock().lines() {
-                let taken =
-                    line.map_err(|error| error.to_string()).and_then(|line| take(&line, &table, &secrets));
-                match taken {
-                    Ok(line) => stage.record(format_args!("runner: {line}")),
-                    Err(why) => stage.fail(format!("the runner: {why}")),
+                let dispatched = line
+                    .map_err(|error| error.to_string())
+                    .and_then(|line| dispatch(&line, &table, &secrets));
+                match dispatched {
+                    Ok(line) => case_state.record(format_args!("runner: {line}")),
+                    Err(why) => case_state.fail(format!("invalid runner output: {why}")),
                 }
             }
-            stage.fail("the runner has gone".into());
+            case_state.fail("the runner closed its output".into());
         });
         Self { waiting, next_id: 1 }
     }
 
-    /// Tells the runner to make a call.
+    /// Sends a call to the runner.
     pub(crate) fn call(
         &mut self,
         call: &str,
         fields: Map<String, Value>,
-        stage: &Stage,
+        case_state: &CaseState,
     ) -> io::Result<Pending> {
         let id = self.next_id;
         self.next_id += 1;
@@ -97,27 +98,27 @@ impl Runner {
         line.insert("call".into(), call.into());
         line.extend(fields);
         let line = Value::Object(line);
-        stage.record(format_args!("call: {line}"));
-        say(&line)?;
+        case_state.record(format_args!("call: {line}"));
+        write_line(&line)?;
         Ok(Pending { id, reply })
     }
 }
 
 /// Writes one line to the runner.
-pub(crate) fn say(line: &Value) -> io::Result<()> {
+pub(crate) fn write_line(line: &Value) -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{line}")?;
     out.flush()
 }
 
-fn take(line: &str, table: &Mutex<Waiting>, secrets: &[String]) -> Result<String, String> {
+fn dispatch(line: &str, table: &Mutex<Waiting>, secrets: &[String]) -> Result<String, String> {
     if secrets.iter().any(|secret| line.contains(secret.as_str())) {
-        return Err("the client's secret shows up in an outcome".into());
+        return Err("an outcome contains the client's secret".into());
     }
     let reply: Reply = serde_json::from_str(line).map_err(|error| format!("{error}: {line}"))?;
     let sender = table.lock().unwrap_or_else(PoisonError::into_inner).remove(&reply.id);
-    let sender = sender.ok_or_else(|| format!("no call with this number waits: {line}"))?;
-    // Whoever waited for it may have failed in the meantime.
+    let sender = sender.ok_or_else(|| format!("no pending call has this ID: {line}"))?;
+    // The step that was waiting may have failed in the meantime.
     drop(sender.send(reply));
     Ok(line.to_owned())
 }

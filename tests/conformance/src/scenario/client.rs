@@ -1,20 +1,19 @@
-//! The client's part of a scenario: calls of the client's API in an order, and
-//! the outcomes that must come of them.
+//! The client steps of a scenario: a sequence of API calls and their expected outcomes.
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Key, Number, Owner, Range, Seconds, Since};
 
-/// What the client is told to do, and what must come of it.
+/// One client step.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum ClientStep {
     /// Starts a call and, with `is`, waits for its outcome.
     Do(Do),
-    /// Waits for the outcome of a call that was started before.
+    /// Waits for the outcome of a call that was started earlier.
     Outcome(Outcome),
-    /// Asks for the broker's connections until all of these are among them.
+    /// Polls the client's connections until all of these patterns match.
     Until(Until),
     Signal(String),
     Await(String),
@@ -26,12 +25,12 @@ pub(crate) enum ClientStep {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Do {
     pub(crate) call: Call,
-    /// Name of the call, of its ticket and of its error; by default its kind.
+    /// Name of the call, and of its ticket or error. Defaults to the kind of call.
     #[serde(rename = "as")]
     pub(crate) name: Option<String>,
     pub(crate) is: Option<Expected>,
     pub(crate) within_ms: Option<Range>,
-    /// A language whose types cannot say this may skip the scenario.
+    /// A language whose types cannot express this call may skip the scenario.
     #[serde(default)]
     pub(crate) may_be_inexpressible: bool,
 }
@@ -44,8 +43,7 @@ pub(crate) struct Outcome {
     pub(crate) within_ms: Option<Range>,
 }
 
-/// One call of the client's API. Durations are seconds, written in decimal,
-/// or `nan`.
+/// One call of the client's API. Durations are decimal seconds, or `nan`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Call {
@@ -57,7 +55,7 @@ pub(crate) enum Call {
         timeout: Seconds,
     },
     Acquire(AcquireCall),
-    /// One immediate try, by the method that has no wait.
+    /// A single attempt, using the method that does not wait.
     TryAcquire {
         #[serde(default = "default_broker")]
         broker: String,
@@ -67,9 +65,9 @@ pub(crate) enum Call {
         lease: Seconds,
     },
     AcquireAll(AcquireAllCall),
-    /// Cancels an acquire that was started.
+    /// Cancels a started acquire.
     Cancel(String),
-    /// Place in the queue of an acquire that was started.
+    /// Queries the queue position of a started acquire.
     Place(String),
     /// Releases the ticket of an acquire or a verify.
     Release(String),
@@ -81,27 +79,27 @@ pub(crate) enum Call {
         #[serde(default)]
         token: Number,
     },
-    /// Lets a ticket go without a release.
+    /// Drops a ticket without an explicit release.
     Drop(String),
-    /// Turns a ticket into plain data that nothing releases.
+    /// Converts a ticket into plain data that is not released automatically.
     Detach(String),
-    /// What is left of a ticket's lease.
+    /// Returns the remaining lease time of a ticket.
     Remaining(String),
-    /// Asks once for a longer lease of a ticket.
+    /// Renews the lease of a ticket once.
     Renew {
         of: String,
         #[serde(default = "default_lease_seconds")]
         lease: Seconds,
     },
-    /// Has the lease of a ticket renewed for so long.
+    /// Auto-renews the lease of a ticket for at most `up_to`.
     Keep {
         of: String,
         up_to: Seconds,
     },
-    /// Waits until the lock of a ticket that is kept is lost or given back.
+    /// Waits until an auto-renewed lock is lost or released.
     Lost(String),
     Verify {
-        /// The acquire that ended as `indeterminate`.
+        /// The acquire that returned `indeterminate`.
         of: String,
         #[serde(default = "default_timeout")]
         timeout: Seconds,
@@ -117,7 +115,7 @@ pub(crate) enum Call {
 pub(crate) struct BrokerCall {
     pub(crate) addresses: Vec<String>,
     pub(crate) secret: Option<String>,
-    /// The secret under its older name.
+    /// The former name of `secret`.
     pub(crate) token: Option<String>,
     pub(crate) tls: Option<BrokerTls>,
     pub(crate) expect_domain: Option<String>,
@@ -135,18 +133,18 @@ pub(crate) struct BrokerTls {
     pub(crate) server_name: Option<String>,
 }
 
-/// Whom a client with TLS believes.
+/// Which certificates a TLS client trusts.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Trust {
-    /// The known authority, given as a file.
+    /// The known CA, as a file.
     #[default]
     KnownFile,
-    /// The known authority, given as text.
+    /// The known CA, as PEM text.
     KnownPem,
-    /// What the system believes.
+    /// The system's root certificates.
     System,
-    /// Anybody: verification is off.
+    /// Any certificate: verification is disabled.
     Anybody,
 }
 
@@ -193,7 +191,7 @@ fn default_lease_seconds() -> Seconds {
     Seconds("30".into())
 }
 
-/// How a call ended. From `Timeout` on they are the client's error kinds.
+/// The kind of an outcome. `Timeout` and all later variants are the client's error kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
@@ -233,8 +231,8 @@ impl Kind {
     }
 }
 
-/// An outcome: its kind alone, or with what comes with it. A list of them:
-/// one of these, where the scenario leaves a race open.
+/// An expected outcome, written as a kind or as an object with details. A list accepts any of its
+/// elements, for scenarios that contain a race.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Expected(pub(crate) Vec<Detail>);
@@ -256,20 +254,20 @@ impl TryFrom<Value> for Expected {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Detail {
     pub(crate) kind: Kind,
-    /// Of a ticket: by default 7.
+    /// For a ticket, defaults to 7.
     pub(crate) token: Option<Number>,
-    /// Of a ticket: by default the one bound to `o`.
+    /// For a ticket, defaults to the owner bound to `o`.
     pub(crate) owner: Option<Owner>,
-    /// Of a ticket: by default the usual one; `none` for none.
+    /// For a ticket, defaults to the domain of the default greeting. `none` means no domain.
     pub(crate) domain: Option<String>,
     pub(crate) remaining_ms: Option<Range>,
     pub(crate) place: Option<u32>,
     pub(crate) waiters: Option<u32>,
-    /// Of several locks: the key and the token of each, in this order.
+    /// For several locks: the key and token of each, in order.
     pub(crate) tokens: Option<Vec<(String, Number)>>,
-    /// Of an error about several locks: the tokens of the others that it tells of, in this order.
+    /// For an error about several locks: the tokens of the additional errors, in order.
     pub(crate) others: Option<Vec<Number>>,
-    /// Each of these stands in the error's text or that of its causes.
+    /// Substrings that the error message, including its causes, must contain.
     #[serde(default)]
     pub(crate) says: Vec<String>,
 }
@@ -279,15 +277,15 @@ pub(crate) struct Detail {
 pub(crate) struct Until {
     #[serde(default = "default_broker")]
     pub(crate) broker: String,
-    pub(crate) connections: Vec<ConnectionLike>,
+    pub(crate) connections: Vec<ConnectionPattern>,
 }
 
-/// Matches a connection that has what is said here.
+/// Matches a connection on every field that is set.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ConnectionLike {
+pub(crate) struct ConnectionPattern {
     pub(crate) address: String,
-    /// How many of them there must be.
+    /// The exact number of matching connections.
     #[serde(default = "one")]
     pub(crate) count: usize,
     pub(crate) open: Option<bool>,
@@ -302,7 +300,7 @@ const fn one() -> usize {
 }
 
 impl Detail {
-    /// Of this kind, and nothing else said.
+    /// Expects only the kind.
     pub(crate) const fn of(kind: Kind) -> Self {
         Self {
             kind,
@@ -320,7 +318,7 @@ impl Detail {
 }
 
 impl Call {
-    /// The key that it names.
+    /// The key argument, if any.
     pub(crate) const fn key(&self) -> Option<&Key> {
         let (Self::Acquire(AcquireCall { key, .. })
         | Self::TryAcquire { key, .. }
@@ -331,7 +329,7 @@ impl Call {
         Some(key)
     }
 
-    /// The earlier call that this one is about.
+    /// The earlier call that this call refers to.
     pub(crate) fn of(&self) -> Option<&str> {
         let (Self::Cancel(of)
         | Self::Place(of)
@@ -349,7 +347,7 @@ impl Call {
         Some(of)
     }
 
-    /// The broker on which this is called.
+    /// The name of the client on which the call is made.
     pub(crate) fn broker(&self) -> Option<&str> {
         let (Self::WaitReady { broker, .. }
         | Self::Acquire(AcquireCall { broker, .. })
@@ -363,7 +361,7 @@ impl Call {
         Some(broker)
     }
 
-    /// Whether it is over at once and has nothing to say but `done`.
+    /// Whether the call completes immediately, with the outcome `done` by default.
     pub(crate) const fn is_instant(&self) -> bool {
         matches!(
             self,
@@ -371,7 +369,7 @@ impl Call {
         )
     }
 
-    /// Its name in the vocabulary of runners.
+    /// The name of the call in the runner protocol.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Broker(_) => "broker",
@@ -396,7 +394,7 @@ impl Call {
 }
 
 impl Do {
-    /// By which later steps call it.
+    /// The name by which later steps refer to this call.
     pub(crate) fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(self.call.kind())
     }

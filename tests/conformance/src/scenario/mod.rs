@@ -1,7 +1,6 @@
-//! What a scenario file may say.
+//! The schema of a scenario file.
 //!
-//! Everything is strict: a field that is not known here is an error, so a
-//! misspelt expectation can never pass as one that holds.
+//! Unknown fields are errors, so a misspelled expectation cannot pass unnoticed.
 
 mod client;
 mod server;
@@ -15,20 +14,20 @@ pub(crate) use client::*;
 pub(crate) use server::*;
 pub(crate) use values::*;
 
-/// The fencing domain that a greeting names unless it says otherwise.
+/// The fencing domain of the default greeting.
 pub(crate) const DOMAIN: &str = "000102030405060708090a0b0c0d0e0f";
 
-/// One promise, one way to try it.
+/// A test of one guarantee.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
-    /// `snake_case`, unique in the table.
+    /// `snake_case`, unique across all files.
     pub(crate) name: String,
-    /// The promise, in one sentence.
+    /// The guarantee, in one sentence.
     pub(crate) protects: String,
     pub(crate) nodes: BTreeMap<String, Node>,
     pub(crate) client: Vec<ClientStep>,
-    /// A scenario that is not over by then has failed.
+    /// The case fails if it has not completed after this many seconds.
     #[serde(default = "default_limit_s")]
     pub(crate) limit_s: u64,
 }
@@ -37,23 +36,23 @@ const fn default_limit_s() -> u64 {
     60
 }
 
-/// One scripted server: a port and what its connections do.
+/// One scripted server and the scripts for its connections.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Node {
-    /// The n-th connection plays the n-th script; all of them must be played.
+    /// The n-th connection runs the n-th script. Every script must complete.
     #[serde(default)]
     pub(crate) connections: Vec<Vec<Step>>,
-    /// What connections do for which there is no script.
+    /// How connections beyond the listed scripts are handled.
     #[serde(default)]
     pub(crate) then: Then,
     #[serde(default)]
     pub(crate) listen: Listen,
-    /// The address to listen on; a machine without it skips the scenario.
+    /// The address to listen on. A machine that lacks it skips the scenario.
     #[serde(default = "default_host")]
     pub(crate) host: std::net::IpAddr,
     pub(crate) tls: Option<NodeTls>,
-    /// More connections than this are a failure.
+    /// The case fails if the client opens more connections than this.
     pub(crate) max_connections: Option<usize>,
 }
 
@@ -64,12 +63,12 @@ const fn default_host() -> std::net::IpAddr {
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Then {
-    /// A healthy leader with extension 1 on which nothing may be sent.
+    /// Acts as a healthy leader with extension 1. The client must not send any request.
     #[default]
     Idle,
-    /// The last script again; it need not come to its end.
+    /// Runs the last script again. It does not have to complete.
     RepeatLast,
-    /// A reset right after the accept.
+    /// Resets the connection immediately.
     Reset,
 }
 
@@ -89,7 +88,7 @@ pub(crate) enum Listen {
 pub(crate) struct NodeTls {
     #[serde(default)]
     pub(crate) issuer: Ca,
-    /// Names and addresses that the certificate is for.
+    /// The host names and IP addresses in the certificate.
     #[serde(default = "default_names")]
     pub(crate) names: Vec<String>,
     #[serde(default)]
@@ -100,7 +99,7 @@ fn default_names() -> Vec<String> {
     vec!["127.0.0.1".into(), "localhost".into()]
 }
 
-/// Certificate authorities, made anew for each run.
+/// The certificate authorities, which are generated for each run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Ca {
@@ -109,7 +108,7 @@ pub(crate) enum Ca {
     Other,
 }
 
-/// A signal lies between these numbers of milliseconds in the past.
+/// Checks the time since a signal was raised.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Since {

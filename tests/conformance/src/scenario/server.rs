@@ -1,10 +1,10 @@
-//! The server's part of a scenario: what a script does on its connection.
+//! The server steps of a scenario: the script for one connection.
 
 use serde::Deserialize;
 
 use super::{ByteRange, Key, Number, Owner, Range, Since};
 
-/// What a connection script does, in order.
+/// One step of a connection script.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Step {
@@ -12,36 +12,36 @@ pub(crate) enum Step {
     Open(Open),
     Greet(Greet),
     ExpectResponse(ExpectResponse),
-    /// This very line, without its LF.
+    /// Expects exactly this line, given without its LF.
     ExpectLine(String),
-    /// One frame; keep-alives before it are skipped.
+    /// Expects one frame, skipping keep-alives.
     Expect(Request),
-    /// These frames, in any order.
+    /// Expects these frames, in any order.
     ExpectAll(Vec<Request>),
-    /// All of it in one write.
-    Send(Vec<Answer>),
+    /// Sends these frames in one write.
+    Send(Vec<Response>),
     SendPieces(SendPieces),
-    /// Reads the first bytes of one frame, then closes.
+    /// Reads the first bytes of one frame, then closes the connection.
     Cut(Cut),
-    Close(How),
+    Close(CloseMode),
     Signal(String),
     Await(String),
     Since(Since),
-    /// No frame comes for so many milliseconds; keep-alives may.
+    /// Expects no frames other than keep-alives for this many milliseconds.
     ExpectSilenceMs(u64),
     ExpectKeepAlive(ExpectKeepAlive),
-    /// The client ends the connection; keep-alives may come before.
-    ExpectEnd(Nothing),
-    /// Whatever comes until the client ends the connection.
-    DiscardUntilEnd(Nothing),
-    /// In place of the TLS handshake of a node with TLS: it does not succeed.
-    TlsFails(Nothing),
+    /// Expects the client to close the connection, with only keep-alives before that.
+    ExpectEnd(Empty),
+    /// Discards all data until the client closes the connection.
+    DiscardUntilEnd(Empty),
+    /// Expects the TLS handshake to fail. Only valid as the first step on a node with TLS.
+    TlsFails(Empty),
 }
 
 /// Written as `{}`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Nothing {}
+pub(crate) struct Empty {}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -53,24 +53,24 @@ pub(crate) struct Open {
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
-    /// Text of the `L` frame; the node itself where nothing is said.
+    /// The address in the `L` frame. Defaults to the node's own address.
     pub(crate) leader: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Greet {
-    /// The whole line without its LF, in place of the usual one.
+    /// Replaces the default greeting line. Given without its LF.
     pub(crate) line: Option<String>,
-    /// Whether the usual line offers extension 1; yes where nothing is said.
+    /// Whether the default greeting offers extension 1. Defaults to true.
     pub(crate) ext: Option<bool>,
-    /// Whether it offers extension 2 too.
+    /// Whether the greeting also offers extension 2.
     pub(crate) places: bool,
-    /// Whether it offers extension 3 too.
+    /// Whether the greeting also offers extension 3.
     pub(crate) renewals: bool,
-    /// Fencing domain in the usual line; `none` leaves it out.
+    /// The fencing domain in the default greeting. `none` omits it.
     pub(crate) domain: Option<String>,
-    /// Random where nothing is said.
+    /// Random by default.
     pub(crate) nonce: Option<String>,
 }
 
@@ -78,24 +78,24 @@ pub(crate) struct Greet {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ExpectResponse {
     pub(crate) secret: String,
-    /// Whether the client takes extension 1; as it was offered where nothing is said.
+    /// Whether the client must accept extension 1. By default, it must accept what was offered.
     pub(crate) ext: Option<bool>,
-    /// The challenge, where the greeting was sent by another step.
+    /// The nonce, if a step other than `greet` sent the greeting.
     pub(crate) nonce: Option<String>,
 }
 
-/// Names an acquire.
+/// Identifies an acquire.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct AnAcquire {
+pub(crate) struct AcquireRef {
     pub(crate) owner: Owner,
     pub(crate) key: Key,
 }
 
-/// Names a grant.
+/// Identifies a grant.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct AGrant {
+pub(crate) struct GrantRef {
     pub(crate) token: Number,
     pub(crate) key: Key,
 }
@@ -114,10 +114,10 @@ pub(crate) enum Request {
         #[serde(default = "default_lease")]
         lease: ByteRange,
     },
-    Release(AGrant),
-    Cancel(AnAcquire),
-    Place(AnAcquire),
-    Verify(AnAcquire),
+    Release(GrantRef),
+    Cancel(AcquireRef),
+    Place(AcquireRef),
+    Verify(AcquireRef),
     Attach {
         #[serde(default)]
         owner: Owner,
@@ -136,7 +136,7 @@ pub(crate) enum Request {
     },
 }
 
-/// What is left of the 30 s with which clients acquire.
+/// Any remainder of the default wait of 30 s.
 const fn default_wait() -> ByteRange {
     ByteRange::Between(1, 30)
 }
@@ -145,10 +145,10 @@ const fn default_lease() -> ByteRange {
     ByteRange::Exactly(30)
 }
 
-/// What the server sends: frames, well-formed or not, and raw bytes.
+/// What the server sends: valid or malformed frames, or raw bytes.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Granted {
         #[serde(default)]
         token: Number,
@@ -166,10 +166,10 @@ pub(crate) enum Answer {
         #[serde(default)]
         key: Key,
     },
-    TimedOut(AnAcquire),
-    Busy(AnAcquire),
-    Released(AGrant),
-    NotHeld(AGrant),
+    TimedOut(AcquireRef),
+    Busy(AcquireRef),
+    Released(GrantRef),
+    NotHeld(GrantRef),
     Place {
         #[serde(default)]
         owner: Owner,
@@ -178,8 +178,8 @@ pub(crate) enum Answer {
         #[serde(default)]
         key: Key,
     },
-    Elsewhere(AnAcquire),
-    Unknown(AnAcquire),
+    Elsewhere(AcquireRef),
+    Unknown(AcquireRef),
     Renewed {
         #[serde(default)]
         token: Number,
@@ -190,7 +190,7 @@ pub(crate) enum Answer {
     Moved(String),
     Leader(String),
     Error(String),
-    /// So many empty frames.
+    /// This many empty frames.
     KeepAlive(usize),
     Text(String),
     Hex(String),
@@ -199,13 +199,13 @@ pub(crate) enum Answer {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SendPieces {
-    pub(crate) frames: Vec<Answer>,
-    /// Bytes of one write; all in one where nothing is said.
+    pub(crate) frames: Vec<Response>,
+    /// Bytes per write. By default, everything is sent in one write.
     pub(crate) bytes: Option<usize>,
-    /// Pause between two writes.
+    /// Pause between writes.
     #[serde(default)]
     pub(crate) pause_ms: u64,
-    /// Nothing after this byte is sent.
+    /// Sends only this many bytes.
     pub(crate) only_first: Option<usize>,
 }
 
@@ -214,18 +214,18 @@ pub(crate) struct SendPieces {
 pub(crate) struct Cut {
     pub(crate) frame: Request,
     pub(crate) after: usize,
-    pub(crate) how: How,
+    pub(crate) how: CloseMode,
 }
 
-/// How a connection ends.
+/// How the server closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum How {
-    /// End of stream; with TLS without `close_notify`, which is a truncation.
+pub(crate) enum CloseMode {
+    /// A FIN. With TLS, there is no `close_notify`, so the stream is truncated.
     Fin,
-    /// A reset.
+    /// An RST.
     Rst,
-    /// With TLS: `close_notify`, then the end of stream.
+    /// A TLS `close_notify`, then a FIN.
     CloseNotify,
 }
 

@@ -1,17 +1,17 @@
-//! The values of which scenarios are made.
+//! Value types used in scenario files.
 
 use std::fmt;
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Both ends included.
+/// An inclusive range of milliseconds.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(crate) struct Range(pub(crate) u64, pub(crate) u64);
 
 impl Range {
     pub(crate) const fn contains_ms(self, ms: f64) -> bool {
-        // Exact: no time here comes near 2^53 milliseconds.
+        // The conversion is exact, because these values are far below 2^53.
         ms >= self.0 as f64 && ms <= self.1 as f64
     }
 }
@@ -22,7 +22,7 @@ impl fmt::Display for Range {
     }
 }
 
-/// A byte on the wire, or the range in which it lies.
+/// An expected byte: an exact value or an inclusive range.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum ByteRange {
@@ -33,13 +33,13 @@ pub(crate) enum ByteRange {
 impl ByteRange {
     pub(crate) const fn contains(self, byte: u8) -> bool {
         match self {
-            Self::Exactly(wanted) => byte == wanted,
+            Self::Exactly(expected) => byte == expected,
             Self::Between(from, to) => from <= byte && byte <= to,
         }
     }
 }
 
-/// A token: decimal, or hexadecimal behind `0x`.
+/// A fencing token, in decimal or in hexadecimal with a `0x` prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Number(pub(crate) u64);
@@ -67,8 +67,8 @@ impl TryFrom<Value> for Number {
     }
 }
 
-/// Seconds as a client is given them: decimal text, so that every language
-/// reads the same, or what is no duration at all, such as `nan`.
+/// A duration argument in seconds. It is a decimal string, so that every language parses the same
+/// value, and may be deliberately invalid, such as `nan`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Seconds(pub(crate) String);
@@ -80,13 +80,13 @@ impl TryFrom<Value> for Seconds {
         match value.as_str() {
             Some(text) => Ok(Self(text.to_owned())),
             None if value.is_number() => Ok(Self(value.to_string())),
-            None => Err(format!("{value} is neither a number of seconds nor a text")),
+            None => Err(format!("{value} is neither a number of seconds nor a string")),
         }
     }
 }
 
-/// An owner is chosen by the client, so a script gives the first one that it
-/// reads a name; a number stands for itself.
+/// The client chooses owner IDs, so scripts refer to them by a name that is bound on first use. A
+/// number is a literal owner ID.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) enum Owner {
@@ -114,7 +114,7 @@ impl TryFrom<String> for Owner {
     }
 }
 
-/// A lock's name: text, or any bytes in hexadecimal.
+/// A lock key: a string, or arbitrary bytes in hexadecimal.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) enum Key {
@@ -138,12 +138,12 @@ impl TryFrom<Value> for Key {
         match (&value, value.get("hex").and_then(Value::as_str)) {
             (Value::String(text), _) => Ok(Self::Text(text.clone())),
             (_, Some(digits)) => from_hex(digits).map(Self::Bytes),
-            (_, None) => Err(format!("{value} is neither a text nor {{\"hex\": \"…\"}}")),
+            (_, None) => Err(format!("{value} is neither a string nor {{\"hex\": \"…\"}}")),
         }
     }
 }
 
-/// Bytes from hexadecimal digits; spaces between them are for the reader.
+/// Decodes hexadecimal digits, ignoring spaces.
 pub(crate) fn from_hex(text: &str) -> Result<Vec<u8>, String> {
     let digits: Vec<char> = text.chars().filter(|&digit| digit != ' ').collect();
     digits

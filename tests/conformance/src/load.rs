@@ -1,4 +1,4 @@
-//! The table: every scenario of every file in a folder, checked as a whole.
+//! Loads and validates the scenario files in a directory.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::expand;
-use crate::scenario::{AnAcquire, Answer, ClientStep, Expected, Listen, Owner, Request, Scenario, Step};
+use crate::scenario::{AcquireRef, ClientStep, Expected, Listen, Owner, Request, Response, Scenario, Step};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,7 +19,7 @@ struct File {
     scenarios: Vec<Value>,
 }
 
-/// A scenario with its parameters in place, and places left for addresses.
+/// A scenario with its parameters substituted. Address placeholders are still unresolved.
 #[derive(Debug)]
 pub(crate) struct Case {
     /// `scenario`, or `scenario[parameter=value,…]`.
@@ -27,28 +27,28 @@ pub(crate) struct Case {
     raw: Value,
 }
 
-/// Every case of the table in `folder`, in the order of files and scenarios.
-pub(crate) fn load(folder: &Path) -> Result<Vec<Case>> {
-    read(folder, None)
+/// Returns every case in `directory`, in file and scenario order.
+pub(crate) fn all(directory: &Path) -> Result<Vec<Case>> {
+    read(directory, None)
 }
 
 /// The case with that name.
-pub(crate) fn find(folder: &Path, name: &str) -> Result<Case> {
-    read(folder, Some(name))?.pop().with_context(|| format!("the table has no case {name:?}"))
+pub(crate) fn find(directory: &Path, name: &str) -> Result<Case> {
+    read(directory, Some(name))?.pop().with_context(|| format!("there is no case named {name:?}"))
 }
 
-/// Reads the whole table, or one case of it: each case is played by a process of its own, which would
-/// else spend most of its time on the others.
-fn read(folder: &Path, only: Option<&str>) -> Result<Vec<Case>> {
+/// Reads all cases, or only one. Each case runs in its own process, which would otherwise spend
+/// most of its time loading the others.
+fn read(directory: &Path, only: Option<&str>) -> Result<Vec<Case>> {
     // `scenario`, or `scenario[label]`.
     let only =
         only.map(|case| case.strip_suffix(']').and_then(|case| case.split_once('[')).unwrap_or((case, "")));
-    let mut files: Vec<_> = std::fs::read_dir(folder)
+    let mut files: Vec<_> = std::fs::read_dir(directory)
         .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
-        .with_context(|| format!("cannot list {}", folder.display()))?;
+        .with_context(|| format!("cannot list {}", directory.display()))?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
     files.sort();
-    ensure!(!files.is_empty(), "{} holds no .json file", folder.display());
+    ensure!(!files.is_empty(), "{} contains no .json file", directory.display());
 
     let mut names = HashSet::new();
     let mut cases = Vec::new();
@@ -56,16 +56,18 @@ fn read(folder: &Path, only: Option<&str>) -> Result<Vec<Case>> {
         let text =
             std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let file: File = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
-        ensure!(!file.about.is_empty(), "{}: `about` says nothing", path.display());
+        ensure!(!file.about.is_empty(), "{}: `about` is empty", path.display());
         for mut scenario in file.scenarios {
             let name = scenario.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-            let told = || format!("{}, scenario {name:?}", path.display());
-            ensure!(names.insert(name.clone()), "{}: the name is taken", told());
+            let location = || format!("{}, scenario {name:?}", path.display());
+            ensure!(names.insert(name.clone()), "{}: duplicate name", location());
             if only.is_some_and(|(scenario, _)| scenario != name) {
                 continue;
             }
-            expand::complete(&mut scenario).with_context(told)?;
-            for (label, raw) in expand::cases(scenario, only.map(|(_, label)| label)).with_context(told)? {
+            expand::apply_defaults(&mut scenario).with_context(location)?;
+            for (label, raw) in
+                expand::cases(scenario, only.map(|(_, label)| label)).with_context(location)?
+            {
                 let name = if label.is_empty() { name.clone() } else { format!("{name}[{label}]") };
                 let case = Case { name, raw };
                 case.check().with_context(|| format!("{}, case {:?}", path.display(), case.name))?;
@@ -77,7 +79,7 @@ fn read(folder: &Path, only: Option<&str>) -> Result<Vec<Case>> {
 }
 
 impl Case {
-    /// The scenario with each `{addr:NODE}` and `{port:NODE}` in place.
+    /// Returns the scenario with each `{addr:NODE}` and `{port:NODE}` resolved.
     pub(crate) fn scenario(&self, address: impl Fn(&str) -> Option<SocketAddr>) -> Result<Scenario> {
         let mut value = self.raw.clone();
         fill_in(&mut value, &address)?;
@@ -91,11 +93,11 @@ impl Case {
         let nodes = self.raw.get("nodes").and_then(Value::as_object).context("no `nodes`")?;
         let anywhere = SocketAddr::from(([127, 0, 0, 1], 1));
         let scenario = self.scenario(|name| nodes.contains_key(name).then_some(anywhere))?;
-        let legal = |name: &str| {
+        let valid = |name: &str| {
             name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) && !name.is_empty()
         };
-        ensure!(legal(&scenario.name), "a scenario's name is snake_case");
-        ensure!(scenario.protects.ends_with('.'), "`protects` is one sentence and ends with a full stop");
+        ensure!(valid(&scenario.name), "a scenario name must be snake_case");
+        ensure!(scenario.protects.ends_with('.'), "`protects` must be a sentence that ends with a full stop");
         check_signals(&scenario)?;
         check_owners(&scenario)?;
         check_calls(&scenario)
@@ -116,56 +118,58 @@ fn filled_in(text: &str, address: &impl Fn(&str) -> Option<SocketAddr>) -> Resul
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('{') {
-        let (mark, behind) =
-            after.split_once('}').with_context(|| format!("{text:?}: a brace stays open"))?;
+        let (placeholder, tail) =
+            after.split_once('}').with_context(|| format!("{text:?}: unclosed brace"))?;
         out += before;
-        let (what, node) =
-            mark.split_once(':').with_context(|| format!("nothing gives {{{mark}}} a value"))?;
-        let address = address(node).with_context(|| format!("{{{mark}}}: there is no node {node:?}"))?;
+        let (what, node) = placeholder
+            .split_once(':')
+            .with_context(|| format!("undefined placeholder {{{placeholder}}}"))?;
+        let address =
+            address(node).with_context(|| format!("{{{placeholder}}}: there is no node {node:?}"))?;
         match what {
             "addr" => out += &address.to_string(),
             "port" => out += &address.port().to_string(),
-            _ => bail!("nothing gives {{{mark}}} a value"),
+            _ => bail!("undefined placeholder {{{placeholder}}}"),
         }
-        rest = behind;
+        rest = tail;
     }
     out += rest;
     Ok(out)
 }
 
-/// Whoever waits for a signal that nobody gives waits for ever.
+/// Every awaited signal must be raised by some step, or the case would hang.
 fn check_signals(scenario: &Scenario) -> Result<()> {
-    let (mut given, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+    let (mut raised, mut awaited) = (BTreeSet::new(), BTreeSet::new());
     for node in scenario.nodes.values() {
         if let Listen::After(signal) = &node.listen {
-            wanted.insert(signal);
+            awaited.insert(signal);
         }
         for step in node.connections.iter().flatten() {
-            #[expect(clippy::wildcard_enum_match_arm, reason = "only these know signals")]
+            #[expect(clippy::wildcard_enum_match_arm, reason = "no other step uses signals")]
             match step {
-                Step::Signal(signal) => drop(given.insert(signal)),
-                Step::Await(signal) => drop(wanted.insert(signal)),
-                Step::Since(since) => drop(wanted.insert(&since.signal)),
+                Step::Signal(signal) => drop(raised.insert(signal)),
+                Step::Await(signal) => drop(awaited.insert(signal)),
+                Step::Since(since) => drop(awaited.insert(&since.signal)),
                 _ => {}
             }
         }
     }
     for step in &scenario.client {
-        #[expect(clippy::wildcard_enum_match_arm, reason = "only these know signals")]
+        #[expect(clippy::wildcard_enum_match_arm, reason = "no other step uses signals")]
         match step {
-            ClientStep::Signal(signal) => drop(given.insert(signal)),
-            ClientStep::Await(signal) => drop(wanted.insert(signal)),
-            ClientStep::Since(since) => drop(wanted.insert(&since.signal)),
+            ClientStep::Signal(signal) => drop(raised.insert(signal)),
+            ClientStep::Await(signal) => drop(awaited.insert(signal)),
+            ClientStep::Since(since) => drop(awaited.insert(&since.signal)),
             _ => {}
         }
     }
-    match wanted.difference(&given).next() {
-        Some(signal) => bail!("nobody gives the signal {signal:?}"),
+    match awaited.difference(&raised).next() {
+        Some(signal) => bail!("no step raises the signal {signal:?}"),
         None => Ok(()),
     }
 }
 
-/// An answer can only name an owner that some acquire brought.
+/// A response may only refer to an owner that an expected acquire binds.
 fn check_owners(scenario: &Scenario) -> Result<()> {
     let mut bound = BTreeSet::new();
     let mut used = BTreeSet::new();
@@ -180,36 +184,35 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
             owners.insert(name.clone());
         }
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for step in scenario.nodes.values().flat_map(|node| &node.connections).flatten() {
-        #[expect(clippy::wildcard_enum_match_arm, reason = "only these carry frames")]
+        #[expect(clippy::wildcard_enum_match_arm, reason = "no other step contains frames")]
         match step {
             Step::Expect(frame) => request(frame),
             Step::ExpectAll(frames) => frames.iter().for_each(&mut request),
             Step::Cut(cut) => request(&cut.frame),
-            Step::Send(frames) => answers.extend(frames),
-            Step::SendPieces(pieces) => answers.extend(&pieces.frames),
+            Step::Send(frames) => responses.extend(frames),
+            Step::SendPieces(pieces) => responses.extend(&pieces.frames),
             _ => {}
         }
     }
-    for answer in answers {
-        if let Answer::Granted { owner: Owner::Named(name), .. }
-        | Answer::GrantedUntil { owner: Owner::Named(name), .. }
-        | Answer::TimedOut(AnAcquire { owner: Owner::Named(name), .. })
-        | Answer::Busy(AnAcquire { owner: Owner::Named(name), .. })
-        | Answer::Place { owner: Owner::Named(name), .. } = answer
+    for response in responses {
+        if let Response::Granted { owner: Owner::Named(name), .. }
+        | Response::GrantedUntil { owner: Owner::Named(name), .. }
+        | Response::TimedOut(AcquireRef { owner: Owner::Named(name), .. })
+        | Response::Busy(AcquireRef { owner: Owner::Named(name), .. })
+        | Response::Place { owner: Owner::Named(name), .. } = response
         {
             used.insert(name.clone());
         }
     }
     match used.difference(&bound).next() {
-        Some(owner) => bail!("no acquire that is expected brings the owner {owner:?}"),
+        Some(owner) => bail!("no expected acquire binds the owner {owner:?}"),
         None => Ok(()),
     }
 }
 
-/// Calls have names of their own, name only earlier ones, and each has exactly
-/// one outcome that the scenario expects.
+/// Calls must have unique names, refer only to earlier calls, and have exactly one expected outcome.
 fn check_calls(scenario: &Scenario) -> Result<()> {
     let mut known = HashSet::new();
     let mut open = BTreeSet::new();
@@ -220,13 +223,16 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
                 if let Some(earlier) = step.call.of() {
                     ensure!(
                         known.contains(earlier),
-                        "{name:?} names {earlier:?}, which no earlier call is called"
+                        "{name:?} refers to {earlier:?}, which is not an earlier call"
                     );
                 }
                 if let Some(broker) = step.call.broker() {
-                    ensure!(known.contains(broker), "{name:?} uses {broker:?}, which no earlier call made");
+                    ensure!(
+                        known.contains(broker),
+                        "{name:?} uses {broker:?}, which no earlier call created"
+                    );
                 }
-                ensure!(known.insert(name), "two calls are called {name:?}; tell them apart with `as`");
+                ensure!(known.insert(name), "two calls are named {name:?}; rename one with `as`");
                 if step.is.is_none() && !step.call.is_instant() {
                     open.insert(name);
                 }
@@ -234,12 +240,12 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
             }
             ClientStep::Outcome(outcome) => {
                 let name = outcome.of.as_str();
-                ensure!(open.remove(name), "{name:?} has no outcome that is still to come");
+                ensure!(open.remove(name), "{name:?} is not a pending call");
                 Some(&outcome.is)
             }
             ClientStep::Until(until) => {
                 let broker = until.broker.as_str();
-                ensure!(known.contains(broker), "`until` uses {broker:?}, which no earlier call made");
+                ensure!(known.contains(broker), "`until` uses {broker:?}, which no earlier call created");
                 None
             }
             ClientStep::Signal(_) | ClientStep::Await(_) | ClientStep::Since(_) | ClientStep::PauseMs(_) => {
@@ -249,16 +255,19 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
         expected.map_or(Ok(()), check_expected)?;
     }
     match open.first() {
-        Some(name) => bail!("nothing is expected of the call {name:?}"),
+        Some(name) => bail!("the call {name:?} has no expected outcome"),
         None => Ok(()),
     }
 }
 
 fn check_expected(Expected(details): &Expected) -> Result<()> {
-    ensure!(!details.is_empty(), "a list of outcomes without one");
+    ensure!(!details.is_empty(), "the list of expected outcomes is empty");
     for detail in details {
-        let silent = detail.says.is_empty();
-        ensure!(silent || detail.kind.is_error(), "only errors say something, {:?} does not", detail.kind);
+        ensure!(
+            detail.says.is_empty() || detail.kind.is_error(),
+            "`says` applies only to errors, not to {:?}",
+            detail.kind
+        );
     }
     Ok(())
 }

@@ -1,26 +1,23 @@
-//! The whole table, run by the blocking Rust client: a thread for each call.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod runner;
+//! The runner for the blocking Rust client, with one thread per call.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use runner::{Reply, builder, key, keys, of, play_the_table, seconds, text, wishes};
 use serde_json::{Value, json};
 use ticketing::TicketError;
 use ticketing::blocking::{Kept, Ticket, TicketBroker, Tickets, Verdict};
 
+use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_blocking_rust_client_keeps_every_promise_of_the_table() {
-    play_the_table::<Session>().await;
+async fn every_case_passes() {
+    run_all_cases::<Session>().await;
 }
 
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 
-/// What an acquire has brought.
+/// The result of a successful acquire.
 enum Held {
     One(Ticket),
     All(Tickets),
@@ -45,7 +42,7 @@ impl runner::Session for Session {
                 reply.outcome("done", broker.map(keep));
             }
             "acquire" | "try_acquire" | "acquire_all" => self.acquire(call, reply),
-            // Who blocks in an acquire can neither cancel it nor ask for its place.
+            // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
             "cancel" | "place" => reply.inexpressible(),
             "release" => {
                 let held = self.take(call);
@@ -86,7 +83,7 @@ impl runner::Session for Session {
                         Held::One(ticket) => ticket.renew(lease),
                         Held::All(tickets) => tickets.renew(lease),
                     };
-                    // Whoever releases it next is the only one who has it.
+                    // A later release needs the only reference to the ticket.
                     drop(held);
                     reply.outcome("renewed", outcome);
                 });
@@ -124,7 +121,7 @@ impl runner::Session for Session {
                     reply.done();
                 });
             }
-            other => panic!("an unknown call: {other}"),
+            other => panic!("unknown call: {other}"),
         }
     }
 }
@@ -132,7 +129,7 @@ impl runner::Session for Session {
 impl Session {
     fn acquire(&self, call: &Value, reply: Reply) {
         let broker = self.broker(call);
-        let Some(options) = wishes(call) else { return reply.inexpressible() };
+        let Some(options) = acquire_options(call) else { return reply.inexpressible() };
         let call = call.clone();
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
         thread::spawn(move || {
@@ -164,7 +161,7 @@ impl Session {
 }
 
 fn keep(held: Held, tickets: &Mutex<HashMap<u64, Arc<Held>>>, reply: &Reply) {
-    // Whoever releases it next is the only one who has it.
+    // Hold the mutex while replying, so that a later release finds the ticket and owns it exclusively.
     let mut tickets = tickets.lock().unwrap();
     match &**tickets.entry(reply.id).insert_entry(Arc::new(held)).get() {
         Held::One(ticket) => {

@@ -1,7 +1,5 @@
-//! The scripted server itself, with a client played by hand: what is right
-//! passes, and each way to be wrong is seen. An oracle that cannot fail is none.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the scripted server itself, with a hand-driven client: a correct client passes, and each kind
+//! of deviation is detected.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -12,13 +10,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 const SERVER: &str = env!("CARGO_BIN_EXE_ticketing-scripted-server");
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The bytes of an acquire of key `k`, wait 5, lease 30, by owner 1.
+/// An acquire of key `k` with wait 5, lease 30 and owner 1.
 const ACQUIRE: &[u8] = b"A\x05\x1e\0\0\0\0\0\0\0\x01k\n";
 const RELEASE: &[u8] = b"R\0\0\0\0\0\0\0\x07k\n";
 
-/// A table with one scenario `s`, and a process that plays it.
+/// A scripted server process that runs a single scenario named `s`.
 struct Play {
     _table: tempfile::TempDir,
     child: Child,
@@ -39,8 +37,8 @@ fn list(table: &Path) -> Result<String, String> {
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-/// A scenario with this script for the first connection of node `a`, and these
-/// steps of the client after its broker.
+/// A scenario with `script` for the first connection to node `a`, and the steps in `client` after
+/// the client is built.
 fn scenario(script: &Value, client: &Value) -> Value {
     let mut steps = vec![json!({ "do": { "call": { "broker": { "addresses": ["{addr:a}"] } } } })];
     steps.extend(client.as_array().unwrap().iter().cloned());
@@ -69,7 +67,7 @@ impl Play {
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line:?}"))
     }
 
-    /// The next call must be this one; gives its line.
+    /// Reads the next call, which must be of this kind.
     fn call(&mut self, kind: &str) -> Value {
         let line = self.line();
         assert_eq!(line["call"], kind, "{line:#}");
@@ -84,22 +82,22 @@ impl Play {
         writeln!(self.input, "{outcome}").unwrap();
     }
 
-    /// Takes the `broker` call and connects to its address.
-    fn connect(&mut self) -> Raw {
+    /// Completes the `broker` call and connects to its address.
+    fn connect(&mut self) -> RawClient {
         let call = self.call("broker");
         self.reply(&call, json!({ "kind": "done" }));
-        Raw::connect(call["addresses"][0].as_str().unwrap())
+        RawClient::connect(call["addresses"][0].as_str().unwrap())
     }
 
-    /// The same, with an open session.
-    fn open(&mut self) -> Raw {
+    /// Like `connect`, and also completes the handshake.
+    fn open(&mut self) -> RawClient {
         let mut raw = self.connect();
         raw.handshake();
         raw
     }
 
-    /// Takes the last `close`, and with it the connection.
-    fn close(&mut self, raw: Raw) {
+    /// Completes the final `close` call and closes the connection.
+    fn close(&mut self, raw: RawClient) {
         let call = self.call("close");
         drop(raw);
         self.reply(&call, json!({ "kind": "done" }));
@@ -120,20 +118,20 @@ impl Play {
             verdict = self.line();
         }
         assert_eq!(verdict["end"], "failed", "{verdict:#}");
-        let told = verdict["why"].as_str().unwrap();
-        assert!(told.contains(why), "{told:?} does not say {why:?}");
+        let message = verdict["why"].as_str().unwrap();
+        assert!(message.contains(why), "{message:?} does not contain {why:?}");
         assert!(!self.child.wait().unwrap().success());
         verdict
     }
 }
 
-/// A client's end of a connection.
-struct Raw(TcpStream);
+/// The client side of a connection.
+struct RawClient(TcpStream);
 
-impl Raw {
+impl RawClient {
     fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self(stream)
     }
@@ -158,7 +156,7 @@ impl Raw {
         String::from_utf8(line).unwrap()
     }
 
-    /// Greeting, response, first frame.
+    /// Reads the greeting, sends the response, and reads the first frame.
     fn handshake(&mut self) {
         let greeting = self.line();
         let (head, nonce) = greeting.trim_end().split_once(' ').unwrap();
@@ -173,7 +171,7 @@ impl Raw {
         assert!(first.starts_with("L127.0.0.1:"), "{first:?}");
     }
 
-    /// Everything up to the end of the stream, which may be a reset.
+    /// Reads until EOF or a reset.
     fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         let _ = self.0.read_to_end(&mut rest);
@@ -204,8 +202,8 @@ fn ticket() -> Value {
     })
 }
 
-/// Up to the grant of `grant()`; gives the acquire's call.
-fn granted(play: &mut Play) -> (Raw, Value) {
+/// Runs `grant()` up to the grant, and returns the connection and the acquire call.
+fn granted(play: &mut Play) -> (RawClient, Value) {
     let mut raw = play.connect();
     let call = play.call("acquire");
     assert_eq!((&call["key"], &call["wait"], &call["lease"]), (&json!("k"), &json!("30"), &json!("30")));
@@ -217,13 +215,13 @@ fn granted(play: &mut Play) -> (Raw, Value) {
 }
 
 #[test]
-fn right_client_passes() {
+fn correct_client_passes() {
     let mut play = Play::start(&grant());
     let (mut raw, acquire) = granted(&mut play);
     play.reply(&acquire, ticket());
     let release = play.call("release");
     assert_eq!(release["of"], acquire["id"]);
-    // A frame may come in pieces, with keep-alives before it.
+    // A frame may arrive in pieces, preceded by keep-alives.
     raw.send(b"\n");
     raw.send(&RELEASE[..4]);
     raw.send(&RELEASE[4..]);
@@ -235,7 +233,7 @@ fn right_client_passes() {
 }
 
 #[test]
-fn wrong_outcomes_are_seen() {
+fn wrong_outcomes_are_detected() {
     for (field, value, why) in [
         ("token", json!("8"), "token: expected Some(\"7\")"),
         ("owner", json!("2"), "owner"),
@@ -244,7 +242,7 @@ fn wrong_outcomes_are_seen() {
         ("kind", json!("inexpressible"), "kind: expected Ticket, got Inexpressible"),
         ("kind", json!("nonsense"), "unknown variant `nonsense`"),
         ("surprise", json!(1), "unknown field `surprise`"),
-        ("id", json!(77), "no call with this number"),
+        ("id", json!(77), "no pending call has this ID"),
     ] {
         let mut play = Play::start(&grant());
         let (_raw, call) = granted(&mut play);
@@ -260,7 +258,7 @@ fn wrong_outcomes_are_seen() {
 }
 
 #[test]
-fn times_are_compared() {
+fn early_outcomes_are_detected() {
     for (elapsed_ms, why) in [(999.9, "duration"), (2000.1, "duration"), (1000.0, "")] {
         let step =
             json!([{ "do": { "call": { "wait_ready": {} }, "is": "ready", "within_ms": [1000, 2000] } }]);
@@ -278,13 +276,13 @@ fn times_are_compared() {
 }
 
 #[test]
-fn wrong_bytes_are_seen() {
+fn wrong_bytes_are_detected() {
     for (bytes, why) in [
         (&b"A\x1f\x1e\0\0\0\0\0\0\0\x01k\n"[..], "expected Acquire"),
         (b"A\x05\x1d\0\0\0\0\0\0\0\x01k\n", "expected Acquire"),
         (b"A\x05\x1e\0\0\0\0\0\0\0\x01kk\n", "expected Acquire"),
         (RELEASE, "expected Acquire"),
-        (b"Z\n", "0x5a is no op of a client"),
+        (b"Z\n", "0x5a is not a client opcode"),
     ] {
         let mut play = Play::start(&grant());
         let mut raw = play.open();
@@ -296,18 +294,18 @@ fn wrong_bytes_are_seen() {
 }
 
 #[test]
-fn bytes_after_the_script_are_seen() {
+fn bytes_after_the_script_are_detected() {
     let step = json!([{ "do": { "call": { "wait_ready": {} }, "is": "ready" } }]);
     let mut play = Play::start(&scenario(&json!([{ "open": {} }]), &step));
     let mut raw = play.open();
     play.call("wait_ready");
     raw.send(b"\n");
     raw.send(&ACQUIRE[..1]);
-    play.fails("nothing more was to come, got \"A\"");
+    play.fails("expected no more data, got \"A\"");
 }
 
 #[test]
-fn acquire_that_is_sent_again_is_seen() {
+fn resent_acquire_is_detected() {
     let script = json!([{ "open": {} }, { "cut": { "frame": { "acquire": {} }, "after": 3, "how": "fin" } }]);
     let mut again =
         scenario(&script, &json!([{ "do": { "call": { "acquire": {} }, "is": "indeterminate" } }]));
@@ -321,24 +319,24 @@ fn acquire_that_is_sent_again_is_seen() {
     raw.send(ACQUIRE);
     assert_eq!(raw.rest(), b"");
     drop(raw);
-    let mut next = Raw::connect(&address);
+    let mut next = RawClient::connect(&address);
     next.handshake();
     next.send(ACQUIRE);
-    // Which of the two is read to its end first is open.
-    play.fails("again (same owner)");
+    // Either connection may be read first.
+    play.fails("was resent (same owner)");
 }
 
 #[test]
-fn cut_takes_so_many_bytes_and_no_more_than_the_frame() {
+fn cut_accepts_the_rest_of_the_frame_and_nothing_more() {
     let script = json!([{ "open": {} }, { "cut": { "frame": { "acquire": {} }, "after": 3, "how": "fin" } }]);
     let step = json!([{ "do": { "call": { "acquire": {} }, "is": "indeterminate" } }]);
-    for (bytes, right) in [(ACQUIRE.to_vec(), true), ([ACQUIRE, ACQUIRE].concat(), false)] {
+    for (bytes, valid) in [(ACQUIRE.to_vec(), true), ([ACQUIRE, ACQUIRE].concat(), false)] {
         let mut play = Play::start(&scenario(&script, &step));
         let mut raw = play.open();
         let call = play.call("acquire");
         raw.send(&bytes);
         assert_eq!(raw.rest(), b"");
-        if right {
+        if valid {
             drop(raw);
             play.reply(&call, json!({ "kind": "indeterminate", "message": "lost" }));
             let close = play.call("close");
@@ -346,52 +344,52 @@ fn cut_takes_so_many_bytes_and_no_more_than_the_frame() {
             play.passes();
         } else {
             drop(raw);
-            play.fails("nothing more was to come");
+            play.fails("expected no more data");
         }
     }
 }
 
 #[test]
-fn silent_client_fails_at_the_limit_and_is_located() {
+fn timeout_reports_the_current_steps() {
     let mut play = Play::start(&grant());
     let _raw = play.open();
     play.call("acquire");
-    let verdict = play.fails("not over after 3 s");
+    let verdict = play.fails("timed out after 3 s");
     let why = verdict["why"].as_str().unwrap();
     assert!(why.contains("client: step 2") && why.contains("a#1 (open): step 2, Expect(Acquire"), "{why}");
 }
 
 #[test]
-fn one_connection_too_many_is_seen() {
+fn extra_connection_is_detected() {
     let mut play = Play::start(&grant());
     let raw = play.connect();
     let address = raw.0.peer_addr().unwrap().to_string();
-    let _more = [Raw::connect(&address), Raw::connect(&address)];
-    play.fails("a#3: one connection too many");
+    let _more = [RawClient::connect(&address), RawClient::connect(&address)];
+    play.fails("a#3: max_connections exceeded");
 }
 
 #[test]
-fn connection_that_stays_open_is_seen() {
+fn leaked_connection_is_detected() {
     let mut play = Play::start(&scenario(&json!([{ "open": {} }]), &json!([])));
     let _raw = play.open();
     let close = play.call("close");
     play.reply(&close, json!({ "kind": "done" }));
-    play.fails("a#1 (open): its script is over");
+    play.fails("a#1 (open): script completed");
 }
 
 #[test]
-fn secrets_in_outcomes_are_seen() {
+fn secret_in_an_outcome_is_detected() {
     let mut secret = grant();
     secret["client"][0]["do"]["call"]["broker"]["secret"] = "a secret of this test".into();
     let mut play = Play::start(&secret);
     let _raw = play.connect();
     let call = play.call("acquire");
     play.reply(&call, json!({ "kind": "auth", "message": "refused: a secret of this test" }));
-    play.fails("the client's secret shows up");
+    play.fails("contains the client's secret");
 }
 
 #[test]
-fn what_a_language_cannot_say_is_not_applicable() {
+fn inexpressible_call_is_not_applicable() {
     let step = json!([{
         "do": { "call": { "acquire": { "wait": "nan" } }, "is": "invalid_input", "may_be_inexpressible": true }
     }]);
@@ -406,7 +404,7 @@ fn what_a_language_cannot_say_is_not_applicable() {
 }
 
 #[test]
-fn answers_are_cut_as_the_script_says() {
+fn responses_are_split_and_truncated() {
     let script = json!([
         { "send_pieces": { "frames": [{ "text": "abcdef" }, { "hex": "0a 0d" }, { "error": "bad_op" }], "bytes": 3, "only_first": 11 } },
         { "close": "fin" }
@@ -419,7 +417,7 @@ fn answers_are_cut_as_the_script_says() {
 }
 
 #[test]
-fn port_that_never_listens_refuses() {
+fn node_that_never_listens_refuses_connections() {
     let mut refused = scenario(&json!([]), &json!([]));
     refused["nodes"]["a"] = json!({ "listen": "never" });
     let mut play = Play::start(&refused);
@@ -433,39 +431,39 @@ fn port_that_never_listens_refuses() {
 }
 
 #[test]
-fn mistakes_in_a_table_are_told_with_their_place() {
-    let right = grant();
-    assert_eq!(list(table(&right).path()).unwrap(), "s\n");
+fn scenario_errors_name_their_file() {
+    let valid = grant();
+    assert_eq!(list(table(&valid).path()).unwrap(), "s\n");
     for (pointer, value, why) in [
         ("/name", json!("Not Snake"), "snake_case"),
         ("/protects", json!("no sentence"), "full stop"),
         ("/surprise", json!(1), "unknown field `surprise`"),
         ("/nodes/a/connections/0/1/expect/acquire", json!({ "keys": "k" }), "unknown field `keys`"),
         ("/nodes/a/connections/0/2/send/0/granted", json!({ "token": -1 }), "not an unsigned 64-bit number"),
-        ("/nodes/a/connections/0/2/send/0/granted", json!({ "owner": "q" }), "brings the owner \"q\""),
-        ("/nodes/a/connections/0/0", json!({ "await": "never" }), "nobody gives the signal \"never\""),
+        ("/nodes/a/connections/0/2/send/0/granted", json!({ "owner": "q" }), "binds the owner \"q\""),
+        ("/nodes/a/connections/0/0", json!({ "await": "never" }), "no step raises the signal \"never\""),
         ("/client/1/do/is", json!("seats"), "unknown variant `seats`"),
         ("/client/1/do/is", json!({ "kind": "ticket", "numbers": "7" }), "unknown field `numbers`"),
-        ("/client/2/do/call/release", json!("other"), "names \"other\""),
-        ("/client/2/do/call", json!({ "acquire": {} }), "two calls are called \"acquire\""),
+        ("/client/2/do/call/release", json!("other"), "refers to \"other\""),
+        ("/client/2/do/call", json!({ "acquire": {} }), "two calls are named \"acquire\""),
         ("/client/2/do/call", json!({ "acquire": { "broker": "b" } }), "uses \"b\""),
         ("/client/0/do/call/broker/addresses/0", json!("{addr:b}"), "no node \"b\""),
-        ("/client/0/do/call/broker/addresses/0", json!("{k}"), "nothing gives {k} a value"),
+        ("/client/0/do/call/broker/addresses/0", json!("{k}"), "undefined placeholder {k}"),
         (
             "/client/2/do",
             json!({ "call": { "release": "acquire" } }),
-            "nothing is expected of the call \"release\"",
+            "the call \"release\" has no expected outcome",
         ),
     ] {
-        let mut wrong = right.clone();
-        match wrong.pointer_mut(pointer) {
-            Some(place) => *place = value,
-            None => wrong[&pointer[1..]] = value,
+        let mut invalid = valid.clone();
+        match invalid.pointer_mut(pointer) {
+            Some(field) => *field = value,
+            None => invalid[&pointer[1..]] = value,
         }
-        let told = list(table(&wrong).path()).unwrap_err();
+        let message = list(table(&invalid).path()).unwrap_err();
         assert!(
-            told.contains(why) && told.contains("table.json"),
-            "{pointer}: {told:?} does not say {why:?}"
+            message.contains(why) && message.contains("table.json"),
+            "{pointer}: {message:?} does not contain {why:?}"
         );
     }
 }

@@ -1,5 +1,4 @@
-//! What the runners of Rust share: the loop over the cases, and the lines of
-//! the scripted server.
+//! Code shared by the Rust runners: the loop over all cases, and the runner protocol.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -16,34 +15,34 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 const SERVER: &str = env!("CARGO_BIN_EXE_ticketing-scripted-server");
-const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
+const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
-/// Cases that run at the same time. Most of their time is spent waiting.
-const AT_ONCE: usize = 32;
+/// How many cases run concurrently. They spend most of their time waiting.
+const CONCURRENCY: usize = 32;
 
-/// Each case has a limit of its own; a client that spins can stop even that.
-const AT_MOST: Duration = Duration::from_secs(300);
+/// A watchdog for the whole run. Each case has its own timeout, but a client that spins can block the runner.
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What the calls of one case leave behind in one language.
+/// The state of one case: its clients, tickets and errors.
 pub(crate) trait Session: Default {
-    /// The language's name in the table of results.
+    /// The column name in the report.
     const LANGUAGE: &'static str;
 
-    /// Starts a call; its reply comes when it is over.
+    /// Starts a call, and sends its outcome to `reply` when it completes.
     fn call(&mut self, call: &Value, reply: Reply);
 }
 
-/// Plays the whole table.
-pub(crate) async fn play_the_table<S: Session + Send + 'static>() {
+/// Runs every case.
+pub(crate) async fn run_all_cases<S: Session + Send + 'static>() {
     std::thread::spawn(|| {
-        std::thread::sleep(AT_MOST);
-        eprintln!("the table is not through after {} s: something blocks the runtime", AT_MOST.as_secs());
+        std::thread::sleep(RUN_TIMEOUT);
+        eprintln!("the run timed out after {} s: the runtime is probably blocked", RUN_TIMEOUT.as_secs());
         std::process::exit(1);
     });
     let only = std::env::var("CONFORMANCE_ONLY").unwrap_or_default();
-    let list = std::process::Command::new(SERVER).args(["list", TABLE]).output().unwrap();
+    let list = std::process::Command::new(SERVER).args(["list", SCENARIOS]).output().unwrap();
     assert!(list.status.success(), "{}", String::from_utf8_lossy(&list.stderr));
-    let slots = Arc::new(Semaphore::new(AT_ONCE));
+    let slots = Arc::new(Semaphore::new(CONCURRENCY));
     let mut plays = JoinSet::new();
     for case in String::from_utf8(list.stdout).unwrap().lines().filter(|case| case.contains(&only)) {
         let (case, slots) = (case.to_owned(), Arc::clone(&slots));
@@ -53,10 +52,10 @@ pub(crate) async fn play_the_table<S: Session + Send + 'static>() {
             (case, verdict)
         });
     }
-    // Beside those of the other languages.
-    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("conformance");
-    std::fs::create_dir_all(&folder).unwrap();
-    let path = folder.join(format!("{}.jsonl", S::LANGUAGE));
+    // The runners of all languages write their results to this directory.
+    let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("conformance");
+    std::fs::create_dir_all(&directory).unwrap();
+    let path = directory.join(format!("{}.jsonl", S::LANGUAGE));
     let mut results = std::fs::File::create(&path).unwrap();
     let mut failed = Vec::new();
     for (case, verdict) in plays.join_all().await {
@@ -70,16 +69,16 @@ pub(crate) async fn play_the_table<S: Session + Send + 'static>() {
             failed.push(case);
         }
     }
-    // Straight to standard output: the table is worth seeing when all is well, too.
+    // Bypass the test harness's output capture, so that the report also appears on success.
     let report = std::process::Command::new(SERVER).arg("report").arg(&path).output().unwrap();
     std::io::stdout().write_all(&report.stdout).unwrap();
     assert!(failed.is_empty(), "{} cases failed: {failed:#?}", failed.len());
 }
 
-/// Plays one case and gives its verdict.
+/// Runs one case and returns its verdict.
 async fn play<S: Session>(case: &str) -> Value {
     let mut server = Command::new(SERVER)
-        .args(["play", TABLE, case])
+        .args(["play", SCENARIOS, case])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
@@ -96,21 +95,21 @@ async fn play<S: Session>(case: &str) -> Value {
         let (id, to) = (line["id"].as_u64().unwrap(), replies.clone());
         session.call(&line, Reply { id, start: Instant::now(), to });
     }
-    json!({ "end": "failed", "why": "the scripted server ended without a verdict" })
+    json!({ "end": "failed", "why": "the scripted server exited without a verdict" })
 }
 
 fn replies_to(mut input: ChildStdin) -> mpsc::UnboundedSender<Value> {
     let (replies, mut queue) = mpsc::unbounded_channel::<Value>();
     tokio::spawn(async move {
         while let Some(reply) = queue.recv().await {
-            // After its verdict the server reads no more.
+            // The server stops reading after its verdict.
             let _ = input.write_all(format!("{reply}\n").as_bytes()).await;
         }
     });
     replies
 }
 
-/// The number of the call that this one is about.
+/// The ID of the earlier call that this call refers to.
 pub(crate) fn of(call: &Value) -> u64 {
     call["of"].as_u64().unwrap()
 }
@@ -119,8 +118,8 @@ pub(crate) fn text<'a>(call: &'a Value, name: &str) -> &'a str {
     call[name].as_str().unwrap()
 }
 
-/// What an acquire asks for; `None`: the types of Rust cannot hold it.
-pub(crate) fn wishes(call: &Value) -> Option<AcquireOptions> {
+/// The options of an acquire, or `None` if Rust's types cannot represent them.
+pub(crate) fn acquire_options(call: &Value) -> Option<AcquireOptions> {
     let min_remaining = match call.get("min_remaining") {
         Some(_) => Some(seconds(call, "min_remaining")?),
         None => None,
@@ -129,24 +128,24 @@ pub(crate) fn wishes(call: &Value) -> Option<AcquireOptions> {
     Some(AcquireOptions { wait, lease, min_remaining })
 }
 
-/// The keys of an acquire of several locks.
+/// The keys of a multi-lock acquire.
 pub(crate) fn keys(call: &Value) -> Vec<String> {
     call["keys"].as_array().unwrap().iter().map(|key| key.as_str().unwrap().to_owned()).collect()
 }
 
-/// `None`: a Rust string cannot hold it.
+/// The key of a call, or `None` if it is not valid UTF-8.
 pub(crate) fn key(call: &Value) -> Option<String> {
     call["key"].as_str().map(str::to_owned)
 }
 
-/// `None`: a `Duration` cannot hold it. What is not said is zero; what is too
-/// long to count is the longest one there is, which is how Rust says "for ever".
+/// A duration field, or `None` if a `Duration` cannot represent it. A missing field is zero, and a
+/// huge value becomes `Duration::MAX`, which is Rust's idiom for "forever".
 pub(crate) fn seconds(call: &Value, name: &str) -> Option<Duration> {
     let seconds: f64 = call.get(name).map_or(0.0, |value| value.as_str().unwrap().parse().unwrap());
     if seconds > 1e18 { Some(Duration::MAX) } else { Duration::try_from_secs_f64(seconds).ok() }
 }
 
-/// The TLS of a `broker` call.
+/// The TLS options of a `broker` call.
 pub(crate) fn tls(call: &Value) -> Option<TlsOptions> {
     let tls = call.get("tls")?;
     let text = |name: &str| tls[name].as_str().map(str::to_owned);
@@ -160,7 +159,7 @@ pub(crate) fn tls(call: &Value) -> Option<TlsOptions> {
     Some(options)
 }
 
-/// A builder, async or blocking, with everything that a `broker` call says.
+/// An async or blocking builder with all options of a `broker` call.
 macro_rules! builder {
     ($broker:ty, $call:expr) => {{
         let call = $call;
@@ -189,7 +188,7 @@ macro_rules! builder {
 }
 pub(crate) use builder;
 
-/// Where the outcome of one call goes.
+/// Sends the outcome of one call to the scripted server.
 pub(crate) struct Reply {
     pub(crate) id: u64,
     start: Instant,
@@ -199,13 +198,13 @@ pub(crate) struct Reply {
 impl Reply {
     pub(crate) fn send(&self, kind: &str, fields: Value) {
         let elapsed_ms = self.start.elapsed().as_secs_f64() * 1000.0;
-        let Value::Object(mut line) = fields else { panic!("fields are an object") };
+        let Value::Object(mut line) = fields else { panic!("fields must be an object") };
         line.extend(Map::from_iter([
             ("id".into(), self.id.into()),
             ("kind".into(), kind.into()),
             ("elapsed_ms".into(), elapsed_ms.into()),
         ]));
-        // The case may have its verdict already.
+        // The case may already have finished.
         let _ = self.to.send(Value::Object(line));
     }
 
@@ -269,7 +268,7 @@ impl Reply {
         self.send(error.kind().as_str(), fields);
     }
 
-    /// How a lock ended that was kept.
+    /// Reports whether an auto-renewed lock was lost or released.
     pub(crate) fn end(&self, is_lost: bool) {
         self.send(if is_lost { "lost" } else { "given_back" }, json!({}));
     }

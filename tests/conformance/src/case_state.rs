@@ -1,5 +1,5 @@
-//! What the parts of one running scenario share: signals, owners, the first
-//! failure, and a record of what went over the wires.
+//! State shared by the tasks of one running case: signals, owners, the first failure, and a trace
+//! of all traffic.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 use crate::frames::Owners;
 use crate::scenario::{Owner, Since};
 
-/// Lines of the record that are kept, the last ones.
-const RECORD_LINES: usize = 400;
+/// The trace retains only this many of the most recent lines.
+const MAX_TRACE_LINES: usize = 400;
 
-/// One connection: its node, and its number there in the order of accepts, from 1.
+/// Identifies a connection by its node and its position in accept order, starting at 1.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ConnectionId {
     pub(crate) node: String,
@@ -28,7 +28,7 @@ impl fmt::Display for ConnectionId {
 }
 
 #[derive(Debug)]
-pub(crate) struct Stage {
+pub(crate) struct CaseState {
     start: Instant,
     state: Mutex<State>,
     changed: Notify,
@@ -40,23 +40,23 @@ struct State {
     owners: Owners,
     failure: Option<String>,
     connections: BTreeMap<ConnectionId, Progress>,
-    /// The step that the client's part is at.
+    /// The current client step.
     client_step: String,
     record: VecDeque<String>,
 }
 
-/// How far a connection is.
+/// The progress of one connection.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Bytes of the client, after TLS.
+    /// Bytes received from the client, after TLS decryption.
     received: usize,
-    /// The step that it is at; `None`: its script is over.
+    /// The current step, or `None` once the script has completed.
     step: Option<String>,
-    /// The client has ended it, or the script has.
+    /// Whether the client or the script has closed the connection.
     ended: bool,
 }
 
-impl Stage {
+impl CaseState {
     pub(crate) fn new() -> Self {
         Self { start: Instant::now(), state: Mutex::default(), changed: Notify::new() }
     }
@@ -65,10 +65,10 @@ impl Stage {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `ready` gives something.
+    /// Waits until `ready` returns a value.
     async fn when<T>(&self, ready: impl Fn(&State) -> Option<T>) -> T {
         loop {
-            // Made before the look, so that no change falls between the two.
+            // Register before checking, so that no change in between is missed.
             let changed = self.changed.notified();
             if let Some(value) = ready(&self.state()) {
                 return value;
@@ -82,7 +82,7 @@ impl Stage {
         self.changed.notify_waiters();
     }
 
-    /// Gives a signal, for ever; only the first time counts.
+    /// Raises a signal permanently. Only the time of the first call is recorded.
     pub(crate) fn signal(&self, name: &str) {
         self.change(|state| {
             state.signals.entry(name.to_owned()).or_insert_with(Instant::now);
@@ -94,11 +94,12 @@ impl Stage {
         self.when(|state| state.signals.contains_key(name).then_some(())).await;
     }
 
-    /// Checks how long ago a signal was given.
+    /// Checks the time since a signal was raised.
     pub(crate) fn since(&self, since: &Since) -> Result<(), String> {
-        let given = self.state().signals.get(&since.signal).copied();
-        let given = given.ok_or_else(|| format!("the signal {:?} was not given yet", since.signal))?;
-        let ms = given.elapsed().as_secs_f64() * 1000.0;
+        let raised = self.state().signals.get(&since.signal).copied();
+        let raised =
+            raised.ok_or_else(|| format!("the signal {:?} has not been raised yet", since.signal))?;
+        let ms = raised.elapsed().as_secs_f64() * 1000.0;
         if since.ms.contains_ms(ms) {
             return Ok(());
         }
@@ -111,12 +112,12 @@ impl Stage {
         outcome
     }
 
-    /// Waits until the owner's acquire has come; gives its number.
+    /// Waits until the owner's acquire has arrived, and returns the owner ID.
     pub(crate) async fn bound(&self, owner: &Owner) -> u64 {
         self.when(|state| state.owners.get(owner)).await
     }
 
-    /// The scenario has failed; the first reason stays.
+    /// Fails the case. Only the first reason is retained.
     pub(crate) fn fail(&self, why: String) {
         self.record(format_args!("FAILED {why}"));
         self.change(|state| {
@@ -136,7 +137,7 @@ impl Stage {
         self.state().client_step = step;
     }
 
-    /// A connection is at this step of its script now; `None`: the script is over.
+    /// Records the current step of a connection. `None` means that its script has completed.
     pub(crate) fn at_step(&self, id: &ConnectionId, step: Option<String>) {
         self.change(|state| state.connections.entry(id.clone()).or_default().step = step);
     }
@@ -148,14 +149,14 @@ impl Stage {
 
     pub(crate) fn received(&self, id: &ConnectionId, bytes: &[u8]) {
         self.state().connections.entry(id.clone()).or_default().received += bytes.len();
-        self.record(format_args!("{id} <- {}", crate::frames::shown(bytes)));
+        self.record(format_args!("{id} <- {}", crate::frames::escaped(bytes)));
     }
 
-    /// Waits until the scripts of all these connections have been played.
-    pub(crate) async fn played(&self, scripts: &[ConnectionId]) {
+    /// Waits until the scripts of all these connections have completed.
+    pub(crate) async fn scripts_completed(&self, scripts: &[ConnectionId]) {
         self.when(|state| {
-            let over = |id| state.connections.get(id).is_some_and(|progress| progress.step.is_none());
-            scripts.iter().all(over).then_some(())
+            let completed = |id| state.connections.get(id).is_some_and(|progress| progress.step.is_none());
+            scripts.iter().all(completed).then_some(())
         })
         .await;
     }
@@ -165,13 +166,13 @@ impl Stage {
         self.when(|state| state.connections.values().all(|progress| progress.ended).then_some(())).await;
     }
 
-    /// Where everybody stands, for the report of a scenario that did not end.
+    /// Describes the current step of the client and of each connection, for failure messages.
     pub(crate) fn positions(&self) -> String {
         let state = self.state();
         let mut text = format!("; client: {}", state.client_step);
         for (id, progress) in &state.connections {
-            let step = progress.step.as_deref().unwrap_or("its script is over");
-            let open = if progress.ended { "ended" } else { "open" };
+            let step = progress.step.as_deref().unwrap_or("script completed");
+            let open = if progress.ended { "closed" } else { "open" };
             text += &format!("; {id} ({open}): {step}");
         }
         text
@@ -184,7 +185,7 @@ impl Stage {
 
     pub(crate) fn record(&self, line: fmt::Arguments<'_>) {
         let mut state = self.state();
-        if state.record.len() == RECORD_LINES {
+        if state.record.len() == MAX_TRACE_LINES {
             state.record.pop_front();
         }
         let line = format!("{:9.3} ms  {line}", self.start.elapsed().as_secs_f64() * 1000.0);

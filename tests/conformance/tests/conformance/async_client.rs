@@ -1,27 +1,22 @@
-//! The whole table, run by the Rust client.
-//!
-//! `CONFORMANCE_ONLY=text` plays only the cases with that text in their name.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod runner;
+//! The runner for the async Rust client.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use runner::{Reply, builder, key, keys, of, play_the_table, seconds, text, wishes};
 use serde_json::{Value, json};
 use ticketing::{Kept, Placement, Ticket, TicketBroker, TicketError, Tickets, Verdict};
 use tokio::sync::oneshot;
 
+use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rust_client_keeps_every_promise_of_the_table() {
-    play_the_table::<Session>().await;
+async fn every_case_passes() {
+    run_all_cases::<Session>().await;
 }
 
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 
-/// What an acquire has brought.
+/// The result of a successful acquire.
 enum Held {
     One(Ticket),
     All(Tickets),
@@ -50,11 +45,11 @@ impl runner::Session for Session {
             "acquire" | "try_acquire" => self.acquire(call, reply),
             "acquire_all" => {
                 let broker = self.broker(call);
-                let Some(options) = wishes(call) else { return reply.inexpressible() };
+                let Some(options) = acquire_options(call) else { return reply.inexpressible() };
                 self.await_held(broker.acquire_all_with(keys(call), options), Held::All, reply);
             }
             "cancel" => {
-                // The acquire may be over: then there is nothing to cancel.
+                // If the acquire has already completed, there is nothing to cancel.
                 let _ = self.cancels.remove(&of(call)).map(|cancel| cancel.send(()));
                 reply.done();
             }
@@ -136,7 +131,7 @@ impl runner::Session for Session {
                     reply.done();
                 });
             }
-            other => panic!("an unknown call: {other}"),
+            other => panic!("unknown call: {other}"),
         }
     }
 }
@@ -144,7 +139,9 @@ impl runner::Session for Session {
 impl Session {
     fn acquire(&mut self, call: &Value, reply: Reply) {
         let broker = self.broker(call);
-        let (Some(key), Some(options)) = (key(call), wishes(call)) else { return reply.inexpressible() };
+        let (Some(key), Some(options)) = (key(call), acquire_options(call)) else {
+            return reply.inexpressible();
+        };
         let acquire = match text(call, "call") {
             "try_acquire" => broker.try_acquire(&key, options.lease),
             _ => broker.acquire_with(&key, options),
@@ -153,7 +150,7 @@ impl Session {
         self.await_held(acquire, Held::One, reply);
     }
 
-    /// Awaits an acquire, until it is cancelled, and keeps what it brings.
+    /// Awaits an acquire unless it is cancelled, and stores its result.
     fn await_held<T: Send + 'static>(
         &mut self,
         acquire: impl Future<Output = Result<T, TicketError>> + Send + 'static,
@@ -197,7 +194,7 @@ fn keep(held: Held, tickets: &Mutex<HashMap<u64, Held>>, reply: &Reply) {
     }
 }
 
-/// Tells how a renewal or a release of what is held ends.
+/// Reports the outcome of a renewal or a release.
 fn report(
     kind: &'static str,
     done: impl Future<Output = Result<(), TicketError>> + Send + 'static,

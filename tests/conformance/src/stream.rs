@@ -1,4 +1,4 @@
-//! One accepted connection, with TLS or without, and every way to end it.
+//! An accepted connection, with or without TLS, and the ways to close it.
 
 use std::io;
 use std::net::Shutdown;
@@ -11,13 +11,13 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 #[derive(Debug)]
-pub(crate) enum Wire {
+pub(crate) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Wire {
-    /// Every write leaves at once, as a segment of its own.
+impl Stream {
+    /// Disables Nagle's algorithm, so that each write is sent as its own segment.
     pub(crate) async fn accept(stream: TcpStream, tls: Option<&TlsAcceptor>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         match tls {
@@ -33,8 +33,8 @@ impl Wire {
         }
     }
 
-    /// Appends what came to `buffer`; 0 is the end. A reset and a TLS stream
-    /// that was cut short are ends like any other.
+    /// Appends received bytes to `buffer` and returns their count. A reset or a truncated TLS
+    /// stream returns 0, like EOF.
     pub(crate) async fn read(&mut self, buffer: &mut Vec<u8>) -> usize {
         let read = match self {
             Self::Plain(stream) => stream.read_buf(buffer).await,
@@ -53,13 +53,13 @@ impl Wire {
         }
     }
 
-    /// Ends the stream of this side; with TLS without `close_notify`.
+    /// Sends a FIN, without a TLS `close_notify`.
     pub(crate) fn end(&self) -> io::Result<()> {
         SockRef::from(self.socket()).shutdown(Shutdown::Write)
     }
 
-    /// `close_notify` where there is TLS, then the end.
-    pub(crate) async fn end_politely(&mut self) -> io::Result<()> {
+    /// Sends a TLS `close_notify`, if applicable, and then a FIN.
+    pub(crate) async fn close_notify(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.shutdown().await,
             Self::Tls(stream) => stream.shutdown().await,
@@ -72,7 +72,7 @@ impl Wire {
     }
 }
 
-/// Makes the close that follows a reset.
+/// Makes the following close send an RST.
 pub(crate) fn reset(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_linger(Some(Duration::ZERO))
 }
