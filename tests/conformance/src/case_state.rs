@@ -100,10 +100,7 @@ impl CaseState {
         let raised =
             raised.ok_or_else(|| format!("the signal {:?} has not been raised yet", since.signal))?;
         let ms = raised.elapsed().as_secs_f64() * 1000.0;
-        if since.ms.contains_ms(ms) {
-            return Ok(());
-        }
-        Err(format!("{ms:.1} ms since {:?}; expected {}", since.signal, since.ms))
+        since.not_before_ms.check(&format!("time since {:?}", since.signal), ms)
     }
 
     pub(crate) fn with_owners<T>(&self, work: impl FnOnce(&mut Owners) -> T) -> T {

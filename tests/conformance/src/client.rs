@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::case_state::CaseState;
 use crate::runner::{ConnectionReply, Pending, Reply, Runner};
 use crate::scenario::{
-    BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, Range, Trust, Until,
+    BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, NotBefore, Trust, Until,
 };
 
 /// Interval at which an `until` step polls the client's connections.
@@ -62,7 +62,9 @@ impl<'a> Client<'a> {
             match step {
                 ClientStep::Do(step) => self.start_call(step).await.context(label)?,
                 ClientStep::Outcome(outcome) => {
-                    self.expect_outcome(&outcome.of, &outcome.is, outcome.within_ms).await.context(label)?;
+                    self.expect_outcome(&outcome.of, &outcome.is, outcome.not_before_ms)
+                        .await
+                        .context(label)?;
                 }
                 ClientStep::Until(until) => self.until(&until).await.context(label)?,
                 ClientStep::Signal(name) => self.case_state.signal(&name),
@@ -96,7 +98,7 @@ impl<'a> Client<'a> {
         self.case_state.client_at(label.clone());
         let pending = self.runner.call(kind, fields(call), self.case_state)?;
         let reply = pending.reply.await.context("the runner dropped the call")?;
-        self.check(&label, &Expected(vec![Detail::of(Kind::Done)]), None, &reply).await
+        self.check(&label, &Expected(vec![Detail::of(Kind::Done)]), NotBefore::default(), &reply).await
     }
 
     async fn start_call(&mut self, step: Do) -> anyhow::Result<()> {
@@ -117,7 +119,7 @@ impl<'a> Client<'a> {
             (None, true) => &done,
             (None, false) => return Ok(()),
         };
-        let kind = self.expect_outcome(&name, expected, step.within_ms).await?;
+        let kind = self.expect_outcome(&name, expected, step.not_before_ms).await?;
         if let (Call::Broker(_), Kind::Done) = (&step.call, kind) {
             self.brokers.push(name);
         } else if let Call::Close { broker } = &step.call {
@@ -133,14 +135,14 @@ impl<'a> Client<'a> {
         &mut self,
         name: &str,
         expected: &Expected,
-        within: Option<Range>,
+        not_before: NotBefore,
     ) -> anyhow::Result<Kind> {
         let started = self.started.remove(name).with_context(|| format!("{name:?} is not a pending call"))?;
         let reply = started.pending.reply.await.context("the runner dropped the call")?;
         if started.may_be_inexpressible && reply.kind == Kind::Inexpressible {
             return Err(Inexpressible(name.to_owned()).into());
         }
-        self.check(name, expected, within, &reply).await?;
+        self.check(name, expected, not_before, &reply).await?;
         if matches!(reply.kind, Kind::Ticket | Kind::Tickets) {
             self.tickets.push(name.to_owned());
         }
@@ -235,7 +237,7 @@ impl<'a> Client<'a> {
         &self,
         name: &str,
         Expected(expected): &Expected,
-        within: Option<Range>,
+        not_before: NotBefore,
         reply: &Reply,
     ) -> anyhow::Result<()> {
         let mut mismatches = match expected.iter().find(|detail| detail.kind == reply.kind) {
@@ -253,9 +255,7 @@ impl<'a> Client<'a> {
                 vec![format!("kind: expected {}, got {:?} {message:?}", kinds.join(" or "), reply.kind)]
             }
         };
-        if let Some(within) = within.filter(|within| !within.contains_ms(reply.elapsed_ms)) {
-            mismatches.push(format!("duration: expected {within}, got {:.1} ms", reply.elapsed_ms));
-        }
+        mismatches.extend(not_before.check("duration", reply.elapsed_ms).err());
         ensure!(mismatches.is_empty(), "the outcome of {name:?}: {}", mismatches.join("; "));
         Ok(())
     }

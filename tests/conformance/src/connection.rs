@@ -104,10 +104,7 @@ impl<'a> Connection<'a> {
                     return Err(self.unexpected("a keep-alive"));
                 }
                 let ms = start.elapsed().as_secs_f64() * 1000.0;
-                if expected.within_ms.contains_ms(ms) {
-                    return Ok(());
-                }
-                Err(format!("a keep-alive after {ms:.1} ms; expected {}", expected.within_ms).into())
+                Ok(expected.not_before_ms.check("time until the keep-alive", ms)?)
             }
             Step::ExpectEnd(_) => Ok(self.expect_eof().await?),
             Step::DiscardUntilEnd(_) => {

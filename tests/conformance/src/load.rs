@@ -55,6 +55,9 @@ fn read(directory: &Path, only: Option<&str>) -> Result<Vec<Case>> {
     for path in files {
         let text =
             std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        if only.is_some_and(|(scenario, _)| !text.contains(&format!("\"{scenario}\""))) {
+            continue;
+        }
         let file: File = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
         ensure!(!file.about.is_empty(), "{}: `about` is empty", path.display());
         for mut scenario in file.scenarios {
@@ -79,6 +82,16 @@ fn read(directory: &Path, only: Option<&str>) -> Result<Vec<Case>> {
 }
 
 impl Case {
+    /// The name of the scenario, without the parameters.
+    pub(crate) fn scenario_name(&self) -> &str {
+        self.name.split_once('[').map_or(&self.name, |(scenario, _)| scenario)
+    }
+
+    /// A rough estimate of the duration: the sum of all pauses and lower time bounds.
+    pub(crate) fn estimated_ms(&self) -> u64 {
+        sum_of_waits(&self.raw)
+    }
+
     /// Returns the scenario with each `{addr:NODE}` and `{port:NODE}` resolved.
     pub(crate) fn scenario(&self, address: impl Fn(&str) -> Option<SocketAddr>) -> Result<Scenario> {
         let mut value = self.raw.clone();
@@ -101,6 +114,18 @@ impl Case {
         check_signals(&scenario)?;
         check_owners(&scenario)?;
         check_calls(&scenario)
+    }
+}
+
+fn sum_of_waits(value: &Value) -> u64 {
+    let field = |(name, value): (&String, &Value)| match name.as_str() {
+        "pause_ms" | "expect_silence_ms" | "not_before_ms" => value.as_u64().unwrap_or(0),
+        _ => sum_of_waits(value),
+    };
+    match value {
+        Value::Array(list) => list.iter().map(sum_of_waits).sum(),
+        Value::Object(object) => object.iter().map(field).sum(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     }
 }
 

@@ -19,6 +19,7 @@ mod runner;
 mod scenario;
 mod stream;
 
+use std::cmp::Reverse;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -40,8 +41,11 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Validate the scenario files and print the name of each case.
+    /// Validate the scenario files and print the name of each case, slowest first.
     List {
+        /// Print only the first case of each scenario, and omit those that wait for 2 s or more.
+        #[arg(long)]
+        quick: bool,
         /// Directory that contains the scenario files.
         table: PathBuf,
     },
@@ -76,9 +80,16 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<ExitCode> {
     match command {
-        Command::List { table } => {
+        Command::List { quick, table } => {
+            let mut cases = load::all(&table)?;
+            if quick {
+                cases.dedup_by(|case, first| case.scenario_name() == first.scenario_name());
+                cases.retain(|case| case.estimated_ms() < 2000);
+            }
+            // Runners start cases in this order, so the slow ones overlap with all the others.
+            cases.sort_by_cached_key(|case| Reverse(case.estimated_ms()));
             let mut out = io::stdout().lock();
-            for case in load::all(&table)? {
+            for case in cases {
                 writeln!(out, "{}", case.name)?;
             }
             Ok(ExitCode::SUCCESS)

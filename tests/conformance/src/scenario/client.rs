@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Key, Number, Owner, Range, Seconds, Since};
+use super::{Key, NotBefore, Number, Owner, Range, Seconds, Since};
 
 /// One client step.
 #[derive(Debug, Deserialize)]
@@ -29,7 +29,9 @@ pub(crate) struct Do {
     #[serde(rename = "as")]
     pub(crate) name: Option<String>,
     pub(crate) is: Option<Expected>,
-    pub(crate) within_ms: Option<Range>,
+    /// The minimum time from the start of the call to its outcome.
+    #[serde(default)]
+    pub(crate) not_before_ms: NotBefore,
     /// A language whose types cannot express this call may skip the scenario.
     #[serde(default)]
     pub(crate) may_be_inexpressible: bool,
@@ -40,7 +42,9 @@ pub(crate) struct Do {
 pub(crate) struct Outcome {
     pub(crate) of: String,
     pub(crate) is: Expected,
-    pub(crate) within_ms: Option<Range>,
+    /// The minimum time from the start of the call to its outcome.
+    #[serde(default)]
+    pub(crate) not_before_ms: NotBefore,
 }
 
 /// One call of the client's API. Durations are decimal seconds, or `nan`.

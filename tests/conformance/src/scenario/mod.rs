@@ -32,8 +32,9 @@ pub(crate) struct Scenario {
     pub(crate) limit_s: u64,
 }
 
+/// Equal to the default wait, so that a case cannot pass by waiting for that to expire.
 const fn default_limit_s() -> u64 {
-    60
+    30
 }
 
 /// One scripted server and the scripts for its connections.
@@ -113,5 +114,5 @@ pub(crate) enum Ca {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Since {
     pub(crate) signal: String,
-    pub(crate) ms: Range,
+    pub(crate) not_before_ms: NotBefore,
 }

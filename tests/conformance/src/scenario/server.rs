@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{ByteRange, Key, Number, Owner, Range, Since};
+use super::{ByteRange, Key, NotBefore, Number, Owner, Since};
 
 /// One step of a connection script.
 #[derive(Debug, Deserialize)]
@@ -233,5 +233,6 @@ pub(crate) enum CloseMode {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ExpectKeepAlive {
     /// Counted from the start of this step.
-    pub(crate) within_ms: Range,
+    #[serde(default)]
+    pub(crate) not_before_ms: NotBefore,
 }

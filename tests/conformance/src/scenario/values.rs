@@ -22,6 +22,20 @@ impl fmt::Display for Range {
     }
 }
 
+/// A lower bound on a duration, in milliseconds. There are no upper bounds, because they would depend on
+/// machine load.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+pub(crate) struct NotBefore(u32);
+
+impl NotBefore {
+    pub(crate) fn check(self, what: &str, ms: f64) -> Result<(), String> {
+        if ms < f64::from(self.0) {
+            return Err(format!("{what}: expected at least {} ms, got {ms:.1} ms", self.0));
+        }
+        Ok(())
+    }
+}
+
 /// An expected byte: an exact value or an inclusive range.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(untagged)]

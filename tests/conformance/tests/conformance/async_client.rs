@@ -10,8 +10,14 @@ use tokio::sync::oneshot;
 use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
 async fn every_case_passes() {
     run_all_cases::<Session>().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quick_cases_pass() {
+    runner::run_quick_cases::<Session>().await;
 }
 
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;

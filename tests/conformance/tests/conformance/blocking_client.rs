@@ -11,6 +11,7 @@ use ticketing::blocking::{Kept, Ticket, TicketBroker, Tickets, Verdict};
 use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
 async fn every_case_passes() {
     run_all_cases::<Session>().await;
 }

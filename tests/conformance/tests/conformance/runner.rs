@@ -32,46 +32,60 @@ pub(crate) trait Session: Default {
     fn call(&mut self, call: &Value, reply: Reply);
 }
 
-/// Runs every case.
+/// Runs every case, and writes the results next to those of the other languages.
 pub(crate) async fn run_all_cases<S: Session + Send + 'static>() {
+    let verdicts = run_cases::<S>(&[]).await;
+    let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("conformance");
+    std::fs::create_dir_all(&directory).unwrap();
+    let path = directory.join(format!("{}.jsonl", S::LANGUAGE));
+    let mut results = std::fs::File::create(&path).unwrap();
+    for (case, verdict) in &verdicts {
+        writeln!(results, "{}", json!({ "case": case, "end": verdict["end"], "why": verdict["why"] }))
+            .unwrap();
+    }
+    // Bypass the test harness's output capture, so that the report also appears on success.
+    let report = std::process::Command::new(SERVER).arg("report").arg(&path).output().unwrap();
+    std::io::stdout().write_all(&report.stdout).unwrap();
+    assert_none_failed(&verdicts);
+}
+
+/// Runs one case of each scenario that has no long waits.
+pub(crate) async fn run_quick_cases<S: Session + Send + 'static>() {
+    assert_none_failed(&run_cases::<S>(&["--quick"]).await);
+}
+
+/// Runs the cases that `list` prints with these options, and returns their names and verdicts.
+async fn run_cases<S: Session + Send + 'static>(options: &[&str]) -> Vec<(String, Value)> {
     std::thread::spawn(|| {
         std::thread::sleep(RUN_TIMEOUT);
         eprintln!("the run timed out after {} s: the runtime is probably blocked", RUN_TIMEOUT.as_secs());
         std::process::exit(1);
     });
     let only = std::env::var("CONFORMANCE_ONLY").unwrap_or_default();
-    let list = std::process::Command::new(SERVER).args(["list", SCENARIOS]).output().unwrap();
+    let list = std::process::Command::new(SERVER).args(["list", SCENARIOS]).args(options).output().unwrap();
     assert!(list.status.success(), "{}", String::from_utf8_lossy(&list.stderr));
     let slots = Arc::new(Semaphore::new(CONCURRENCY));
-    let mut plays = JoinSet::new();
+    let mut running = JoinSet::new();
     for case in String::from_utf8(list.stdout).unwrap().lines().filter(|case| case.contains(&only)) {
-        let (case, slots) = (case.to_owned(), Arc::clone(&slots));
-        plays.spawn(async move {
-            let _slot = slots.acquire().await.unwrap();
+        let (case, slot) = (case.to_owned(), Arc::clone(&slots).acquire_owned().await.unwrap());
+        running.spawn(async move {
             let verdict = play::<S>(&case).await;
+            drop(slot);
             (case, verdict)
         });
     }
-    // The runners of all languages write their results to this directory.
-    let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("conformance");
-    std::fs::create_dir_all(&directory).unwrap();
-    let path = directory.join(format!("{}.jsonl", S::LANGUAGE));
-    let mut results = std::fs::File::create(&path).unwrap();
+    running.join_all().await
+}
+
+fn assert_none_failed(verdicts: &[(String, Value)]) {
     let mut failed = Vec::new();
-    for (case, verdict) in plays.join_all().await {
-        let line = json!({ "case": case, "end": verdict["end"], "why": verdict["why"] });
-        writeln!(results, "{line}").unwrap();
-        if verdict["end"] == "failed" {
-            println!("\n{case}: {}", verdict["why"].as_str().unwrap());
-            for line in verdict["record"].as_array().into_iter().flatten() {
-                println!("  {}", line.as_str().unwrap());
-            }
-            failed.push(case);
+    for (case, verdict) in verdicts.iter().filter(|(_, verdict)| verdict["end"] == "failed") {
+        println!("\n{case}: {}", verdict["why"].as_str().unwrap());
+        for line in verdict["record"].as_array().into_iter().flatten() {
+            println!("  {}", line.as_str().unwrap());
         }
+        failed.push(case);
     }
-    // Bypass the test harness's output capture, so that the report also appears on success.
-    let report = std::process::Command::new(SERVER).arg("report").arg(&path).output().unwrap();
-    std::io::stdout().write_all(&report.stdout).unwrap();
     assert!(failed.is_empty(), "{} cases failed: {failed:#?}", failed.len());
 }
 

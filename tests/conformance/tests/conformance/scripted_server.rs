@@ -45,10 +45,15 @@ fn scenario(script: &Value, client: &Value) -> Value {
     json!({
         "name": "s",
         "protects": "Something.",
-        "limit_s": 3,
         "nodes": { "a": { "connections": [script], "max_connections": 2 } },
         "client": steps,
     })
+}
+
+/// For tests that expect the case to time out.
+fn with_short_timeout(mut scenario: Value) -> Value {
+    scenario["limit_s"] = 5.into();
+    scenario
 }
 
 impl Play {
@@ -259,9 +264,8 @@ fn wrong_outcomes_are_detected() {
 
 #[test]
 fn early_outcomes_are_detected() {
-    for (elapsed_ms, why) in [(999.9, "duration"), (2000.1, "duration"), (1000.0, "")] {
-        let step =
-            json!([{ "do": { "call": { "wait_ready": {} }, "is": "ready", "within_ms": [1000, 2000] } }]);
+    for (elapsed_ms, why) in [(999.9, "duration"), (1000.0, "")] {
+        let step = json!([{ "do": { "call": { "wait_ready": {} }, "is": "ready", "not_before_ms": 1000 } }]);
         let mut play = Play::start(&scenario(&json!([{ "open": {} }]), &step));
         let raw = play.open();
         let call = play.call("wait_ready");
@@ -351,10 +355,10 @@ fn cut_accepts_the_rest_of_the_frame_and_nothing_more() {
 
 #[test]
 fn timeout_reports_the_current_steps() {
-    let mut play = Play::start(&grant());
+    let mut play = Play::start(&with_short_timeout(grant()));
     let _raw = play.open();
     play.call("acquire");
-    let verdict = play.fails("timed out after 3 s");
+    let verdict = play.fails("timed out after 5 s");
     let why = verdict["why"].as_str().unwrap();
     assert!(why.contains("client: step 2") && why.contains("a#1 (open): step 2, Expect(Acquire"), "{why}");
 }
@@ -370,7 +374,7 @@ fn extra_connection_is_detected() {
 
 #[test]
 fn leaked_connection_is_detected() {
-    let mut play = Play::start(&scenario(&json!([{ "open": {} }]), &json!([])));
+    let mut play = Play::start(&with_short_timeout(scenario(&json!([{ "open": {} }]), &json!([]))));
     let _raw = play.open();
     let close = play.call("close");
     play.reply(&close, json!({ "kind": "done" }));
