@@ -6,12 +6,12 @@ use ticketing::ErrorKind;
 use ticketing::blocking::TicketBroker;
 
 use crate::common::lock_server::LockServer;
-use crate::common::{millis, secs};
+use crate::common::secs;
 
 fn eventually(what: &str, condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < crate::common::PATIENCE, "{what}");
+        assert!(start.elapsed() < crate::common::TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -42,22 +42,6 @@ fn threads_take_turns() {
 }
 
 #[test]
-fn outcomes_are_those_of_the_async_client() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    let ticket = broker.try_acquire("k", secs(60)).unwrap();
-    assert!(broker.try_acquire("k", secs(60)).unwrap_err().is_timeout());
-    let grant = ticket.detach();
-    broker.release("k", grant.token).unwrap();
-    assert!(broker.release("k", grant.token).unwrap_err().is_not_held());
-    assert_eq!(broker.acquire("", secs(1), secs(1)).unwrap_err().kind(), ErrorKind::InvalidInput);
-    let none: [&str; 0] = [];
-    assert_eq!(TicketBroker::connect(none).unwrap_err().kind(), ErrorKind::InvalidInput);
-    let nobody = TicketBroker::connect(["127.0.0.1:1"]).unwrap();
-    assert!(nobody.acquire("k", millis(10), secs(1)).unwrap_err().is_not_connected());
-}
-
-#[test]
 fn a_dropped_ticket_and_a_dropped_broker_leave_nothing() {
     let server = LockServer::start();
     let broker = TicketBroker::connect([&server.address]).unwrap();
@@ -81,12 +65,4 @@ fn inside_an_async_context_it_blocks_and_nothing_worse() {
         drop(broker);
     });
     eventually("the connections end", || server.counts().connections == 0);
-}
-
-#[test]
-fn a_broker_without_a_server_ends_at_once() {
-    let broker = TicketBroker::connect(["127.0.0.1:1"]).unwrap();
-    let start = Instant::now();
-    broker.close();
-    assert!(start.elapsed() < secs(2), "{:?}", start.elapsed());
 }

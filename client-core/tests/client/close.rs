@@ -1,37 +1,50 @@
 //! The end of a broker: in order, in time, and complete.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ticketing::embed::check_lease;
 use ticketing::{ErrorKind, TicketBroker};
 use ticketing_protocol::ServerFrame;
 
-use crate::common::lock_server::LockServer;
+use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Asked, Intro, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, timed};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
-/// How long a close takes.
+/// Closes the client and returns how long that took.
 async fn closing(broker: &TicketBroker) -> Duration {
-    let start = Instant::now();
-    soon("the close", broker.close()).await;
-    start.elapsed()
+    timed(broker.close()).await.1
 }
 
-#[tokio::test]
-async fn an_idle_broker_closes_at_once_and_twice() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    broker.wait_ready(secs(20)).await.unwrap();
-    let other = broker.clone();
-    tokio::join!(closing(&broker), closing(&other));
-    assert!(closing(&broker).await < secs(2));
-    wait_until("the connections end", || server.counts().connections == 0).await;
-    assert!(broker.connections().iter().all(|connection| !connection.open));
-    assert_eq!(broker.acquire("k", secs(1), secs(1)).await.unwrap_err().kind(), ErrorKind::Closed);
-    assert!(broker.release("k", 1).await.unwrap_err().is_closed());
-    assert!(broker.wait_ready(secs(1)).await.unwrap_err().is_closed());
-    let placement = broker.acquire("k", secs(1), secs(1)).placement();
-    assert!(placement.place().await.unwrap_err().is_closed());
+#[tokio::test(start_paused = true)]
+async fn close_is_immediate_when_nothing_is_in_flight() {
+    let (healthy, stalled) = (LockServer::simulated(Behaviour::default()), Scripted::listen());
+    for address in [&healthy.address, &stalled.address, UNREACHABLE] {
+        let broker = connect([address]);
+        let ready = broker.wait_ready(secs(1)).await;
+        assert_eq!(ready.is_ok(), address == healthy.address);
+        assert_took(closing(&broker).await, secs(0));
+        assert!(broker.connections().iter().all(|connection| !connection.open));
+        let placement = broker.acquire("k", secs(1), secs(1)).placement();
+        assert!(placement.place().await.unwrap_err().is_closed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_cancels_a_waiter_that_has_reattached() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(30)));
+    let intro = Intro::keeper(&server.address);
+    let owner = server.accept(&intro).await.next_acquire().await;
+    let mut peer = server.accept(&intro).await;
+    assert_eq!(peer.next_attach().await, owner);
+    let serve = async {
+        assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".into() });
+        peer.busy(owner, "k").await;
+    };
+    tokio::join!(serve, closing(&broker));
+    assert!(soon("the acquire", acquire).await.unwrap().unwrap_err().is_closed());
 }
 
 #[tokio::test]
@@ -46,15 +59,14 @@ async fn no_task_is_left_after_a_close() {
     wait_until("all tasks end", || tasks() == before).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_waits_in_a_queue_leaves_it_and_ends_closed() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
     let waiting = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
     wait_until("it waits", || server.counts().waiting == 1).await;
-    let took = closing(&broker).await;
-    assert!(took < secs(2), "{took:?}");
+    assert_took(closing(&broker).await, secs(0));
     assert_eq!(soon("the waiter", waiting).await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!((server.counts().waiting, server.counts().held), (0, 0));
     assert!(held.release().await.unwrap_err().is_closed());
@@ -63,10 +75,10 @@ async fn what_waits_in_a_queue_leaves_it_and_ends_closed() {
 /// More than are given back at a time, and than may be dropped at once.
 const MANY: usize = 20_000;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn every_lock_that_a_ticket_holds_is_given_back_once() {
-    let server = LockServer::start();
-    let broker = TicketBroker::builder().address(&server.address).max_pending(MANY).build().unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = builder().address(&server.address).max_pending(MANY).build().unwrap();
     let acquires = (0..MANY).map(|number| broker.acquire(&number.to_string(), secs(60), secs(200)));
     let mut tickets = Vec::new();
     for acquire in acquires.map(tokio::spawn).collect::<Vec<_>>() {
@@ -87,7 +99,7 @@ async fn every_lock_that_a_ticket_holds_is_given_back_once() {
     drop(tickets);
     assert_eq!(server.counts().not_held, 0, "nothing was released twice");
 
-    let other = TicketBroker::connect([&server.address]).unwrap();
+    let other = connect([&server.address]);
     other.release(&grant.key, grant.token).await.unwrap();
     other.close().await;
 }
@@ -126,10 +138,10 @@ async fn releases_drops_and_grants_that_cross_the_close_leave_no_lock_behind() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_close_between_two_leaders_waits_for_the_next_one() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&one.address, &two.address]).unwrap();
+    let (one, two) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([&one.address, &two.address]);
     let mut old = one.accept(&Intro::leader("node-1:1")).await;
     let mut new = two.accept(&Intro::follower("node-2:1", "node-1:1")).await;
     wait_until("both are open", || broker.connections().iter().all(|connection| connection.open)).await;
@@ -147,14 +159,14 @@ async fn a_close_between_two_leaders_waits_for_the_next_one() {
         new.ended().await;
     };
     let (took, ()) = tokio::join!(closing(&broker), elect);
-    assert!(took >= secs(3), "{took:?}");
+    assert_took(took, secs(3));
     assert!(held.remaining().is_zero());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_close_ends_within_5_s_though_there_is_always_more_to_give_back() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
     broker.wait_ready(secs(20)).await.unwrap();
     let mut tickets = Vec::new();
@@ -172,14 +184,14 @@ async fn a_close_ends_within_5_s_though_there_is_always_more_to_give_back() {
         }
     };
     let took = tokio::select! { took = closing(&broker) => took, () = slowly => unreachable!() };
-    assert!(took >= secs(4) && took < secs(8), "{took:?}");
+    assert_took(took, millis(4750));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_not_sent_ends_closed_and_what_nobody_answers_is_indeterminate() {
     for extension in [true, false] {
-        let server = Scripted::bind().await;
-        let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
         let intro = if extension { Intro::leader("me:1") } else { Intro::base() };
         let mut peer = server.accept(&intro).await;
         broker.wait_ready(secs(20)).await.unwrap();
@@ -188,7 +200,7 @@ async fn what_was_not_sent_ends_closed_and_what_nobody_answers_is_indeterminate(
         let mut unsent = broker.acquire("k", secs(60), secs(60));
         assert!(poll_once(&mut unsent).is_pending());
         let (took, outcome) = tokio::join!(closing(&broker), soon("the unsent one", unsent));
-        assert!(took < secs(5), "{took:?}");
+        assert_took(took, secs(1));
         assert!(outcome.unwrap_err().is_closed());
         assert!(soon("the sent one", sent).await.unwrap().unwrap_err().is_indeterminate());
         if extension {
@@ -198,10 +210,10 @@ async fn what_was_not_sent_ends_closed_and_what_nobody_answers_is_indeterminate(
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_crosses_the_close_is_given_back() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
     broker.wait_ready(secs(20)).await.unwrap();
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(60)));
@@ -217,23 +229,10 @@ async fn a_grant_that_crosses_the_close_is_given_back() {
     assert!(soon("the acquire", acquire).await.unwrap().unwrap_err().is_closed());
 }
 
-#[tokio::test]
-async fn compensations_go_out_before_the_end() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    let mut tickets = Vec::new();
-    for key in 0..200 {
-        tickets.push(broker.acquire(&key.to_string(), secs(60), secs(200)).await.unwrap());
-    }
-    drop(tickets);
-    let took = closing(&broker).await;
-    assert!(server.is_clean(), "{:?} after {took:?}", server.counts());
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_close_waits_for_releases_and_no_longer_than_two_seconds() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
     broker.wait_ready(secs(20)).await.unwrap();
     let release = {
@@ -241,29 +240,15 @@ async fn a_close_waits_for_releases_and_no_longer_than_two_seconds() {
         tokio::spawn(async move { broker.release("k", 7).await })
     };
     assert_eq!(peer.next_release().await, 7);
-    let took = closing(&broker).await;
-    assert!(took >= secs(1) && took < secs(4), "{took:?}");
+    assert_took(closing(&broker).await, millis(1750));
     let error = soon("the release", release).await.unwrap().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ReleaseUnconfirmed);
 }
 
-#[tokio::test]
-async fn a_close_after_a_release_that_was_not_confirmed_is_no_longer() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
-    let mut peer = server.accept_leading().await;
-    broker.wait_ready(secs(20)).await.unwrap();
-    let (told, asked) = tokio::join!(broker.release("k", 7), peer.next_release());
-    assert_eq!(asked, 7);
-    assert_eq!(told.unwrap_err().kind(), ErrorKind::ReleaseUnconfirmed);
-    let took = closing(&broker).await;
-    assert!(took < secs(4), "{took:?}");
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_close_that_is_dropped_goes_on() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     broker.wait_ready(secs(20)).await.unwrap();
     assert!(poll_once(&mut Box::pin(broker.close())).is_pending());
     wait_until("it closes all the same", || server.counts().connections == 0).await;
@@ -298,9 +283,10 @@ fn a_runtime_that_goes_away_while_an_acquire_waits_for_a_session() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let broker = runtime.block_on(async { TicketBroker::connect(["localhost:1"]).unwrap() });
     let other = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let waiting = other.spawn(broker.acquire("k", secs(60), secs(200)));
-    let releasing = other.spawn(async move { broker.release("k", 1).await });
-    std::thread::sleep(millis(100));
+    let mut waiting = broker.acquire("k", secs(60), secs(200));
+    let mut releasing = Box::pin(async move { broker.release("k", 1).await });
+    assert!(poll_once(&mut waiting).is_pending() && poll_once(&mut releasing).is_pending());
+    let (waiting, releasing) = (other.spawn(waiting), other.spawn(releasing));
     runtime.shutdown_timeout(secs(5));
     other.block_on(async {
         assert!(soon("the waiter", waiting).await.unwrap().unwrap_err().is_closed());

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Wake, Waker};
 
 use ticketing::TicketBroker;
+use ticketing_protocol::Extensions;
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Asked, Scripted};
+use crate::common::simulated::{UNREACHABLE, builder, connect};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
 /// Counts how often the future asked to be polled again.
@@ -41,6 +43,8 @@ pub(crate) async fn poll_times(acquire: &mut (impl Future + Unpin), polls: usize
 }
 
 pub(crate) async fn settled(server: &LockServer) {
+    // In virtual time, this returns only after every request in flight has been processed.
+    tokio::time::sleep(millis(1)).await;
     // All of one moment: an acquire that is on its way may be granted in the next.
     let mut counts = server.counts();
     wait_until("nothing is left behind", || {
@@ -52,13 +56,13 @@ pub(crate) async fn settled(server: &LockServer) {
     assert_eq!(counts.not_held, 0, "and only once: {counts:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_at_every_poll() {
-    for extension in [true, false] {
-        let server = LockServer::with(Behaviour { extension, ..Behaviour::default() });
+    for extensions in [Extensions::FIRST, Extensions::NONE] {
+        let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
         for connected in [true, false] {
             for polls in 0.. {
-                let broker = TicketBroker::connect([&server.address]).unwrap();
+                let broker = connect([&server.address]);
                 if connected {
                     broker.wait_ready(secs(20)).await.unwrap();
                 }
@@ -78,57 +82,11 @@ async fn dropped_at_every_poll() {
     }
 }
 
-#[tokio::test]
-async fn dropped_while_it_waits_in_the_queue() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
-    let waiting = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
-    wait_until("it waits", || server.counts().waiting == 1).await;
-    let beside = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
-    wait_until("both wait", || server.counts().waiting == 2).await;
-    waiting.abort();
-    wait_until("the dropped one leaves the queue", || server.counts().waiting == 1).await;
-    held.release().await.unwrap();
-    soon("the other", beside).await.unwrap().unwrap().release().await.unwrap();
-    settled(&server).await;
-    assert_eq!(server.counts().granted, 2, "the dropped one was never granted");
-}
-
-#[tokio::test]
-async fn dropped_while_it_waits_without_the_extension() {
-    let server = LockServer::with(Behaviour { extension: false, ..Behaviour::default() });
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
-    let waiting = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
-    wait_until("it waits", || server.counts().waiting == 1).await;
-    waiting.abort();
-    let _ = waiting.await;
-    held.release().await.unwrap();
-    // It is granted, to nobody, and given back.
-    wait_until("its grant is given back", || server.counts().released == 2).await;
-    settled(&server).await;
-}
-
-#[tokio::test]
-async fn dropped_before_it_was_sent_nothing_is() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    // The handshake hangs: there is no session.
-    let (_one, _two) = (server.accept_raw().await, server.accept_raw().await);
-    let mut acquire = broker.acquire("k", secs(60), secs(200));
-    assert!(poll_once(&mut acquire).is_pending());
-    drop(acquire);
-    drop((_one, _two));
-    let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
-    tokio::join!(one.quiet_for(millis(200)), two.quiet_for(millis(200)));
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pushed_to_the_session_and_dropped_before_its_task_ran_nothing_is_sent() {
     // One thread: the task of the socket cannot run between the two.
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
     broker.wait_ready(secs(20)).await.unwrap();
     for _ in 0..10 {
@@ -139,10 +97,10 @@ async fn pushed_to_the_session_and_dropped_before_its_task_ran_nothing_is_sent()
     tokio::join!(one.quiet_for(millis(200)), two.quiet_for(millis(200)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_was_delivered_and_never_read_is_given_back() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
     broker.wait_ready(secs(20)).await.unwrap();
     let mut acquire = broker.acquire("k", secs(60), secs(200));
@@ -155,35 +113,6 @@ async fn a_grant_that_was_delivered_and_never_read_is_given_back() {
     drop(acquire);
     assert_eq!(peer.next_release().await, 7);
     peer.released(7, "k").await;
-    peer.quiet_for(millis(200)).await;
-}
-
-#[tokio::test]
-async fn a_cancel_and_a_grant_that_cross_are_settled_by_one_release() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "localhost:1"]).unwrap();
-    let mut peer = server.accept_leading().await;
-    broker.wait_ready(secs(20)).await.unwrap();
-    let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
-    let beside = tokio::spawn(broker.acquire("other", secs(60), secs(200)));
-    let (first, second) = (peer.next().await, peer.next().await);
-    let owner_of = |name: &str| {
-        [&first, &second].into_iter().find_map(|asked| match asked {
-            Asked::Acquire { owner, key, .. } if key == name => Some(*owner),
-            _ => None,
-        })
-    };
-    let (owner, other) = (owner_of("k").unwrap(), owner_of("other").unwrap());
-    acquire.abort();
-    assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".to_owned() });
-    // Decided before the cancel came.
-    peer.grant(owner, 7, 200_000, "k").await;
-    assert_eq!(peer.next_release().await, 7);
-    peer.released(7, "k").await;
-    peer.grant(other, 8, 200_000, "other").await;
-    let ticket = soon("the one beside", beside).await.unwrap().unwrap();
-    assert_eq!(ticket.token(), 8);
-    let _ = ticket.detach();
     peer.quiet_for(millis(200)).await;
 }
 
@@ -210,10 +139,10 @@ async fn cancels_and_grants_that_race_leave_no_orphan() {
 /// More than are given back at a time.
 const MANY: usize = 3000;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_mass_cancel_leaves_no_lock_behind() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     broker.wait_ready(secs(20)).await.unwrap();
     let mut acquires = (0..MANY)
         .map(|number| broker.acquire(&format!("k{number}"), secs(60), secs(200)))
@@ -226,11 +155,10 @@ async fn a_mass_cancel_leaves_no_lock_behind() {
 }
 
 /// Each counts as pending until its lock is given back: new ones do not pile up on top.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn late_grants_stand_in_the_places_of_their_acquires() {
-    let server = Scripted::bind().await;
-    let broker =
-        TicketBroker::builder().addresses([&server.address, "localhost:1"]).max_pending(1).build().unwrap();
+    let server = Scripted::listen();
+    let broker = builder().addresses([&server.address, UNREACHABLE]).max_pending(1).build().unwrap();
     let mut peer = server.accept_leading().await;
     broker.wait_ready(secs(20)).await.unwrap();
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
@@ -255,10 +183,10 @@ async fn late_grants_stand_in_the_places_of_their_acquires() {
     assert_eq!(soon("the grant", acquire).await.unwrap().unwrap(), 8);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tickets_that_are_dropped_together_are_all_given_back() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     let acquires = (0..MANY).map(|number| broker.acquire(&format!("k{number}"), secs(60), secs(200)));
     let acquires = acquires.map(tokio::spawn).collect::<Vec<_>>();
     let mut tickets = Vec::new();
@@ -269,10 +197,10 @@ async fn tickets_that_are_dropped_together_are_all_given_back() {
     settled(&server).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_acquire_that_is_awaited_again_says_that_it_is_over() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     let mut granted = broker.acquire("k", secs(60), secs(200));
     let ticket = soon("the lock", &mut granted).await.unwrap();
     let mut refused = broker.acquire("", secs(1), secs(1));

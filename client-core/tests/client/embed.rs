@@ -10,7 +10,7 @@ use ticketing_test_support::free_addr;
 
 use crate::common::lock_server::LockServer;
 use crate::common::scripted::{Asked, Scripted};
-use crate::common::{PATIENCE, secs};
+use crate::common::{TIMEOUT, secs};
 
 type Outcome = Option<Result<Ticket, TicketError>>;
 
@@ -26,8 +26,8 @@ fn acquire(embedded: &Embedded, key: &str) -> (Submission, Receiver<Outcome>) {
 
 /// What is told, and that nothing more is.
 fn only(outcome: &Receiver<Outcome>) -> Outcome {
-    let first = outcome.recv_timeout(PATIENCE).unwrap();
-    assert_eq!(outcome.recv_timeout(PATIENCE).unwrap_err(), mpsc::RecvTimeoutError::Disconnected);
+    let first = outcome.recv_timeout(TIMEOUT).unwrap();
+    assert_eq!(outcome.recv_timeout(TIMEOUT).unwrap_err(), mpsc::RecvTimeoutError::Disconnected);
     first
 }
 
@@ -91,7 +91,7 @@ fn jobs_run_in_their_order_and_begin_what_they_like() {
     let addresses = [server.address.clone(), free_addr().to_string()];
     let embedded = Embedded::start(TicketBroker::builder().addresses(addresses)).unwrap();
     // What waits for a session has no order.
-    block_on(embedded.broker().wait_ready(PATIENCE)).unwrap();
+    block_on(embedded.broker().wait_ready(TIMEOUT)).unwrap();
     let begin = |keys: [&'static str; 2]| {
         let (told, outcomes) = mpsc::channel();
         let broker = embedded.broker().clone();
@@ -109,16 +109,16 @@ fn jobs_run_in_their_order_and_begin_what_they_like() {
     let mut held: Vec<_> = first.iter().map(|(key, outcome)| (key, outcome.unwrap().unwrap())).collect();
     held.sort_by_key(|(key, _)| *key);
     assert_eq!(held.iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["a", "b"]);
-    let (key, outcome) = second.recv_timeout(PATIENCE).unwrap();
+    let (key, outcome) = second.recv_timeout(TIMEOUT).unwrap();
     assert!(key == "c" && outcome.unwrap().is_ok(), "that of {key}");
     drop(held);
-    assert!(second.recv_timeout(PATIENCE).unwrap().1.unwrap().is_ok());
+    assert!(second.recv_timeout(TIMEOUT).unwrap().1.unwrap().is_ok());
     // One that panics harms nobody else.
     embedded.run(|_| panic!("a job's own mistake"));
     assert!(begin(["d", "e"]).iter().all(|(_, outcome)| outcome.unwrap().is_ok()));
     // What nobody can run any more is dropped, and tells that by it.
     embedded.close();
-    assert!(begin(["f", "g"]).recv_timeout(PATIENCE).is_err());
+    assert!(begin(["f", "g"]).recv_timeout(TIMEOUT).is_err());
 }
 
 /// Whoever should ring may be busy, or gone.
@@ -170,7 +170,7 @@ fn a_callback_may_close_the_broker_and_submit_again() {
         again.close();
     });
     // It ends, whichever comes first.
-    let _ = outcome.recv_timeout(PATIENCE).unwrap();
+    let _ = outcome.recv_timeout(TIMEOUT).unwrap();
     assert!(!embedded.is_own_thread() && !embedded.is_inherited());
     embedded.close();
 }

@@ -1,21 +1,20 @@
 //! Which session a request goes to: what the servers say about who leads.
 
-use std::time::Instant;
-
 use ticketing::{Domain, TicketBroker};
 use ticketing_protocol::ServerFrame;
 
-use crate::common::scripted::{Asked, Intro, Peer, Scripted};
-use crate::common::{millis, secs, soon, wait_until};
+use crate::common::scripted::{Intro, Peer, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
+use crate::common::{secs, soon, wait_until};
 
 fn is_open(broker: &TicketBroker, connection: usize) -> bool {
     broker.connections()[connection].open
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_take_turns_over_sessions_that_lead() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address]);
     let first = server.accept_leading().await;
     wait_until("one is open", || is_open(&broker, 0) || is_open(&broker, 1)).await;
     let is_second = is_open(&broker, 1);
@@ -40,65 +39,10 @@ async fn requests_take_turns_over_sessions_that_lead() {
     }
 }
 
-#[tokio::test]
-async fn the_leader_is_asked_by_the_name_that_it_gave_itself() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&one.address, &two.address]).unwrap();
-    // Names inside the cluster, which nobody outside could dial.
-    let mut follower = one.accept(&Intro::follower("node-1:5225", "node-2:5225")).await;
-    let mut leader = two.accept(&Intro::follower("node-2:5225", "node-2:5225")).await;
-    wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    let statuses = broker.connections();
-    assert_eq!((statuses[0].leads, statuses[1].leads), (Some(false), Some(true)));
-    for _ in 0..4 {
-        let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(5)));
-        let owner = leader.next_acquire().await;
-        leader.busy(owner, "k").await;
-        soon("an outcome", acquire).await.unwrap().unwrap_err();
-    }
-    // Leadership moves, and the requests with it.
-    follower.send(ServerFrame::Leader { address: "node-1:5225" }).await;
-    leader.send(ServerFrame::Leader { address: "node-1:5225" }).await;
-    wait_until("it moved", || broker.connections()[1].leads == Some(false)).await;
-    let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(5)));
-    let owner = follower.next_acquire().await;
-    follower.busy(owner, "k").await;
-    assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
-}
-
-#[tokio::test]
-async fn while_every_session_names_another_leader_an_acquire_waits_unsent() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&one.address, &two.address]).unwrap();
-    // They point at each other; following would never end.
-    let mut first = one.accept(&Intro::follower("node-1:1", "node-2:1")).await;
-    let mut second = two.accept(&Intro::follower("node-2:1", "node-1:1")).await;
-    wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    let start = Instant::now();
-    let error = soon("an outcome", broker.acquire("k", secs(1), secs(5))).await.unwrap_err();
-    assert!(error.is_not_connected() && start.elapsed() >= secs(1), "{error}");
-    let told = format!("{error:?}");
-    assert!(told.contains("node-"), "the cause is told: {told}");
-    first.quiet_for(millis(50)).await;
-    second.quiet_for(millis(50)).await;
-    // One that does lead after all gets what waits, and the wait that is left.
-    let acquire = tokio::spawn(broker.acquire("k", secs(30), secs(5)));
-    tokio::time::sleep(millis(1100)).await;
-    second.send(ServerFrame::Leader { address: "node-2:1" }).await;
-    match second.next().await {
-        Asked::Acquire { wait, owner, .. } => {
-            assert!((20..=29).contains(&wait), "{wait}");
-            second.busy(owner, "k").await;
-        }
-        other => panic!("{other:?}"),
-    }
-    assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn busy_and_moved_go_back_to_the_caller_and_the_hint_is_remembered() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&two.address, &one.address]).unwrap();
+    let (one, two) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([&two.address, &one.address]);
     // Base servers, which introduce nobody: hints are matched literally.
     let mut second = two.accept(&Intro::base()).await;
     let mut first = one.accept(&Intro::base()).await;
@@ -123,10 +67,10 @@ async fn busy_and_moved_go_back_to_the_caller_and_the_hint_is_remembered() {
 
 const HERE: Domain = Domain([1; 16]);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_nobody_configured_is_found_and_forgotten() {
-    let (server, stranger) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&server.address, "127.0.0.1:1"]).unwrap();
+    let (server, stranger) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([&server.address, UNREACHABLE]);
     let (here, there) = (&*server.address, &*stranger.address);
     let mut known = server.accept(&Intro::member(here, there, HERE)).await;
     let mut found = stranger.accept(&Intro::member(there, there, HERE)).await;
@@ -143,16 +87,16 @@ async fn a_leader_that_nobody_configured_is_found_and_forgotten() {
     wait_until("it is forgotten", || broker.connections().len() == 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_server_that_introduces_itself_late_is_no_stranger() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&one.address, &two.address]).unwrap();
+    let (one, two) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([&one.address, &two.address]);
     // The name of the second one inside the cluster; out here nobody listens there.
-    let inside = "127.0.0.1:1";
+    let inside = UNREACHABLE;
     let _follower = one.accept(&Intro::member(&one.address, inside, HERE)).await;
     let slow = two.accept_raw().await;
     wait_until("the name is tried", || broker.connections().len() == 3).await;
-    let mut leader = Peer::greet(Box::new(slow), &Intro::member(inside, inside, HERE)).await;
+    let mut leader = Peer::greet(slow, &Intro::member(inside, inside, HERE)).await;
     wait_until("it is known", || broker.connections().len() == 2).await;
     let acquire = tokio::spawn(broker.acquire("k", secs(20), secs(5)));
     let owner = leader.next_acquire().await;
@@ -160,24 +104,10 @@ async fn a_server_that_introduces_itself_late_is_no_stranger() {
     assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
 }
 
-#[tokio::test]
-async fn who_keeps_to_the_configured_addresses_dials_no_other() {
-    let (server, stranger) = (Scripted::bind().await, Scripted::bind().await);
-    let builder = TicketBroker::builder().addresses([&server.address, "127.0.0.1:1"]);
-    let broker = builder.only_configured(true).build().unwrap();
-    let _peer = server.accept(&Intro::member(&server.address, &stranger.address, HERE)).await;
-    wait_until("it is open", || is_open(&broker, 0)).await;
-    let error = soon("an outcome", broker.acquire("k", secs(1), secs(5))).await.unwrap_err();
-    let told = format!("{error:?}");
-    assert!(error.is_not_connected() && told.contains(&stranger.address), "{told}");
-    assert!(told.contains("none of the configured addresses"), "{told}");
-    assert!(tokio::time::timeout(millis(100), stranger.accept_raw()).await.is_err());
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_release_turned_away_goes_to_the_leader() {
-    let (one, two) = (Scripted::bind().await, Scripted::bind().await);
-    let broker = TicketBroker::connect([&one.address, &two.address]).unwrap();
+    let (one, two) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([&one.address, &two.address]);
     let mut old = one.accept(&Intro::follower("node-1:1", "node-1:1")).await;
     let mut new = two.accept(&Intro::follower("node-2:1", "node-1:1")).await;
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
@@ -193,7 +123,5 @@ async fn a_release_turned_away_goes_to_the_leader() {
     soon("the release", release).await.unwrap().unwrap();
 
     // Nothing is left to wait for, though the one that turned it away is still there.
-    let start = Instant::now();
-    soon("the close", broker.close()).await;
-    assert!(start.elapsed() < secs(1), "{:?}", start.elapsed());
+    assert_took(timed(broker.close()).await.1, secs(0));
 }

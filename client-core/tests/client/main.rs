@@ -1,5 +1,7 @@
-//! The client as its users see it, over real sockets, against servers that the
-//! tests write themselves.
+//! Tests of the client's public API that a conformance scenario cannot express: exact timing, futures
+//! dropped between polls, thread races, and methods that only the Rust client has.
+//!
+//! Behaviour that is visible on the wire belongs in `tests/conformance`, which every SDK runs.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
 mod blocking;
@@ -11,7 +13,7 @@ mod embed;
 mod indeterminate;
 mod leaders;
 mod outcomes;
-mod places;
 mod renewals;
+mod timeouts;
 mod tls;
 mod together;

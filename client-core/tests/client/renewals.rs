@@ -1,23 +1,24 @@
 //! Leases that are renewed, and locks that are kept: what no script of the conformance table brings about.
 
 use ticketing::{Ticket, TicketBroker};
-use ticketing_test_support::Server;
 
+use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Asked, Intro, Scripted};
-use crate::common::{millis, secs, soon};
+use crate::common::simulated::{UNREACHABLE, connect, timed};
+use crate::common::{millis, poll_once, secs, soon};
 
 const KEY: &str = "report";
 
 /// A lock that is held for 3 s, and its broker.
-async fn held(server: &Server) -> (TicketBroker, Ticket) {
-    let broker = TicketBroker::connect([server.addr().to_string()]).unwrap();
+async fn held(server: &LockServer) -> (TicketBroker, Ticket) {
+    let broker = connect([&server.address]);
     let ticket = broker.acquire(KEY, secs(5), secs(3)).await.unwrap();
     (broker, ticket)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kept_lock_outlasts_its_lease_and_ends_as_it_was_ended() {
-    let server = Server::start(&[]);
+    let server = LockServer::simulated(Behaviour::default());
     let ends: [fn(Ticket); 3] = [drop, |ticket| drop(ticket.detach()), |ticket| drop(ticket.release())];
     for (end, is_released) in ends.into_iter().zip([true, false, true]) {
         let (broker, ticket) = held(&server).await;
@@ -27,28 +28,27 @@ async fn a_kept_lock_outlasts_its_lease_and_ends_as_it_was_ended() {
         assert!(broker.try_acquire(KEY, secs(1)).await.unwrap_err().is_timeout());
         end(ticket);
         assert!(!soon("its end", kept.lost()).await);
-        if is_released {
-            broker.acquire(KEY, secs(5), secs(1)).await.unwrap().release().await.unwrap();
-        }
-        // What was detached ends with the lease that it had.
-        broker.acquire(KEY, secs(5), secs(1)).await.unwrap().release().await.unwrap();
+        tokio::time::sleep(millis(1)).await;
+        assert_eq!(server.is_clean(), is_released);
+        // A detached lock is no longer renewed, so it expires within one lease.
+        broker.acquire(KEY, secs(3), secs(1)).await.unwrap().release().await.unwrap();
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lock_is_lost_with_its_lease_whatever_holds_its_keeper_up() {
-    let server = Server::start(&[]);
+    let server = LockServer::simulated(Behaviour::default());
     let (_broker, ticket) = held(&server).await;
     let kept = ticket.keep(secs(3600)).unwrap();
     assert!(!kept.is_lost());
-    // Nothing else runs on this runtime meanwhile.
-    std::thread::sleep(secs(3));
+    // A single poll advances the clock without letting the renewal task run.
+    let _ = poll_once(&mut Box::pin(tokio::time::advance(secs(3))));
     assert!(kept.is_lost() && ticket.remaining().is_zero());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_closed_broker_keeps_nothing() {
-    let server = Server::start(&[]);
+    let server = LockServer::simulated(Behaviour::default());
     let (broker, ticket) = held(&server).await;
     let kept = ticket.keep(secs(3600)).unwrap();
     broker.close().await;
@@ -57,10 +57,10 @@ async fn a_closed_broker_keeps_nothing() {
     assert!(ticket.keep(secs(3)).unwrap_err().is_closed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_renewal_may_go_on_while_the_ticket_is_released() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address]);
     let mut peer = server.accept(&Intro::renewer(&server.address)).await;
     let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(30)));
     let owner = peer.next_acquire().await;
@@ -76,28 +76,41 @@ async fn a_renewal_may_go_on_while_the_ticket_is_released() {
     soon("the release", release).await.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn without_a_server_the_loss_is_told_in_time_however_often() {
-    let mut locks = Vec::new();
-    for token in 1..=100 {
-        let server = Scripted::bind().await;
-        let broker = TicketBroker::connect([&server.address]).unwrap();
-        let mut peer = server.accept(&Intro::renewer(&server.address)).await;
-        // The notice is a fifth of the lease, and must outlast a pause of a busy machine.
-        let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(6)));
-        let owner = peer.next_acquire().await;
-        peer.grant(owner, token, 6000, KEY).await;
-        locks.push(tokio::spawn(async move {
+/// The notice period is a fifth of the lease, up to 2 s.
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
+    for (lease, notice) in [(5, secs(1)), (60, secs(2))] {
+        for failure in ["crashes", "does not respond", "declines"] {
+            let server = Scripted::listen();
+            let broker = connect([&server.address, UNREACHABLE]);
+            let mut peer = server.accept(&Intro::renewer(&server.address)).await;
+            let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(lease.into())));
+            let owner = peer.next_acquire().await;
+            peer.grant(owner, 7, lease * 1000, KEY).await;
             let ticket = acquire.await.unwrap().unwrap();
             let kept = ticket.keep(secs(3600)).unwrap();
-            // Gone for good: nobody answers, nobody listens.
-            drop((peer, server));
-            assert!(kept.lost().await);
-            ticket.remaining()
-        }));
+            tokio::spawn(async move {
+                while failure != "crashes" && peer.next_or_end().await.is_some() {
+                    if failure == "declines" {
+                        peer.renewed(7, 0, KEY).await;
+                    }
+                }
+                drop(server);
+            });
+            assert!(timed(kept.lost()).await.0);
+            let left = ticket.remaining();
+            assert!((notice - millis(5)..=notice).contains(&left), "the server {failure}: {left:?}");
+        }
     }
-    for lock in locks {
-        let left = soon("the loss", lock).await.unwrap();
-        assert!(!left.is_zero() && left <= millis(1200), "{left:?}");
-    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_is_not_renewed_beyond_the_requested_time() {
+    let server = LockServer::simulated(Behaviour::default());
+    let (_broker, ticket) = held(&server).await;
+    let kept = ticket.keep(secs(10)).unwrap();
+    let (is_lost, took) = timed(kept.lost()).await;
+    assert!(is_lost && took > secs(8), "{took:?}");
+    tokio::time::sleep(secs(10) - took).await;
+    assert!(server.is_clean());
 }

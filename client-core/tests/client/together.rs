@@ -1,15 +1,16 @@
 //! Several locks at once: all or nothing, whatever happens on the way.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
 
 use ticketing::{AcquireOptions, ErrorKind, TicketBroker, TicketError, Tickets, Verdict, blocking};
-use ticketing_protocol::{Key, ServerFrame};
+use ticketing_protocol::Extensions;
 use ticketing_test_support::Server;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Asked, Intro, Peer, Scripted};
+use crate::common::scripted::{Asked, Peer, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect};
 use crate::common::{millis, secs, soon, wait_until};
 use crate::drops::{poll_times, settled};
 
@@ -17,23 +18,11 @@ const PAIR: [&str; 2] = ["b", "a"];
 
 type Outcome = JoinHandle<Result<Tickets, TicketError>>;
 
-fn broker(server: &Server) -> TicketBroker {
-    TicketBroker::connect([server.addr().to_string()]).unwrap()
-}
-
-/// Both locks are free, long before their leases would end.
-async fn both_are_free(server: &Server) {
-    let other = broker(server);
-    for key in PAIR {
-        other.acquire(key, secs(20), secs(1)).await.unwrap().release().await.unwrap();
-    }
-}
-
 /// An acquire of `a` and `b` for 60 s that has the first one, under token 7. `b` is asked for.
-async fn half_way(intro: impl Fn(&str) -> Intro) -> (Scripted, TicketBroker, Outcome, Peer, u64) {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address, "127.0.0.1:1"]).unwrap();
-    let mut peer = server.accept(&intro(&server.address)).await;
+async fn half_way() -> (Scripted, TicketBroker, Outcome, Peer, u64) {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept_leading().await;
     let acquire = tokio::spawn(broker.acquire_all(PAIR, secs(60), secs(60)));
     let Asked::Acquire { owner, key, wait: 60, lease: 60 } = peer.next().await else { panic!("not a") };
     assert_eq!(key, "a");
@@ -43,30 +32,10 @@ async fn half_way(intro: impl Fn(&str) -> Intro) -> (Scripted, TicketBroker, Out
     (server, broker, acquire, peer, owner)
 }
 
-#[tokio::test]
-async fn keys_are_taken_in_the_order_of_their_bytes() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
-    let mut peer = server.accept_leading().await;
-    let keys = ["é", "aa", "\u{10000}", "Z", "a", "\u{ffff}", "a-"];
-    let in_order = ["Z", "a", "a-", "aa", "é", "\u{ffff}", "\u{10000}"];
-    let acquire = tokio::spawn(broker.acquire_all(keys, secs(60), secs(60)));
-    for (token, name) in (1..).zip(in_order) {
-        let Asked::Acquire { owner, key, .. } = peer.next().await else { panic!("no acquire") };
-        assert_eq!(key, name);
-        peer.grant(owner, token, 60_000, name).await;
-    }
-    let tickets = soon("the tickets", acquire).await.unwrap().unwrap();
-    assert!(tickets.tokens().eq(in_order.into_iter().zip(1..)), "{tickets:?}");
-    assert_eq!((tickets.token("é"), tickets.token("e")), (Some(5), None));
-    let grants = tickets.detach();
-    assert!(grants.iter().map(|grant| (&*grant.key, grant.token)).eq(in_order.into_iter().zip(1..)));
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn whatever_is_not_legal_is_refused_and_nothing_is_sent() {
-    let server = Scripted::bind().await;
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = Scripted::listen();
+    let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
     let numbered = |count: usize| (0..count).map(|number| format!("k{number}")).collect::<Vec<_>>();
     let wrong = [
@@ -90,15 +59,19 @@ async fn whatever_is_not_legal_is_refused_and_nothing_is_sent() {
     tokio::join!(one.quiet_for(millis(200)), two.quiet_for(millis(200)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn thirty_two_are_not_too_many() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     let keys = (0..32).map(|number| format!("k{number}"));
     let tickets = broker.acquire_all(keys, secs(60), secs(60)).await.unwrap();
     assert_eq!((tickets.tokens().count(), server.counts().held), (32, 32));
+    assert_eq!((tickets.token("k10"), tickets.token("k32")), (Some(3), None));
     tickets.release().await.unwrap();
     settled(&server).await;
+
+    let grants = broker.acquire_all(PAIR, secs(60), secs(60)).await.unwrap().detach();
+    assert!(grants.iter().map(|grant| (&*grant.key, grant.token)).eq([("a", 33), ("b", 34)]));
 }
 
 /// Clients that want the same locks in any order, all the time: none of them waits in a circle, and none
@@ -109,11 +82,12 @@ async fn whoever_wants_the_same_locks_takes_turns() {
     static INSIDE: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
     let wanted = [[0, 1], [1, 0], [1, 2], [2, 1], [2, 0], [0, 2]];
     let clients = wanted.map(|keys| {
-        let broker = broker(&server);
+        let broker = TicketBroker::connect([server.addr().to_string()]).expect("a client");
         tokio::spawn(async move {
             for _ in 0..30 {
                 let names = keys.map(|key| format!("k{key}"));
-                let tickets = broker.acquire_all(names, secs(60), secs(60)).await.unwrap();
+                // The lease outlasts the wait, so a deadlock would fail with a timeout.
+                let tickets = broker.acquire_all(names, secs(60), secs(250)).await.unwrap();
                 keys.iter().for_each(|key| assert_eq!(INSIDE[*key].fetch_add(1, Ordering::SeqCst), 0));
                 tokio::task::yield_now().await;
                 keys.iter().for_each(|key| assert_eq!(INSIDE[*key].fetch_sub(1, Ordering::SeqCst), 1));
@@ -121,20 +95,18 @@ async fn whoever_wants_the_same_locks_takes_turns() {
             }
         })
     });
-    let start = Instant::now();
     for client in clients {
         client.await.unwrap();
     }
-    // A deadlock would last until a wait or a lease is over.
-    assert!(start.elapsed() < secs(50), "{:?}", start.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_at_every_poll_nothing_is_left_behind() {
-    for extension in [true, false] {
-        let server = LockServer::with(Behaviour { extension, ..Behaviour::default() });
+    // With renewals, the future can also be dropped between the last grant and the final renewal.
+    for extensions in [Extensions::RENEWALS, Extensions::FIRST, Extensions::NONE] {
+        let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
         for polls in 0.. {
-            let broker = TicketBroker::connect([&server.address]).unwrap();
+            let broker = connect([&server.address]);
             let mut acquire = broker.acquire_all(["c", "a", "b"], secs(60), secs(200));
             let ready = poll_times(&mut acquire, polls).await;
             drop(acquire);
@@ -147,72 +119,28 @@ async fn dropped_at_every_poll_nothing_is_left_behind() {
     }
 }
 
-/// The same where leases are renewed: also between the last grant and the end.
-#[tokio::test]
-async fn dropped_at_every_poll_with_renewals_nothing_is_left_behind() {
-    let server = Server::start(&[]);
-    for polls in 0.. {
-        let broker = broker(&server);
-        let mut acquire = broker.acquire_all(PAIR, secs(60), secs(200));
-        let ready = poll_times(&mut acquire, polls).await;
-        drop(acquire);
-        both_are_free(&server).await;
-        if ready {
-            assert!(polls >= 3, "{polls}");
-            break;
-        }
-    }
-}
-
-#[tokio::test]
-async fn dropped_while_it_waits_for_the_second_it_gives_the_first_back() {
-    let (_server, _broker, acquire, mut peer, owner) = half_way(Intro::leader).await;
-    acquire.abort();
-    let mut asked = [peer.next().await, peer.next().await];
-    asked.sort_by_key(|asked| matches!(asked, Asked::Release { .. }));
-    let (b, a) = ("b".to_owned(), "a".to_owned());
-    assert_eq!(asked, [Asked::Cancel { owner, key: b }, Asked::Release { token: 7, key: a }]);
-}
-
-#[tokio::test]
-async fn if_the_second_fails_the_first_is_given_back() {
-    let key = || Key::new("b").unwrap();
-    for kind in [ErrorKind::Timeout, ErrorKind::Busy] {
-        let (_server, _broker, acquire, mut peer, owner) = half_way(Intro::leader).await;
-        if kind == ErrorKind::Timeout {
-            peer.send(ServerFrame::TimedOut { owner, key: key() }).await;
-        } else {
-            peer.busy(owner, "b").await;
-        }
-        // It waits for no answer to the release.
-        let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
-        assert_eq!((error.kind(), error.key(), error.owner()), (kind, Some("b"), Some(owner)));
-        assert_eq!(peer.next().await, Asked::Release { token: 7, key: "a".into() });
-    }
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_have_one_wait() {
-    let server = Server::start(&[]);
-    let others = broker(&server);
+    let server = LockServer::simulated(Behaviour::default());
+    let others = connect([&server.address]);
     let (a, b) = (others.acquire("a", secs(1), secs(60)), others.acquire("b", secs(1), secs(60)));
     let (a, _b) = (a.await.unwrap(), b.await.unwrap());
     let start = Instant::now();
-    let acquire = tokio::spawn(broker(&server).acquire_all(PAIR, secs(4), secs(60)));
+    let acquire = tokio::spawn(connect([&server.address]).acquire_all(PAIR, secs(4), secs(60)));
     tokio::time::sleep(secs(2)).await;
     a.release().await.unwrap();
     let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
     assert_eq!((error.kind(), error.key()), (ErrorKind::Timeout, Some("b")));
     // With a wait for each it would have been 6 s.
-    assert!((secs(4)..millis(5900)).contains(&start.elapsed()), "{:?}", start.elapsed());
+    assert_took(start.elapsed(), secs(4));
     others.acquire("a", secs(20), secs(1)).await.unwrap().release().await.unwrap();
 }
 
 /// The answer to the second one is lost. It was granted, or it was not, and both ways nothing stays.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn if_the_connection_is_lost_half_way_all_is_given_back() {
     for (is_held, is_dropped) in [(true, true), (true, false), (false, false)] {
-        let (server, broker, acquire, peer, owner) = half_way(Intro::leader).await;
+        let (server, broker, acquire, peer, owner) = half_way().await;
         drop(peer);
         let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.key()), (ErrorKind::Indeterminate, Some("b")));
@@ -246,10 +174,10 @@ async fn if_the_connection_is_lost_half_way_all_is_given_back() {
 }
 
 /// Takes `b` away, begins to acquire both, and waits until that has `a`.
-async fn waiting(server: &Server, options: AcquireOptions) -> (TicketBroker, ticketing::Ticket, Outcome) {
-    let others = broker(server);
+async fn waiting(server: &LockServer, options: AcquireOptions) -> (TicketBroker, ticketing::Ticket, Outcome) {
+    let others = connect([&server.address]);
     let b = others.acquire("b", secs(1), secs(60)).await.unwrap();
-    let acquire = tokio::spawn(broker(server).acquire_all_with(PAIR, options));
+    let acquire = tokio::spawn(connect([&server.address]).acquire_all_with(PAIR, options));
     let has_the_first = async {
         while let Ok(a) = others.try_acquire("a", secs(1)).await {
             a.release().await.unwrap();
@@ -260,9 +188,9 @@ async fn waiting(server: &Server, options: AcquireOptions) -> (TicketBroker, tic
     (others, b, acquire)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_is_renewed_while_the_second_is_waited_for() {
-    let server = Server::start(&[]);
+    let server = LockServer::simulated(Behaviour::default());
     let options =
         AcquireOptions { lease: secs(2), min_remaining: Some(secs(1)), ..AcquireOptions::default() };
     let (others, b, acquire) = waiting(&server, options).await;
@@ -279,10 +207,10 @@ async fn the_first_is_renewed_while_the_second_is_waited_for() {
 }
 
 /// As with a server of an older release.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_renewals_what_is_left_of_the_first_decides() {
-    let server = LockServer::start();
-    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let server = LockServer::simulated(Behaviour { extensions: Extensions::FIRST, ..Behaviour::default() });
+    let broker = connect([&server.address]);
     // After how long the second one comes, if it does.
     for (comes, min_remaining) in [(Some(secs(2)), None), (Some(secs(2)), Some(secs(3))), (None, None)] {
         let b = broker.acquire("b", secs(1), secs(60)).await.unwrap();
@@ -305,10 +233,10 @@ async fn without_renewals_what_is_left_of_the_first_decides() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_release_says_which_were_not_held() {
-    let server = Server::start(&[]);
-    let broker = broker(&server);
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     for lost in [&["b"][..], &["a", "b"]] {
         let tickets = broker.acquire_all(["c", "b", "a"], secs(20), secs(60)).await.unwrap();
         for key in lost {
@@ -323,10 +251,10 @@ async fn a_release_says_which_were_not_held() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn kept_locks_have_one_signal() {
-    let server = Server::start(&[]);
-    let broker = broker(&server);
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     for is_lost in [true, false] {
         let tickets = broker.acquire_all(PAIR, secs(20), secs(3)).await.unwrap();
         let kept = tickets.keep(secs(3600)).unwrap();
@@ -346,13 +274,13 @@ async fn kept_locks_have_one_signal() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_end_of_a_broker_gives_all_back() {
-    let server = Server::start(&[]);
-    let broker = broker(&server);
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
     let tickets = broker.acquire_all(PAIR, secs(20), secs(60)).await.unwrap();
     broker.close().await;
-    both_are_free(&server).await;
+    assert!(server.is_clean());
     assert!(tickets.remaining().is_zero() && tickets.keep(secs(3)).unwrap_err().is_closed());
     assert!(tickets.release().await.unwrap_err().is_closed());
     assert!(broker.acquire_all(PAIR, secs(20), secs(60)).await.unwrap_err().is_closed());

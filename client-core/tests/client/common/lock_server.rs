@@ -1,20 +1,25 @@
-//! A small lock server in one thread of its own: FIFO queues, tokens, leases
-//! and extension 1, with counts of everything that it gave and got back.
+//! A minimal lock server with FIFO queues, fencing tokens, leases and renewals, which counts grants and
+//! releases. It runs either on the simulated network or on a TCP port in a thread of its own.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ticketing_protocol::handshake::{Domain, Greeting, Response};
-use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key, ServerFrame};
+use ticketing_protocol::{
+    ClientFrame, ClientMessage, Decoder, Extensions, Key, ServerFrame, ServerMessage, ToServer,
+};
 use ticketing_test_support::free_addr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::Instant;
+
+use super::scripted::Wire as Stream;
+use super::simulated;
 
 const NONCE: &str = "BBBBBBBBBBBBBBBBBBBBBB";
-pub(crate) const DOMAIN: Domain = Domain([7; 16]);
+const DOMAIN: Domain = Domain([7; 16]);
 
 /// A running server; it ends with this value.
 pub(crate) struct LockServer {
@@ -26,13 +31,13 @@ pub(crate) struct LockServer {
 /// How the server behaves.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Behaviour {
-    pub(crate) extension: bool,
+    pub(crate) extensions: Extensions,
     pub(crate) secret: &'static str,
 }
 
 impl Default for Behaviour {
     fn default() -> Self {
-        Self { extension: true, secret: "" }
+        Self { extensions: Extensions::RENEWALS, secret: "" }
     }
 }
 
@@ -58,8 +63,15 @@ struct Table {
 
 #[derive(Default)]
 struct Lock {
-    holder: Option<(u64, u64)>,
+    holder: Option<Holder>,
     queue: VecDeque<Waiter>,
+}
+
+#[derive(Clone, Copy)]
+struct Holder {
+    token: u64,
+    owner: u64,
+    expires: Instant,
 }
 
 struct Waiter {
@@ -78,9 +90,9 @@ struct Wire {
 }
 
 impl Wire {
-    fn send(&self, frame: ServerFrame<'_>) {
+    fn send<'a>(&self, message: impl Into<ServerMessage<'a>>) {
         let mut bytes = Vec::new();
-        frame.encode(&mut bytes);
+        message.into().encode(&mut bytes);
         let _ = self.bytes.send(bytes);
     }
 }
@@ -88,11 +100,29 @@ impl Wire {
 type Shared = Arc<Mutex<Table>>;
 
 impl LockServer {
-    pub(crate) fn start() -> Self {
-        Self::with(Behaviour::default())
+    /// Starts a server on the simulated network, as a task of the current runtime.
+    pub(crate) fn simulated(behaviour: Behaviour) -> Self {
+        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+        let (address, table) = (simulated::new_address(), Shared::default());
+        let (own_address, shared) = (address.clone(), Arc::clone(&table));
+        let mut listener = simulated::listen(&address);
+        let accept = async move {
+            for id in 1.. {
+                let stream = Box::new(listener.recv().await.unwrap());
+                tokio::spawn(serve(stream, id, own_address.clone(), behaviour, Arc::clone(&shared)));
+            }
+        };
+        tokio::spawn(async {
+            tokio::select! {
+                _ = stopped => {}
+                () = accept => {}
+            }
+        });
+        Self { address, table, _stop: stop }
     }
 
-    pub(crate) fn with(behaviour: Behaviour) -> Self {
+    /// Starts a server on a loopback TCP port.
+    pub(crate) fn start() -> Self {
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let (tell, told) = mpsc::channel();
         let table = Shared::default();
@@ -106,7 +136,7 @@ impl LockServer {
                 tell.send(address.clone()).unwrap();
                 tokio::select! {
                     _ = stopped => {}
-                    () = listen(listener, address, behaviour, shared) => {}
+                    () = listen(listener, address, shared) => {}
                 }
             });
         });
@@ -127,22 +157,20 @@ impl LockServer {
     }
 }
 
-async fn listen(listener: TcpListener, address: String, behaviour: Behaviour, shared: Shared) {
-    let ids = AtomicU64::new(1);
-    loop {
+async fn listen(listener: TcpListener, address: String, shared: Shared) {
+    for id in 1.. {
         let (stream, _) = listener.accept().await.unwrap();
-        let id = ids.fetch_add(1, Ordering::Relaxed);
-        tokio::spawn(serve(stream, id, address.clone(), behaviour, Arc::clone(&shared)));
+        stream.set_nodelay(true).unwrap();
+        tokio::spawn(serve(Box::new(stream), id, address.clone(), Behaviour::default(), Arc::clone(&shared)));
     }
 }
 
-async fn serve(mut stream: TcpStream, id: u64, address: String, behaviour: Behaviour, shared: Shared) {
-    stream.set_nodelay(true).unwrap();
-    let Some(extension) = shake_hands(&mut stream, &address, behaviour).await else { return };
+async fn serve(mut stream: Box<dyn Stream>, id: u64, address: String, behaviour: Behaviour, shared: Shared) {
+    let Some(extensions) = shake_hands(&mut stream, &address, behaviour).await else { return };
     shared.lock().unwrap().counts.connections += 1;
-    let (mut reader, mut writer) = stream.into_split();
+    let (mut reader, mut writer) = tokio::io::split(stream);
     let (bytes, mut out) = unbounded_channel::<Vec<u8>>();
-    let wire = Wire { id, extension, bytes };
+    let wire = Wire { id, extension: extensions != Extensions::NONE, bytes };
     wire.send(ServerFrame::Leader { address: &address });
     tokio::spawn(async move {
         let mut batch = Vec::new();
@@ -153,10 +181,14 @@ async fn serve(mut stream: TcpStream, id: u64, address: String, behaviour: Behav
             batch.clear();
         }
     });
-    let mut decoder = Decoder::<ClientToServer>::new(if extension { Extension::On } else { Extension::Off });
+    let mut decoder = Decoder::<ToServer>::with(extensions);
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = reader.read(&mut buffer).await {
-        let decoded = decoder.feed(&buffer[..count], |frame| handle(frame, &wire, &shared));
+        let decoded = decoder.feed(&buffer[..count], |message| match message {
+            ClientMessage::Frame(frame) => handle(frame, &wire, &shared),
+            ClientMessage::Renew { lease, token, key } => renew(key, token, lease, &wire, &shared),
+            ClientMessage::Attach { .. } => panic!("this server does not offer extension 2"),
+        });
         if decoded.is_err() {
             break;
         }
@@ -169,17 +201,21 @@ async fn serve(mut stream: TcpStream, id: u64, address: String, behaviour: Behav
     }
 }
 
-/// Whether the client speaks the extension; `None`: refused.
-async fn shake_hands(stream: &mut TcpStream, address: &str, behaviour: Behaviour) -> Option<bool> {
+/// Returns the extensions that the client accepted, or `None` if the handshake failed.
+async fn shake_hands(
+    stream: &mut Box<dyn Stream>,
+    address: &str,
+    behaviour: Behaviour,
+) -> Option<Extensions> {
     let greeting = Greeting {
         domain: Some(DOMAIN),
         node: Some(1),
         own_address: Some(address),
-        extension: behaviour.extension,
         nonce: NONCE,
+        ..Greeting::default()
     };
     let mut line = Vec::new();
-    greeting.encode(&mut line);
+    greeting.encode_offering(behaviour.extensions, None, false, &mut line);
     stream.write_all(&line).await.ok()?;
     let mut response = Vec::new();
     loop {
@@ -194,7 +230,7 @@ async fn shake_hands(stream: &mut TcpStream, address: &str, behaviour: Behaviour
         let _ = stream.write_all(b"Eauth_failed\n").await;
         return None;
     }
-    Some(response.extension)
+    Some(response.extensions)
 }
 
 fn handle(frame: ClientFrame<'_>, wire: &Wire, shared: &Shared) {
@@ -248,7 +284,7 @@ fn handle(frame: ClientFrame<'_>, wire: &Wire, shared: &Shared) {
                 waiter.wire.send(ServerFrame::Busy { owner, key });
             }
             match table.locks.get(key.as_str()).and_then(|lock| lock.holder) {
-                Some((token, holder)) if holder == owner => {
+                Some(Holder { token, owner: holder, .. }) if holder == owner => {
                     wire.send(ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key });
                 }
                 _ => wire.send(ServerFrame::Busy { owner, key }),
@@ -269,25 +305,52 @@ fn grant(table: &mut Table, key: Key<'_>, waiter: Waiter, shared: &Shared) {
     table.counts.granted += 1;
     let token = table.last_token;
     let name = key.as_str().to_owned();
-    table.locks.entry(name.clone()).or_default().holder = Some((token, owner));
     let lease = Duration::from_secs(lease.into());
+    let expires = Instant::now() + lease;
+    table.locks.entry(name.clone()).or_default().holder = Some(Holder { token, owner, expires });
     if wire.extension {
         let ends_ms = u32::try_from((came.elapsed() + lease).as_millis()).unwrap();
         wire.send(ServerFrame::GrantedUntil { token, owner, ends_ms, key });
     } else {
         wire.send(ServerFrame::Granted { token, owner, key });
     }
-    let shared = Arc::clone(shared);
-    tokio::spawn(async move {
-        tokio::time::sleep(lease).await;
-        end(&mut shared.lock().unwrap(), Key::new(&name).unwrap(), token, &shared);
-    });
+    tokio::spawn(expire(name, token, expires, Arc::clone(shared)));
+}
+
+fn holder<'a>(table: &'a mut Table, key: &str, token: u64) -> Option<&'a mut Holder> {
+    table.locks.get_mut(key)?.holder.as_mut().filter(|holder| holder.token == token)
+}
+
+fn renew(key: Key<'_>, token: u64, lease: u8, wire: &Wire, shared: &Shared) {
+    let mut table = shared.lock().unwrap();
+    let Some(holder) = holder(&mut table, key.as_str(), token) else {
+        return wire.send(ServerFrame::NotHeld { token, key });
+    };
+    let now = Instant::now();
+    holder.expires = holder.expires.max(now + Duration::from_secs(lease.into()));
+    let ends_ms = u32::try_from((holder.expires - now).as_millis()).unwrap();
+    wire.send(ServerMessage::Renewed { token, ends_ms, key });
+}
+
+/// Expires a lease at `expires`, or later if it is renewed.
+async fn expire(name: String, token: u64, mut expires: Instant, shared: Shared) {
+    loop {
+        tokio::time::sleep_until(expires).await;
+        let mut table = shared.lock().unwrap();
+        match holder(&mut table, &name, token) {
+            Some(holder) if holder.expires > expires => expires = holder.expires,
+            _ => {
+                end(&mut table, Key::new(&name).unwrap(), token, &shared);
+                return;
+            }
+        }
+    }
 }
 
 /// Ends a lock if it is held under that token, and hands it on.
 fn end(table: &mut Table, key: Key<'_>, token: u64, shared: &Shared) -> bool {
     let Some(lock) = table.locks.get_mut(key.as_str()) else { return false };
-    if lock.holder.is_none_or(|(current, _)| current != token) {
+    if lock.holder.is_none_or(|holder| holder.token != token) {
         return false;
     }
     lock.holder = None;

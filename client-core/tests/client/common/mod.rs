@@ -1,17 +1,18 @@
 //! Servers for the tests of the client: one that is scripted frame by frame,
 //! and one that really keeps locks and counts them.
 
-#![allow(dead_code)]
-
 pub(crate) mod lock_server;
 pub(crate) mod scripted;
+pub(crate) mod simulated;
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// For anything that should happen at once: the machines that run tests are busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -29,7 +30,7 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> imp
     async move {
         let start = Instant::now();
         while !condition() {
-            assert!(start.elapsed() < PATIENCE, "{location}: not within {PATIENCE:?}: {what}");
+            assert!(start.elapsed() < TIMEOUT, "{location}: not within {TIMEOUT:?}: {what}");
             tokio::time::sleep(millis(5)).await;
         }
     }
@@ -42,8 +43,8 @@ pub(crate) fn poll_once<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
 
 /// A future that must end soon.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(PATIENCE, future).await {
+    match tokio::time::timeout(TIMEOUT, future).await {
         Ok(output) => output,
-        Err(_) => panic!("not within {PATIENCE:?}: {what}"),
+        Err(_) => panic!("not within {TIMEOUT:?}: {what}"),
     }
 }

@@ -7,10 +7,12 @@ use ticketing_protocol::{
     ClientFrame, ClientMessage, Decoder, Extensions, Key, ServerFrame, ServerMessage, ToServer,
 };
 use ticketing_test_support::free_addr;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
+use tokio::net::TcpListener;
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::{PATIENCE, soon};
+use super::{TIMEOUT, simulated, soon};
 
 pub(crate) const NONCE: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
@@ -32,8 +34,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Wire for S {}
 
 /// One listening address.
 pub(crate) struct Scripted {
-    listener: TcpListener,
+    listener: Listener,
     pub(crate) address: String,
+}
+
+enum Listener {
+    Tcp(TcpListener),
+    Simulated(Mutex<UnboundedReceiver<DuplexStream>>),
 }
 
 /// How a server introduces itself.
@@ -90,23 +97,40 @@ impl Intro {
 }
 
 impl Scripted {
+    /// Listens on the simulated network.
+    pub(crate) fn listen() -> Self {
+        Self::listen_on(simulated::new_address())
+    }
+
+    pub(crate) fn listen_on(address: String) -> Self {
+        Self { listener: Listener::Simulated(simulated::listen(&address).into()), address }
+    }
+
+    /// Listens on a loopback TCP port.
     pub(crate) async fn bind() -> Self {
         // Not a port that another test has had: its broker may still dial it.
         let listener = TcpListener::bind(free_addr()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        Self { listener, address }
+        Self { listener: Listener::Tcp(listener), address }
     }
 
     /// A raw connection, before any byte.
-    pub(crate) async fn accept_raw(&self) -> TcpStream {
-        soon("a connection", self.listener.accept()).await.unwrap().0
+    pub(crate) async fn accept_raw(&self) -> Box<dyn Wire> {
+        match &self.listener {
+            Listener::Tcp(listener) => {
+                let (stream, _) = soon("a connection", listener.accept()).await.unwrap();
+                stream.set_nodelay(true).unwrap();
+                Box::new(stream)
+            }
+            Listener::Simulated(listener) => {
+                Box::new(soon("a connection", listener.lock().await.recv()).await.unwrap())
+            }
+        }
     }
 
     /// A connection behind its handshake.
     pub(crate) async fn accept(&self, intro: &Intro) -> Peer {
-        let stream = self.accept_raw().await;
-        stream.set_nodelay(true).unwrap();
-        Peer::greet(Box::new(stream), intro).await
+        Peer::greet(self.accept_raw().await, intro).await
     }
 
     /// Leading itself, under its own address, with extension 1.
@@ -120,10 +144,6 @@ pub(crate) struct Peer {
     stream: Box<dyn Wire>,
     decoder: Decoder<ToServer>,
     asked: VecDeque<Asked>,
-    /// The client's answer to the greeting.
-    pub(crate) response: String,
-    /// Bytes that came behind the handshake.
-    pub(crate) bytes_read: usize,
 }
 
 impl Peer {
@@ -139,8 +159,7 @@ impl Peer {
         let extensions = Response::parse(&response).unwrap().extensions;
         assert_eq!(extensions, intro.extensions, "the client wants what the server announces");
         let decoder = Decoder::with(extensions);
-        let response = String::from_utf8(response).unwrap();
-        let mut peer = Self { stream, decoder, asked: VecDeque::new(), response, bytes_read: 0 };
+        let mut peer = Self { stream, decoder, asked: VecDeque::new() };
         if let Some(leader) = &intro.leader {
             peer.send(ServerFrame::Leader { address: leader }).await;
         }
@@ -187,7 +206,6 @@ impl Peer {
                 Ok(0) | Err(_) => return None,
                 Ok(count) => count,
             };
-            self.bytes_read += count;
             let asked = &mut self.asked;
             self.decoder.feed(&bytes[..count], |message| asked.push_back(own(message))).unwrap();
         }
@@ -230,7 +248,7 @@ impl Peer {
 
     /// The client closes the connection, and asks nothing more before.
     pub(crate) async fn ended(&mut self) {
-        let end = tokio::time::timeout(PATIENCE, self.next_or_end()).await;
+        let end = tokio::time::timeout(TIMEOUT, self.next_or_end()).await;
         assert_eq!(end.expect("the connection did not end"), None);
     }
 }

@@ -1,0 +1,78 @@
+//! An in-memory network and a virtual clock, for tests marked `start_paused = true`.
+//!
+//! Tokio advances a paused clock only when every task is idle, so these tests take no real time and
+//! their results do not depend on machine load. Real sockets would break this: the clock would jump
+//! while data is still in the kernel.
+
+use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{LazyLock, Mutex};
+use std::time::Duration;
+
+use ticketing::sans_io::{ByteStream, Connecting, Environment};
+use ticketing::{Builder, TicketBroker};
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::Instant;
+
+use super::{millis, secs};
+
+/// An address that refuses connections.
+pub(crate) const UNREACHABLE: &str = "unreachable.test:5225";
+
+/// Every address is unique, so tests in one process cannot reach each other's listeners.
+static LISTENERS: LazyLock<Mutex<HashMap<String, UnboundedSender<DuplexStream>>>> =
+    LazyLock::new(Mutex::default);
+
+/// Returns an unused address, which refuses connections until it is passed to [`listen`].
+pub(crate) fn new_address() -> String {
+    static NEXT: AtomicUsize = AtomicUsize::new(1);
+    format!("node-{}.test:5225", NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// Accepts connections to `address` until the receiver is dropped.
+pub(crate) fn listen(address: &str) -> UnboundedReceiver<DuplexStream> {
+    let (sender, receiver) = unbounded_channel();
+    LISTENERS.lock().unwrap().insert(address.to_owned(), sender);
+    receiver
+}
+
+fn dial(address: &str) -> Connecting {
+    let (client, server) = tokio::io::duplex(64 * 1024);
+    let accepted = LISTENERS.lock().unwrap().get(address).is_some_and(|to| to.send(server).is_ok());
+    let client: Box<dyn ByteStream> = Box::new(client);
+    Box::pin(async move { if accepted { Ok(client) } else { Err(ErrorKind::ConnectionRefused.into()) } })
+}
+
+fn now() -> u64 {
+    static EPOCH: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    // The offset covers runtimes that were paused before `EPOCH` was initialized.
+    let since_epoch = (Instant::now().into_std() + secs(86_400)).duration_since(*EPOCH);
+    since_epoch.as_nanos().try_into().unwrap()
+}
+
+/// A builder for a client on the simulated network.
+pub(crate) fn builder() -> Builder {
+    // The constant makes the backoff jitter zero.
+    let environment = Environment { now, random: || 1 << 40, connect: Some(dial), task: |task| task };
+    TicketBroker::builder().environment(environment)
+}
+
+/// A client on the simulated network.
+pub(crate) fn connect<const N: usize>(addresses: [&str; N]) -> TicketBroker {
+    builder().addresses(addresses).build().unwrap()
+}
+
+/// Runs a future to completion, and returns its output and the virtual time that it took.
+pub(crate) async fn timed<T>(future: impl Future<Output = T>) -> (T, Duration) {
+    let start = Instant::now();
+    let output = tokio::time::timeout(secs(600), future).await.expect("the future never completed");
+    (output, start.elapsed())
+}
+
+/// Asserts a virtual duration, allowing for timer rounding and the 5 ms poll interval of `close`.
+#[track_caller]
+pub(crate) fn assert_took(took: Duration, expected: Duration) {
+    assert!((expected..=expected + millis(15)).contains(&took), "took {took:?}, expected {expected:?}");
+}

@@ -1,0 +1,172 @@
+//! The exact values of the client's timeouts and reconnect backoff, in virtual time.
+//!
+//! The conformance scenarios run in real time, so they only check that a timeout is never early.
+
+use ticketing::{ErrorKind, TicketBroker};
+use ticketing_protocol::ServerFrame;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, sleep};
+
+use crate::common::scripted::{Intro, Peer, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, new_address, timed};
+use crate::common::{millis, secs, wait_until};
+
+/// A client with one open connection.
+async fn connected(intro: impl Fn(&str) -> Intro) -> (Scripted, TicketBroker, Peer) {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let peer = server.accept(&intro(&server.address)).await;
+    broker.wait_ready(secs(20)).await.unwrap();
+    (server, broker, peer)
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_without_a_server_fail_at_their_deadline() {
+    let broker = connect([UNREACHABLE]);
+    for (wait, expected) in [(0, 1), (2, 2), (255, 255)] {
+        let (outcome, took) = timed(broker.acquire("k", secs(wait), secs(5))).await;
+        let error = outcome.unwrap_err();
+        assert!(error.is_not_connected(), "{error}");
+        assert_took(took, secs(expected));
+        let cause = std::error::Error::source(&error).expect("a cause").to_string();
+        assert!(cause.contains("cannot connect"), "{cause}");
+    }
+    let (outcome, took) = timed(broker.wait_ready(millis(300))).await;
+    assert!(outcome.unwrap_err().is_not_connected());
+    assert_took(took, millis(300));
+    assert!(broker.connections()[0].last_error.as_ref().unwrap().contains("refused"));
+
+    let (outcome, took) = timed(broker.release("k", 7)).await;
+    assert!(outcome.unwrap_err().is_release_unconfirmed());
+    assert_took(took, secs(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_handshake_times_out_after_5_s_and_does_not_extend_a_wait() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut stalled = server.accept_raw().await;
+    // Partial progress must not restart the timeout.
+    let trickle = async {
+        sleep(secs(3)).await;
+        stalled.write_all(b"TICKET").await.unwrap();
+    };
+    let ((outcome, waited), (_, redialled), ()) =
+        tokio::join!(timed(broker.acquire("k", secs(1), secs(5))), timed(server.accept_raw()), trickle);
+    assert!(outcome.unwrap_err().is_not_connected());
+    assert_took(waited, secs(1));
+    assert_took(redialled, secs(5) + millis(100));
+}
+
+/// A server that identifies itself may still reject the secret after its 500 ms rejection delay.
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_the_first_frame_or_its_timeout() {
+    for (intro, expected) in [(Intro::base(), 300), (Intro { leader: None, ..Intro::leader("me:1") }, 800)] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let _acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
+        let mut peer = server.accept(&intro).await;
+        assert_took(timed(peer.next_acquire()).await.1, millis(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_acquire_is_indeterminate_5_s_after_its_wait() {
+    for wait in [0, 1, 60] {
+        let (_server, broker, _peer) = connected(|_| Intro::base()).await;
+        let (outcome, took) = timed(broker.acquire("k", secs(wait), secs(5))).await;
+        assert!(outcome.unwrap_err().is_indeterminate());
+        assert_took(took, secs(wait + 5));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acquire_that_cannot_reattach_is_indeterminate_after_its_wait() {
+    for (wait, expected) in [(0, 1), (2, 2)] {
+        let (server, broker, mut peer) = connected(Intro::keeper).await;
+        let crash = async move {
+            peer.next_acquire().await;
+            drop((server, peer));
+        };
+        let ((outcome, took), ()) = tokio::join!(timed(broker.acquire("k", secs(wait), secs(30))), crash);
+        assert!(outcome.unwrap_err().is_indeterminate());
+        assert_took(took, secs(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_times_out_6_s_after_the_last_keep_alive() {
+    let (_server, broker, mut peer) = connected(Intro::leader).await;
+    peer.send_raw(b"\n").await;
+    let (outcome, took) = timed(broker.acquire("k", secs(200), secs(5))).await;
+    assert!(outcome.unwrap_err().is_indeterminate());
+    assert_took(took, secs(6));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_release_is_unconfirmed_after_5_s_and_does_not_delay_close() {
+    let (_server, broker, _peer) = connected(Intro::leader).await;
+    let (outcome, took) = timed(broker.release("k", 7)).await;
+    let error = outcome.unwrap_err();
+    assert_eq!((error.kind(), error.token()), (ErrorKind::ReleaseUnconfirmed, Some(7)));
+    assert_took(took, secs(5));
+    let ((), took) = timed(broker.close()).await;
+    assert!(took < secs(2), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnects_do_not_extend_the_deadline_of_a_release() {
+    let (server, broker, mut peer) = connected(Intro::leader).await;
+    let disconnect = async {
+        loop {
+            peer.next_release().await;
+            drop(peer);
+            peer = server.accept_leading().await;
+        }
+    };
+    let (outcome, took) = tokio::select! {
+        outcome = timed(broker.release("k", 7)) => outcome,
+        () = disconnect => unreachable!(),
+    };
+    assert!(outcome.unwrap_err().is_release_unconfirmed());
+    assert_took(took, secs(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoff_doubles_up_to_3_2_s_and_only_a_healthy_session_resets_it() {
+    let (server, _broker, mut peer) = connected(Intro::leader).await;
+    for expected in [100, 200, 400, 800, 1600, 3200, 3200] {
+        drop(peer);
+        let (next, took) = timed(server.accept_leading()).await;
+        assert_took(took, millis(expected));
+        peer = next;
+    }
+    sleep(millis(1001)).await;
+    drop(peer);
+    assert_took(timed(server.accept_leading()).await.1, millis(100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backoff_is_capped_at_400_ms_while_an_acquire_is_pending() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let _acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
+    drop(server.accept_raw().await);
+    for expected in [100, 200, 400, 400, 400] {
+        assert_took(timed(server.accept_raw()).await.1, millis(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_notice_ends_the_backoff_for_the_new_leader() {
+    let (old, new) = (Scripted::listen(), new_address());
+    let start = Instant::now();
+    let broker = connect([&old.address, &new]);
+    let mut peer = old.accept_leading().await;
+    wait_until("the connection opens", || broker.connections()[0].open).await;
+    // The attempt at 3.1 s has failed, and the next one is due at 6.3 s.
+    tokio::time::sleep_until(start + secs(4)).await;
+    let new = Scripted::listen_on(new);
+    peer.send(ServerFrame::Leader { address: &new.address }).await;
+    assert_took(timed(new.accept_raw()).await.1, secs(0));
+}
