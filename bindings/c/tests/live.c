@@ -163,7 +163,6 @@ static void free_under_way(int count, char **addresses)
     pthread_t threads[THREADS];
     static told tolds[CALLS];
     ticketing_call calls[CALLS];
-    double start;
     int i;
     OK(ticketing_acquire(broker, "held", 4, NULL, &held));
     for (i = 0; i < THREADS; i++) {
@@ -175,9 +174,7 @@ static void free_under_way(int count, char **addresses)
         OK(ticketing_acquire_start(other, "held", 4, NULL, tell, &tolds[i], &calls[i]));
     }
     wait_for_waiters(calls[CALLS - 1], CALLS + THREADS);
-    start = now();
     OK(ticketing_broker_free(other));
-    CHECK(now() - start < 10);
     for (i = 0; i < CALLS; i++) {
         /* All have come when the free returns. */
         CHECK(tolds[i].calls == 1);

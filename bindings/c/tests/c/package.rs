@@ -7,7 +7,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use ticketing_test_support::Server;
 
-use crate::tool::{folder, has, libs, output, passes, tests};
+use crate::tool::{folder, libs, output, passes, tests};
 
 /// Into a folder such as distributions have for each architecture.
 const LIBDIR: &str = "lib/some-machine";
@@ -29,6 +29,7 @@ fn pkg_config(prefix: &Path, arguments: &[&str]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "requires pkg-config and readelf"]
 fn a_program_is_compiled_with_pkg_config() {
     let (prefix, server) = (install(), Server::start(&[]));
     let address = server.addr().to_string();
@@ -52,11 +53,8 @@ fn a_program_is_compiled_with_pkg_config() {
 }
 
 #[test]
+#[ignore = "requires cmake"]
 fn a_program_is_compiled_with_cmake() {
-    if !has("cmake") {
-        eprintln!("skipped: cmake is not installed");
-        return;
-    }
     let (prefix, server) = (install(), Server::start(&[]));
     let source = prefix.path().join("source");
     fs::create_dir(&source).unwrap();

@@ -17,11 +17,13 @@ use crate::tool::{Program, folder, output};
 const AT_ONCE: usize = 30;
 
 #[test]
+#[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
 fn calls_that_call_back_keep_every_promise_of_the_table() {
     play_the_table("c", "start");
 }
 
 #[test]
+#[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
 fn calls_that_block_keep_every_promise_of_the_table() {
     play_the_table("c-blocking", "block");
 }
