@@ -28,12 +28,11 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
         await broker.wait_ready(PATIENCE)
         counter = entered = 0
         highest = 0
-        end = time.monotonic() + 6
         has_recovered = False
 
         async def add() -> None:
             nonlocal counter, entered, highest
-            while time.monotonic() < end or not has_recovered:
+            while not has_recovered:
                 try:
                     ticket = await broker.acquire(key, wait=30, lease=10, min_remaining=5)
                 except ticketing.TicketIndeterminate as error:

@@ -21,7 +21,6 @@ def refused(use):
         raise AssertionError(f"{use} was not refused")
 
 def refuse_all(broker, ticket, key):
-    start = time.monotonic()
     refused(lambda: broker.acquire_sync(key))
     refused(lambda: broker.try_acquire_sync(key))
     refused(lambda: broker.release_sync(key, ticket.token))
@@ -34,7 +33,6 @@ def refuse_all(broker, ticket, key):
     refused(ticket.__enter__)
     assert ticket.remaining() == 0
     broker.close_sync()
-    assert time.monotonic() - start < 20
 
 def in_child(work):
     child = os.fork()

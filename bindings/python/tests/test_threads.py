@@ -51,15 +51,11 @@ def test_signals_interrupt_no_thread_but_those_of_the_program(server: Server) ->
     assert said(python(script, server.address)) == "True 1\n"
 
 
-def test_waiting_holds_no_lock_of_the_interpreter(broker: ticketing.TicketBroker, key: str) -> None:
-    held = broker.acquire_sync(key)
+def test_waiting_holds_no_lock_of_the_interpreter(server: Server, broker: ticketing.TicketBroker, key: str) -> None:
+    held = broker.acquire_sync(key, lease=250)
     waiting = on_threads(32, lambda _: broker.acquire_sync(key, wait=200).release_sync())
-    # All of this would stand still.
-    start = time.monotonic()
-    for _ in range(200):
-        time.sleep(0)
-        sum(range(1000))
-    assert time.monotonic() - start < 20
+    # If a waiter held the GIL, this thread could not run while they are all queued.
+    eventually(lambda: server.waiting() == 32, "a full queue")
     held.release_sync()
     join(waiting)
 
@@ -71,17 +67,15 @@ INTERRUPTED = """
     broker = ticketing.connect(sys.argv[1])
     held = broker.acquire_sync("ctrl-c", lease=250)
     acquire = broker.acquire("ctrl-c", wait=250)
-    sent = [0.0]
     def interrupt():
         while acquire._call is None or acquire.place_sync().place != 1:
             time.sleep(0.01)
-        sent[0] = time.monotonic()
         os.kill(os.getpid(), signal.SIGINT)
     threading.Thread(target=interrupt).start()
     try:
         acquire.wait_sync()
     except KeyboardInterrupt:
-        print("interrupted after", time.monotonic() - sent[0])
+        print("interrupted")
     # The release may go over the other connection, and overtake the cancel.
     while acquire.place_sync().place != 0:
         time.sleep(0.01)
@@ -93,11 +87,8 @@ INTERRUPTED = """
 
 
 def test_ctrl_c_ends_a_blocked_acquire(server: Server) -> None:
-    took: list[float] = []
-    # The best time counts: a busy machine only adds to it.
-    while len(took) < 3 or (min(took) >= 0.1 and len(took) < 10):
-        took.append(float(said(python(INTERRUPTED, server.address)).split()[-1]))
-    assert min(took) < 0.1, took
+    """The wait and the lease outlast the script's timeout, so only the signal can end the call."""
+    assert said(python(INTERRUPTED, server.address)) == "interrupted\n"
 
 
 def test_what_a_signal_handler_raises_ends_the_acquire(broker: ticketing.TicketBroker, key: str) -> None:
@@ -150,18 +141,20 @@ BLOCKED_AT_EXIT = """
 
 def test_the_interpreter_ends_while_threads_wait(server: Server, broker: ticketing.TicketBroker) -> None:
     for _ in range(5):
-        start = time.monotonic()
         # Until the end: a thread that got the lock would be warned that it throws it away.
         with broker.lock("exit", lease=250):
             assert said(python(BLOCKED_AT_EXIT, server.address)) == "the end\n"
-        assert time.monotonic() - start < 30
 
 
 LOOP_AT_EXIT = """
-    import asyncio, sys, threading, time, ticketing
+    import asyncio, sys, threading, ticketing
     broker = ticketing.connect(sys.argv[1])
+    started = threading.Event()
     async def main():
-        await asyncio.gather(*(broker.acquire("loop-exit", wait=250) for _ in range(50)))
+        acquires = asyncio.gather(*(broker.acquire("loop-exit", wait=250) for _ in range(50)))
+        await asyncio.sleep(0)
+        started.set()
+        await acquires
     def run():
         try:
             asyncio.run(main())
@@ -169,7 +162,7 @@ LOOP_AT_EXIT = """
             pass
     broker.acquire_sync("loop-exit", lease=1).detach()
     threading.Thread(target=run, daemon=True).start()
-    time.sleep(0.2)
+    started.wait()
     print("the end", flush=True)
 """
 
@@ -182,12 +175,11 @@ def test_the_interpreter_ends_while_a_loop_waits(server: Server) -> None:
 def test_an_unreachable_server_does_not_hold_the_exit() -> None:
     script = """
         import ticketing
-        brokers = [ticketing.connect("127.0.0.1:1") for _ in range(20)]
+        brokers = [ticketing.connect("127.0.0.1:1") for _ in range(64)]
         print("the end", flush=True)
     """
-    start = time.monotonic()
+    # Waiting even one second for each broker would exceed the script's timeout.
     assert said(python(script)) == "the end\n"
-    assert time.monotonic() - start < 30
 
 
 def test_sys_exit_and_a_killed_process_do_not_hang(server: Server) -> None:
