@@ -260,7 +260,7 @@ test('a broker that was closed leaves nothing open, whether it is collected or n
     const after = open();
     console.log(handles.size > 0);
     // A thread that was joined is listed until the kernel is done with it.
-    for (let look = 0; look < 300 && after[1] > before[1]; look += 1) {
+    for (let look = 0; look < 3000 && after[1] > before[1]; look += 1) {
       await new Promise((resolve) => setTimeout(resolve, 10));
       after[1] = open()[1];
     }

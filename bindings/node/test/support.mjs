@@ -156,10 +156,9 @@ export async function testManual(folder, env) {
   assert.match(said, /^# pass 2$/m);
 }
 
-/** Keeps the event loop from everything else. */
+/** Blocks the event loop without using CPU time, which concurrent tests need. */
 export function busy(secs) {
-  const end = performance.now() + secs * 1000;
-  while (performance.now() < end);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, secs * 1000);
 }
 
 /** The error that a promise is rejected with. */
