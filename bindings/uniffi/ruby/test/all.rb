@@ -1,5 +1,28 @@
 # frozen_string_literal: true
 
 # Runs all tests, against the gem that is installed: `cargo xtask test` sets that up.
+#
+# Most tests wait for a lease or a timeout, so the files run concurrently. Each has its own process,
+# because some tests hold the GVL, disable the garbage collector or count file descriptors.
 
-Dir[File.join(__dir__, 'test_*.rb')].sort.each { |file| require file }
+require 'open3'
+require 'rbconfig'
+
+CONCURRENCY = 4
+
+files = Queue.new(Dir[File.join(__dir__, 'test_*.rb')].sort).close
+workers = Array.new(CONCURRENCY) do
+  Thread.new do
+    failed = []
+    while (file = files.pop)
+      output, status = Open3.capture2e(RbConfig.ruby, file, *ARGV)
+      $stdout.write("== #{File.basename(file)}
+#{output}
+")
+      failed << File.basename(file) unless status.success?
+    end
+    failed
+  end
+end
+failed = workers.flat_map(&:value)
+abort "failed: #{failed.join(', ')}" unless failed.empty?

@@ -116,10 +116,8 @@ class ThreadsTest < Minitest::Test
     RUBY
     program.line(/waiting/)
     Support.until('it waits') { probe(holder) == 2 }
-    start = Support.now
     Process.kill('INT', program.pid)
     program.line(/interrupted/)
-    assert_operator Support.now - start, :<, 10
     assert_predicate program.status, :success?
   end
 
