@@ -3,39 +3,39 @@ openapi: 3.1.1
 info:
   title: Admin API of the Ticketing server
   version: "1"
-  summary: Health, status, metrics, and the locks that are held
+  summary: Health, status, metrics and held locks
   license:
     name: MIT
     identifier: MIT
   description: |
-    A server answers here if it was started with `--admin ADDR`. It listens on loopback, unless
-    `--admin-allow-remote` is set as well.
+    A server provides this API if it is started with `--admin ADDR`. The address must be loopback,
+    unless `--admin-allow-remote` is set.
 
-    **Who may ask.** Everybody who reaches the address gets `/healthz`, `/readyz`, `/status` and
-    `/metrics`, and may allow a replacement. Everything else is only for clients on the server's own
-    machine. From elsewhere, use a tunnel: `ssh -L 9225:127.0.0.1:9225 HOST`. The header `host` must
-    then name `localhost` or an IP address. Otherwise the answer is 403.
+    **Access.** Any caller that reaches the address can use `/healthz`, `/readyz`, `/status`, `/metrics`
+    and `/replace`. All other routes accept only local callers whose `host` header is `localhost` or an
+    IP address, and otherwise return 403. For remote access, use a tunnel:
+    `ssh -L 9225:127.0.0.1:9225 HOST`.
 
-    With `--admin-secret-file` it is different: whoever knows the secret in that file may ask for
-    everything, from everywhere. Without it the answer is 401, but for `/healthz` and `/readyz`.
+    With `--admin-secret-file`, an authenticated caller can use every route from any address.
+    Unauthenticated requests get 401, except on `/healthz` and `/readyz`.
 
-    **Changes** need the header `ticketing-operator`, which a page of another site cannot make a
-    browser send. A change runs to completion even if the caller disconnects, and the server logs its
-    start and its outcome. At most 256 changes run at a time; more are rejected with 503.
+    **Mutations** require the `ticketing-operator` header, which a cross-site page cannot make a browser
+    send. A mutation runs to completion even if the caller disconnects, and the server logs its start
+    and outcome. At most 256 run at a time; more are rejected with 503.
 
     **Reads of locks** are linearizable: the leader responds only after a quorum has committed everything
     that the read saw. In a list this holds for each lock, but the list is not an atomic snapshot.
 
-    **Numbers** that need 64 bits (tokens and owners) are text, because many JSON readers round them.
+    **64-bit numbers** (tokens and owners) are strings, because many JSON parsers round them.
 
-    **Errors** are one line of plain text that says what is wrong.
+    **Errors** are one line of plain text with the cause.
 
-    Objects may get more fields in later releases. Ignore those that you do not know.
+    Later releases may add fields to objects. Ignore unknown fields.
 
 servers:
   - url: http://127.0.0.1:9225
 
-# None is needed where the server has no `--admin-secret-file`.
+# Authentication is required only with `--admin-secret-file`.
 security:
   - {}
   - secret: []
@@ -44,9 +44,9 @@ tags:
   - name: health
     description: For supervisors, load balancers and monitoring
   - name: locks
-    description: Who holds a lock, who waits for it, and how to free it
+    description: Holders, waiters and forced release
   - name: cluster
-    description: What an operator can have a cluster do
+    description: Cluster management
   - name: status page
     description: For browsers
 
@@ -55,10 +55,10 @@ paths:
     get:
       operationId: getHealth
       tags: [health]
-      summary: Whether the process lives
+      summary: Liveness check
       responses:
         "200":
-          description: It lives.
+          description: The process is running.
           content:
             text/plain:
               schema: { type: string, const: "ok\n" }
@@ -68,7 +68,7 @@ paths:
     get:
       operationId: getReadiness
       tags: [health]
-      summary: Whether clients can get locks
+      summary: Readiness check
       responses:
         "200":
           description: This server grants locks, or another node of its cluster does.
@@ -77,7 +77,7 @@ paths:
               schema: { type: string, const: "ready\n" }
               example: "ready\n"
         "503":
-          description: Nobody grants locks, this node has no vote yet, or its disk is stalled. The answer says why.
+          description: No server grants locks, this node is not a voter yet, or its disk is stalled. The body gives the cause.
           content:
             text/plain:
               schema: { type: string, pattern: "^not ready: " }
@@ -87,10 +87,10 @@ paths:
     get:
       operationId: getStatus
       tags: [health]
-      summary: The state of this server and its cluster
+      summary: Server and cluster status
       responses:
         "200":
-          description: The state at this moment. It names no lock.
+          description: The current status. It contains no keys.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Status" }
@@ -101,7 +101,7 @@ paths:
                 obstacle: null
                 degraded: []
                 log_regressions: 0
-                warnings: [The certificate of --tls-cert ends in 6 days]
+                warnings: [The certificate of --tls-cert expires in 6 days]
                 uptime_seconds: 86400
                 domain: 19651f479546140ec1b48bff0ff7e75f
                 cluster:
@@ -186,10 +186,10 @@ paths:
     get:
       operationId: getMetrics
       tags: [health]
-      summary: Metrics for Prometheus
+      summary: Prometheus metrics
       responses:
         "200":
-          description: All metrics, in the text format of Prometheus, version 0.0.4. None names a lock.
+          description: All metrics, in Prometheus text format 0.0.4. They contain no keys.
           content:
             text/plain:
               schema: { type: string }
@@ -202,27 +202,26 @@ paths:
     get:
       operationId: listLocks
       tags: [locks]
-      summary: The locks that are held
+      summary: List held locks
       description: |
-        Only the leader of a cluster knows them. For the next page, repeat the request with `next` as
-        `after`.
+        In a cluster, only the leader serves this. For the next page, pass `next` as `after`.
       parameters:
         - name: prefix
           in: query
-          description: How the names of the locks begin
+          description: Key prefix
           schema: { type: string, default: "" }
           example: pay
         - name: sort
           in: query
-          description: "`age`: the oldest grant first. `queue`: the longest queue first. `end`: the lease that ends first"
+          description: "`age`: the oldest grant first. `queue`: the longest queue first. `end`: the lease that expires first"
           schema: { type: string, enum: [age, queue, end], default: age }
         - name: limit
           in: query
-          description: How many locks to return at most
+          description: Maximum number of locks to return
           schema: { type: integer, minimum: 1, maximum: 1000, default: 100 }
         - name: after
           in: query
-          description: The `next` of the page before
+          description: The `next` cursor of the previous page
           schema: { $ref: "#/components/schemas/PagePosition" }
       responses:
         "200":
@@ -238,7 +237,7 @@ paths:
                     maxItems: 1000
                     items: { $ref: "#/components/schemas/Lock" }
                   next:
-                    description: Where the next page begins. `null` if this is the last one
+                    description: The cursor for the next page, or `null` on the last page
                     anyOf:
                       - $ref: "#/components/schemas/PagePosition"
                       - type: "null"
@@ -264,17 +263,17 @@ paths:
         in: path
         required: true
         description: |
-          The name of the lock, percent-encoded. Browsers and `fetch` drop a `.` or `..` from a path even if it is
-          encoded. For locks with these names, use `ticketing show`.
+          The key, percent-encoded. Browsers and `fetch` remove a `.` or `..` path segment even if it is
+          encoded. For these keys, use `ticketing show`.
         schema: { $ref: "#/components/schemas/Key" }
         example: payroll
     get:
       operationId: getLock
       tags: [locks]
-      summary: One lock, and who waits for it
+      summary: Get a lock and its waiters
       description: |
-        Only the leader of a cluster knows. Spaces behind the name are dropped: ask for `..%20` where
-        your HTTP client takes `..` for a folder.
+        In a cluster, only the leader serves this. Trailing spaces in the key are ignored: request
+        `..%20` if your HTTP client normalizes `..`.
       responses:
         "200":
           description: The lock with its queue.
@@ -287,7 +286,7 @@ paths:
                     required: [queue]
                     properties:
                       queue:
-                        description: The first 1000 who wait, in their order
+                        description: The first 1000 waiters, in queue order
                         type: array
                         maxItems: 1000
                         items: { $ref: "#/components/schemas/Waiter" }
@@ -313,22 +312,22 @@ paths:
     delete:
       operationId: releaseLock
       tags: [locks]
-      summary: Release a lock, whoever holds it
+      summary: Force-release a lock
       description: |
-        This does not stop the holder, which goes on until it notices. Only the fencing token then
-        keeps it apart from the next one. The server writes the release and its reason to its log.
+        This does not stop the holder, which keeps working until it notices. Only fencing tokens protect
+        against its writes. The server logs the release and its reason.
       parameters:
         - $ref: "#/components/parameters/Operator"
         - name: token
           in: query
           required: true
-          description: The token of the grant to end. A later grant of the same lock stays
+          description: The token of the grant to release. A later grant of the same key is not affected
           schema: { $ref: "#/components/schemas/Number64" }
           example: "1885436519771013120"
         - name: reason
           in: query
           required: true
-          description: Why, for the log. At most 500 bytes of UTF-8
+          description: The reason for the audit log, at most 500 bytes of UTF-8
           schema: { type: string, minLength: 1, maxLength: 500, pattern: '\S' }
           example: host db3 is gone
       responses:
@@ -344,11 +343,11 @@ paths:
     get:
       operationId: listForcedReleases
       tags: [locks]
-      summary: The locks that operators released by force
-      description: Each server tells of those that it released itself.
+      summary: List recent forced releases
+      description: Each server reports only the releases that it performed.
       responses:
         "200":
-          description: The last ones since the start of the server.
+          description: The most recent ones since the server started.
           content:
             application/json:
               schema:
@@ -371,21 +370,21 @@ paths:
     post:
       operationId: allowReplacement
       tags: [cluster]
-      summary: Let another server take a node's place while the old one still runs
+      summary: Allow a new server to replace a running member
       description: |
-        The permission lasts ten minutes. Any node can be asked. Of the requests that change something,
-        this is the only one that the server takes from other machines, too.
+        The permission lasts ten minutes. Any node accepts the request. This is the only mutation that
+        unauthenticated remote callers may perform.
       parameters:
         - $ref: "#/components/parameters/Operator"
         - name: slot
           in: path
           required: true
-          description: The name of the node in `--cluster`
+          description: The member name in `--cluster`
           schema: { type: string, minLength: 1 }
           example: b
       responses:
         "200":
-          description: Another server may take that place. The body is empty.
+          description: The replacement is allowed. The body is empty.
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
@@ -395,25 +394,25 @@ paths:
     post:
       operationId: transferLeadership
       tags: [cluster]
-      summary: Have another node lead
-      description: Nobody loses a lock or a place in a queue. Any node can be asked.
+      summary: Transfer leadership
+      description: Locks and queue positions are preserved. Any node accepts the request.
       parameters:
         - $ref: "#/components/parameters/Operator"
         - name: to
           in: query
-          description: The name of the node that is to lead. By default the one that fits best
+          description: The member name of the new leader. Defaults to the best candidate
           schema: { type: string }
           example: b
       responses:
         "200":
-          description: Another node leads.
+          description: Leadership was transferred.
           content:
             application/json:
               schema:
                 type: object
                 required: [leader]
                 properties:
-                  leader: { type: string, description: Its name in `--cluster` }
+                  leader: { type: string, description: The member name of the new leader }
               example: { leader: b }
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -424,13 +423,13 @@ paths:
     post:
       operationId: finishUpgrade
       tags: [cluster]
-      summary: Let the nodes of an upgraded cluster use all that this release can
-      description: There is no way back to the release before. Any node can be asked.
+      summary: Enable this release's features after a rolling upgrade
+      description: After this, nodes cannot be downgraded. Any node accepts the request.
       parameters:
         - $ref: "#/components/parameters/Operator"
       responses:
         "200":
-          description: A majority knows of it. The body is empty.
+          description: A quorum has committed the change. The body is empty.
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
         "503": { $ref: "#/components/responses/Overloaded" }
@@ -448,7 +447,7 @@ paths:
               schema: { type: string }
               example: <!doctype html><title>Ticketing</title>
         "403":
-          description: A page that says why the locks are not shown here.
+          description: An access-denied page with the reason.
           content:
             text/html:
               schema: { type: string }
@@ -458,16 +457,16 @@ paths:
     get:
       operationId: getEvents
       tags: [status page]
-      summary: What the status page shows
+      summary: Get the next status page snapshot
       description: |
-        One event. It comes at once, or within a second if the client has seen the last one. Then the
-        answer ends, and a browser asks again by itself.
+        Returns one event: immediately, or within a second if the client has seen the latest one. The
+        response then ends, and a browser reconnects automatically.
 
-        If 32 clients wait already, the answer is an event of the type `full` with no data.
+        If 32 clients are already waiting, the response is a `full` event without data.
       parameters:
         - name: last-event-id
           in: header
-          description: The `id` of the last event that the client has seen. Anything else is ignored
+          description: The `id` of the last event that the client received. Other values are ignored
           schema: { type: string }
           example: "1"
       responses:
@@ -479,8 +478,8 @@ paths:
                 type: object
                 required: [data]
                 properties:
-                  id: { type: string, description: The number of the event }
-                  retry: { type: integer, description: Milliseconds until the client should ask again }
+                  id: { type: string, description: The event's sequence number }
+                  retry: { type: integer, description: Milliseconds until the client should reconnect }
                   event: { type: string, description: "`full`, or the default" }
                   data:
                     type: string
@@ -503,86 +502,86 @@ components:
     secret:
       type: http
       scheme: basic
-      description: The secret of `--admin-secret-file` as the password, with any name
+      description: The secret of `--admin-secret-file` as the password, with any user name
   parameters:
     Operator:
       name: ticketing-operator
       in: header
       required: true
-      description: Your name for the log. Any value shows that no page of another site sent the request
+      description: Your name, for the audit log. Any value shows that the request is not cross-site
       schema: { type: string }
       example: alice
 
   responses:
     BadRequest:
-      description: A parameter is missing, unknown or against the rules.
+      description: A parameter is missing, unknown or invalid.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
           example: "limit is 0; it must be 1 to 1000\n"
     Forbidden:
       description: |
-        The request came from another machine, `host` names no address, the header `ticketing-operator`
-        is missing, or a page in a browser wants to change something.
+        The caller is not local, `host` is not an address, the `ticketing-operator` header is missing, or
+        a browser requested a mutation.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
           example: "the header ticketing-operator is missing\n"
     NotHeld:
-      description: Nobody holds the lock, or not under that token.
+      description: The lock is not held, or not with that token.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
-          example: "\"payroll\" is not held, or not under that token\n"
+          example: "\"payroll\" is not held with that token\n"
     Conflict:
-      description: The server is in no cluster, or the cluster cannot do that at the moment.
+      description: The server is standalone, or the cluster cannot perform the operation now.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
-          example: "this server is in no cluster\n"
+          example: "this server is not part of a cluster\n"
     Overloaded:
-      description: Too many changes are in flight. This one was not started.
+      description: Too many mutations are in flight. This one was not started.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
           example: "too many admin operations are in flight; this one was not started, retry later\n"
     NotLeading:
-      description: This node is not the leader, or cannot commit. The answer names the leader, if it is known.
+      description: This node is not the leader, or cannot commit. The body names the leader, if it is known.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
-          example: "this node does not lead: ask the admin address of node a, which clients reach at 10.0.0.1:5225 (on its machine: --admin 127.0.0.1:9225)\n"
+          example: "this node is not the leader: use the admin address of node a, client address 10.0.0.1:5225 (on its machine: --admin 127.0.0.1:9225)\n"
     Overdue:
-      description: The server did not answer within 5 seconds, or it is ending. A release may count all the same.
+      description: The request timed out after 5 seconds, or the server is stopping. A release may still take effect.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
-          example: "the server did not answer in time\n"
+          example: "the server did not respond in time\n"
 
   schemas:
     Number64:
-      description: A number from 0 to 2^64 - 1, as text
+      description: A number from 0 to 2^64 - 1, as a string
       type: string
       pattern: "^[0-9]{1,20}$"
 
     Key:
-      description: The name of a lock. 1 to 128 bytes of UTF-8 without space, line feed and carriage return
+      description: A lock key. 1 to 128 bytes of UTF-8 without spaces, line feeds or carriage returns
       type: string
       minLength: 1
       maxLength: 128
       pattern: '^[^ \n\r]+$'
 
     PagePosition:
-      description: Where a page of locks ends. Its parts have no meaning for clients
+      description: An opaque pagination cursor
       type: string
       pattern: "^[0-9]{1,20}-[0-9]{1,20}$"
 
     ClientAddress:
-      description: The address of a client. `null` if this server has not seen it since its start
+      description: The client's address, or `null` if it has not connected since this server started
       type: [string, "null"]
 
     ClientName:
-      description: How a client calls itself. `null` if it does not, or if it is not known
+      description: The client's self-reported name, or `null` if it has none or is unknown
       type: [string, "null"]
 
     Lock:
@@ -594,23 +593,23 @@ components:
           description: The fencing token of this grant
           $ref: "#/components/schemas/Number64"
         owner:
-          description: The number that the holder gave its request
+          description: The ID that the holder assigned to its acquire
           $ref: "#/components/schemas/Number64"
         client: { $ref: "#/components/schemas/ClientAddress" }
         client_name: { $ref: "#/components/schemas/ClientName" }
         held_seconds: { type: integer, minimum: 0 }
         lease_left_seconds:
-          description: "`null` as long as the grant has not reached a majority"
+          description: "`null` until a quorum has committed the grant"
           type: [number, "null"]
           minimum: 0
-        waiters: { type: integer, minimum: 0, description: How many wait for the lock }
+        waiters: { type: integer, minimum: 0, description: The queue length }
 
     Waiter:
       type: object
       required: [owner, client, client_name, wait_left_seconds]
       properties:
         owner:
-          description: The number that the client gave its request
+          description: The ID that the client assigned to its acquire
           $ref: "#/components/schemas/Number64"
         client: { $ref: "#/components/schemas/ClientAddress" }
         client_name: { $ref: "#/components/schemas/ClientName" }
@@ -637,10 +636,10 @@ components:
         - tombstones
         - next_token
       properties:
-        version: { type: string, description: The release that runs }
+        version: { type: string, description: The server version }
         mode: { type: string, enum: [single, cluster] }
-        ready: { type: boolean, description: What `/readyz` answers }
-        obstacle: { type: [string, "null"], description: What keeps it from being ready }
+        ready: { type: boolean, description: The result of `/readyz` }
+        obstacle: { type: [string, "null"], description: The reason why the server is not ready }
         degraded:
           description: |
             The ways in which this server is degraded: `disk_stalled`, `log_regression`, `quorum_lost` or
@@ -655,16 +654,16 @@ components:
         uptime_seconds: { type: integer, minimum: 0 }
         domain:
           description: |
-            The fencing domain. Tokens of one domain can be compared. `null` before the cluster begins
+            The fencing domain, within which tokens are comparable. `null` until the cluster is initialized
           type: [string, "null"]
           pattern: "^[0-9a-f]{32}$"
         cluster:
-          description: "`null` for a server alone that keeps its locks in memory"
+          description: "`null` for a standalone in-memory server"
           anyOf:
             - $ref: "#/components/schemas/Cluster"
             - type: "null"
         members:
-          description: How the members of the cluster do. `null` for a server alone
+          description: Member health. `null` for a standalone server
           type: [array, "null"]
           items: { $ref: "#/components/schemas/MemberHealth" }
         certificates: { $ref: "#/components/schemas/Certificates" }
@@ -687,18 +686,18 @@ components:
           required: [waiting, in_log, max, max_per_key]
           properties:
             waiting: { type: integer, minimum: 0 }
-            in_log: { type: integer, minimum: 0, description: Those that a change of the leader keeps }
+            in_log: { type: integer, minimum: 0, description: Replicated waiters that survive a failover }
             max: { type: integer, minimum: 0 }
             max_per_key: { type: integer, minimum: 0 }
         tombstones:
-          description: Refusals that the server remembers
+          description: Acquires that were verified as not granted, and are rejected if they arrive late
           type: object
           required: [standing, max]
           properties:
             standing: { type: integer, minimum: 0 }
             max: { type: integer, minimum: 0 }
         next_token:
-          description: The least token that the next grant can have
+          description: A lower bound for the next fencing token
           $ref: "#/components/schemas/Number64"
 
     Cluster:
@@ -722,22 +721,22 @@ components:
         - log_bytes
         - upgrade_unfinished
       properties:
-        slot: { type: string, description: The name of this node in `--cluster` }
+        slot: { type: string, description: This node's member name in `--cluster` }
         role:
           description: |
-            `blank`: in no cluster. `forming`: its cluster has not begun. `over`: its cluster has ended.
-            `superseded`, `broken`: the process is about to end
+            `blank`: not in a cluster. `forming`: the cluster is being initialized. `over`: the cluster has
+            permanently lost its quorum. `superseded` (replaced) and `broken` (failed): about to exit
           type: string
           enum: [leader, follower, candidate, learner, blank, forming, over, superseded, broken]
         serving: { type: boolean, description: Whether this node grants locks }
         identity:
-          description: The identity of the cluster, which is its fencing domain
+          description: The cluster ID, which is also the fencing domain
           type: [string, "null"]
           pattern: "^[0-9a-f]{32}$"
-        node: { type: [integer, "null"], minimum: 0, description: The id of this node }
-        term: { type: integer, minimum: 0, description: The election term. 0 before the first }
+        node: { type: [integer, "null"], minimum: 0, description: This node's ID }
+        term: { type: integer, minimum: 0, description: The Raft term. 0 before the first election }
         leader:
-          description: "`null` if none is known"
+          description: "`null` if no leader is known"
           anyOf:
             - $ref: "#/components/schemas/Member"
             - type: "null"
@@ -745,86 +744,86 @@ components:
           type: array
           items: { $ref: "#/components/schemas/Member" }
         learners:
-          description: Those that are about to have a vote
+          description: Non-voting members that are catching up
           type: array
           items: { $ref: "#/components/schemas/Member" }
         applied:
-          description: Index of the last entry of the log that is applied here
+          description: Index of the last log entry applied on this node
           type: integer
           minimum: 0
-        last_log_index: { type: integer, minimum: 0, description: Index of the last entry that is here }
+        last_log_index: { type: integer, minimum: 0, description: Index of the last entry in this node's log }
         state_hash:
-          description: Digest of the locks that are held. Equal on all nodes that have applied as much
+          description: Digest of the held locks. Equal on all nodes with the same `applied`
           type: string
           pattern: "^([0-9a-f]{16})?$"
-        held: { type: integer, minimum: 0, description: How many locks are held }
-        out_of_touch_ms: { type: integer, minimum: 0, description: Milliseconds since a majority was seen }
-        log_bytes: { type: integer, minimum: 0, description: Memory that the log takes }
+        held: { type: integer, minimum: 0, description: The number of held locks }
+        out_of_touch_ms: { type: integer, minimum: 0, description: Milliseconds since the last contact with a quorum }
+        log_bytes: { type: integer, minimum: 0, description: Memory used by the Raft log }
         upgrade_unfinished:
-          description: Whether every node runs this release, and `/finish-upgrade` was not yet asked for
+          description: Whether every node runs this release, but `/finish-upgrade` has not been called
           type: boolean
 
     Member:
-      description: A node of the cluster
+      description: A cluster member
       type: object
       required: [node, slot, peer, client, heard_ms_ago, matched, release]
       properties:
-        node: { type: integer, minimum: 0, description: Its id }
-        slot: { type: string, description: Its name in `--cluster` }
-        peer: { type: string, description: Where the other nodes reach it }
-        client: { type: string, description: Where clients reach it }
+        node: { type: integer, minimum: 0, description: The node ID }
+        slot: { type: string, description: The member name in `--cluster` }
+        peer: { type: string, description: The peer address }
+        client: { type: string, description: The client address }
         heard_ms_ago:
-          description: Milliseconds since it last acknowledged something. Only the leader knows
+          description: Milliseconds since the member's last acknowledgement. Known only on the leader
           type: [integer, "null"]
           minimum: 0
         matched:
-          description: Index of the last entry of the log that it has. Only the leader knows
+          description: Index of the last log entry replicated to the member. Known only on the leader
           type: [integer, "null"]
           minimum: 0
         release:
-          description: The release that it runs. `null` if it has not told
+          description: The member's version, or `null` if it has not announced one
           type: [string, "null"]
 
     MemberHealth:
-      description: How a member of the cluster does, as the leader sees it
+      description: A member's health, as the leader observes it
       type: object
       required: [slot, node, client, admin, votes, health, heard_ms_ago, behind, worst, release]
       properties:
-        slot: { type: string, description: Its name in `--cluster` }
-        node: { type: integer, minimum: 0, description: Its id }
-        client: { type: string, description: Where clients reach it }
+        slot: { type: string, description: The member name in `--cluster` }
+        node: { type: integer, minimum: 0, description: The node ID }
+        client: { type: string, description: The client address }
         votes: { type: boolean }
         health:
           description: |
-            By the last half minute. `behind`: it lacks many entries of the log. `slow`: it answers late
-            again and again. `silent`: it does not answer. `unknown`: only the leader knows the health of
-            other members
+            Based on the last 30 seconds. `leads`: the leader. `well`: healthy. `behind`: lags by many log
+            entries. `slow`: repeatedly responds late. `silent`: unreachable. `unknown`: this node is not
+            the leader
           type: string
           enum: [leads, well, behind, slow, silent, unknown]
         heard_ms_ago: { type: [integer, "null"], minimum: 0 }
         behind:
-          description: How many entries of the log it lacks
+          description: The member's lag, in log entries
           type: [integer, "null"]
           minimum: 0
         worst:
-          description: The worst of the last half minute. `null` if this node has not seen it
+          description: The worst values of the last 30 seconds, or `null` without samples
           type: [object, "null"]
           required: [silence_ms, behind]
           properties:
-            silence_ms: { type: integer, minimum: 0, description: The longest time without an answer }
-            behind: { type: integer, minimum: 0, description: The most entries of the log that it lacked }
-        release: { type: [string, "null"], description: The release that it runs }
+            silence_ms: { type: integer, minimum: 0, description: The longest time without contact }
+            behind: { type: integer, minimum: 0, description: The largest lag in log entries }
+        release: { type: [string, "null"], description: The member's version }
         admin:
-          description: Its admin address, as seen on its own machine. `null` if it has none, or has not told
+          description: The admin address on the member's own machine, or `null` if it has not announced one
           type: [string, "null"]
 
     Warnings:
-      description: What may soon keep locks from being granted, for people. The most urgent first
+      description: Human-readable conditions that may soon prevent grants, most urgent first
       type: array
       items: { type: string }
 
     Certificates:
-      description: The certificates of this server. The one that ends first stands first
+      description: This server's certificates, ordered by expiry
       type: array
       items:
         type: object
@@ -832,15 +831,15 @@ components:
         properties:
           setting: { type: string, description: The flag without its dashes }
           ends_ms:
-            description: When the first certificate in the file ends, in milliseconds since 1970
+            description: The earliest expiry in the file, as Unix time in milliseconds
             type: integer
           days_left:
-            description: Whole days until then, if that is less than a month. Below 0 when it is over
+            description: Whole days until expiry, if fewer than 30. Negative after expiry
             type: [integer, "null"]
             maximum: 29
 
     Snapshot:
-      description: The state of the server for the status page, at most one a second
+      description: The server's state for the status page, produced at most once per second
       type: object
       required:
         - at_ms
@@ -861,30 +860,30 @@ components:
         at_ms: { $ref: "#/components/schemas/Moment" }
         version: { type: string }
         uptime_seconds: { type: integer, minimum: 0 }
-        obstacle: { type: [string, "null"], description: What keeps the server from being ready }
+        obstacle: { type: [string, "null"], description: The reason why the server is not ready }
         warnings: { $ref: "#/components/schemas/Warnings" }
         decides: { type: boolean, description: Whether this server grants locks itself }
         cluster:
-          description: "`null` for a server alone"
+          description: "`null` for a standalone server"
           anyOf:
             - $ref: "#/components/schemas/SnapshotCluster"
             - type: "null"
         locks:
-          description: The first eight of each order
+          description: The top eight locks in each sort order
           type: object
           required: [unseen, longest_queues, oldest, ending_first]
           properties:
             unseen:
               description: |
-                Why there are none here. `elsewhere`: another node leads. `overdue`: the server did not
-                answer in time
+                Why the lists are empty. `elsewhere`: this node is not the leader. `overdue`: the scan
+                timed out
               enum: [elsewhere, overdue, null]
             longest_queues: { $ref: "#/components/schemas/FirstLocks" }
             oldest: { $ref: "#/components/schemas/FirstLocks" }
             ending_first: { $ref: "#/components/schemas/FirstLocks" }
         charts: { $ref: "#/components/schemas/Charts" }
         limits:
-          description: What is limited, the nearest to its limit first
+          description: The resource limits, highest utilization first
           type: array
           items:
             type: object
@@ -896,18 +895,18 @@ components:
               setting: { type: string, description: The flag without its dashes }
         certificates: { $ref: "#/components/schemas/Certificates" }
         refusals:
-          description: What the server has refused
+          description: Counts of errors and rejections, by cause
           type: array
           items:
             type: object
             required: [what, recent, total]
             properties:
               what: { type: string }
-              recent: { type: integer, minimum: 0, description: Since the charts begin }
+              recent: { type: integer, minimum: 0, description: Within the time span of the charts }
               total: { type: integer, minimum: 0, description: Since the server started }
         forced_releases: { $ref: "#/components/schemas/ForcedReleases" }
         elections:
-          description: The last ten that this node saw, the latest first
+          description: The last ten elections that this node observed, newest first
           type: array
           maxItems: 10
           items:
@@ -919,12 +918,12 @@ components:
               node: { type: integer, minimum: 0 }
               slot: { type: string, description: Empty if this node does not know that member }
               leaderless_ms:
-                description: For how long no leader was known before
+                description: How long no leader was known before this election
                 type: [integer, "null"]
                 minimum: 0
 
     Moment:
-      description: By the clock of the server, in milliseconds since 1970
+      description: Unix time in milliseconds, by the server's clock
       type: integer
       minimum: 0
 
@@ -937,16 +936,16 @@ components:
       type: object
       required: [own, term, leader, members, upgrade_unfinished]
       properties:
-        own: { type: string, description: The name of this node }
+        own: { type: string, description: This node's member name }
         term: { type: integer, minimum: 0 }
-        leader: { type: [string, "null"], description: The name of the node that leads }
+        leader: { type: [string, "null"], description: The leader's member name }
         members:
           type: array
           items: { $ref: "#/components/schemas/MemberHealth" }
         upgrade_unfinished: { type: boolean }
 
     ForcedReleases:
-      description: The last twenty locks that operators released by force at this server, the latest first
+      description: The last 20 forced releases on this server, newest first
       type: array
       maxItems: 20
       items:
@@ -956,20 +955,20 @@ components:
           at_ms: { $ref: "#/components/schemas/Moment" }
           key: { $ref: "#/components/schemas/Key" }
           token:
-            description: The fencing token of the grant that it ended
+            description: The fencing token of the released grant
             $ref: "#/components/schemas/Number64"
           client: { $ref: "#/components/schemas/ClientAddress" }
           client_name: { $ref: "#/components/schemas/ClientName" }
           reason: { type: string }
-          by: { type: string, description: Who asked for it by their own word and from which address }
+          by: { type: string, description: The operator's self-reported name and address }
 
     Charts:
-      description: The last five minutes, as far as somebody watched. Each list begins with the oldest
+      description: Up to five minutes of samples, oldest first
       type: object
       required: [ago, rates, times]
       properties:
         ago:
-          description: How many seconds ago the server counted. One more than each line has
+          description: The age of each sample in seconds. It has one more element than each `line`
           type: array
           items: { type: number, minimum: 0 }
         rates:
@@ -980,20 +979,20 @@ components:
             properties:
               what: { type: string }
               line:
-                description: How often it happened in a second
+                description: Events per second
                 type: array
                 items: { type: number, minimum: 0 }
         times:
-          description: How long something took, in milliseconds
+          description: Latencies, in milliseconds
           type: array
           items:
             type: object
             required: [what, half, most, line]
             properties:
               what: { type: string }
-              half: { type: [number, "null"], minimum: 0, description: What half of them did not exceed }
-              most: { type: [number, "null"], minimum: 0, description: What 99 of 100 did not exceed }
+              half: { type: [number, "null"], minimum: 0, description: The median }
+              most: { type: [number, "null"], minimum: 0, description: The 99th percentile }
               line:
-                description: What 99 of 100 did not exceed, from one count to the next
+                description: The 99th percentile of each sampling interval
                 type: array
                 items: { type: [number, "null"], minimum: 0 }

@@ -4,7 +4,7 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
-  # Every metric is here, and each is just well enough.
+  # Every metric is present, with a value just short of its threshold.
   - name: a healthy cluster
     interval: 1m
     input_series:
@@ -22,7 +22,7 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="quorum_lost"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="features_disabled"}', values: 0x60 }
       - { series: 'ticketing_log_regressions_total{job="ticketing",instance="a"}', values: 1x60 }
-      # An upgrade of three nodes.
+      # A rolling upgrade of three nodes.
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0x20 1x5 2x5 3x30 }
       - { series: 'process_start_time_seconds{job="ticketing",instance="a"}', values: 1x40 2x10 3x10 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="0.5"}', values: 0+100x60 }
@@ -46,17 +46,17 @@ tests:
       - { series: 'process_open_fds{job="ticketing",instance="a"}', values: 79x60 }
       - { series: 'process_max_fds{job="ticketing",instance="a"}', values: 100x60 }
       - { series: 'ticketing_accept_failures_total{job="ticketing",instance="a"}', values: 3x60 }
-      # In 15 days. The clock of these tests begins at 0.
+      # Expires in 15 days. The test clock starts at 0.
       - series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="tls-cert"}'
         values: 1299600x60
       - { series: 'ticketing_errors_total{job="ticketing",instance="a",reason="auth_failed"}', values: 0x55 4x5 }
       - { series: 'ticketing_errors_total{job="ticketing",instance="a",reason="idle"}', values: 0+100x60 }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: [] }
-      # It was seen.
+      # The outage above was observed: its alert was pending.
       - { expr: 'count(ALERTS{alertname="TicketingDown"})', eval_time: 57m, exp_samples: [{ labels: '{}', value: 1 }] }
 
-  - name: servers that are up, and none of them leads
+  - name: all servers are up, but there is no leader
     interval: 1m
     input_series:
       - { series: 'up{job="ticketing",instance="a"}', values: 1x10 }
@@ -82,7 +82,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="TicketingQuorumLost"}', value: 1 }
 
-  - name: no server answers
+  - name: no server is reachable
     interval: 1m
     input_series:
       - { series: 'up{job="ticketing",instance="a"}', values: 0x10 }
@@ -94,7 +94,7 @@ tests:
           - { labels: '{alertname="TicketingNoLeader"}', value: 1 }
           - { labels: '{alertname="TicketingDown"}', value: 2 }
 
-  - name: a cluster that serves, and all that can wait is wrong
+  - name: a serving cluster with every warning condition
     interval: 1m
     input_series:
       - { series: 'up{job="ticketing",instance="a"}', values: 1x60 }
@@ -117,7 +117,7 @@ tests:
       - { series: 'ticketing_expirations_total{job="ticketing",instance="a"}', values: 0+1x60 }
       - { series: 'ticketing_not_held_total{job="ticketing",instance="a"}', values: 0+1x60 }
       - { series: 'ticketing_accept_failures_total{job="ticketing",instance="a"}', values: 0x55 1x5 }
-      # In 13 days.
+      # Expires in 13 days.
       - series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="tls-cert"}'
         values: 1126800x60
       - { series: 'ticketing_errors_total{job="ticketing",instance="a",reason="auth_failed"}', values: 0+1x60 }

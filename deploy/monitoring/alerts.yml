@@ -1,17 +1,17 @@
-# Alerts for Ticketing. Each cluster, and each server alone, is a job of Prometheus whose name begins
-# with `ticketing`. `critical`: clients get no locks. `warning`: it can wait until morning.
+# Alerts for Ticketing. Each cluster or standalone server is one Prometheus job whose name starts with
+# `ticketing`. `critical`: clients cannot acquire locks. `warning`: can wait until morning.
 groups:
   - name: ticketing
     rules:
       - alert: TicketingNoLeader
-        # Where no server answers, there are no metrics of theirs: then 0 stands in for them.
+        # If no server can be scraped, the metric is absent, so the second term supplies a 0.
         expr: |
           (sum by (job) (ticketing_leading) or sum by (job) (up{job=~"ticketing.*"}) * 0) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: Nobody gets a lock
+          summary: No server is granting locks
           description: No server of {{ $labels.job }} grants locks.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnoleader
 
@@ -21,8 +21,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A server does not answer
-          description: The admin address {{ $labels.instance }} has not answered for 5 minutes.
+          summary: A server is unreachable
+          description: The admin address {{ $labels.instance }} has not responded for 5 minutes.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdown
 
       - alert: TicketingRestarts
@@ -30,8 +30,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A server restarts again and again
-          description: "{{ $labels.instance }} has started {{ $value }} times in half an hour."
+          summary: A server is restarting repeatedly
+          description: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingrestarts
 
       - alert: TicketingNotInCluster
@@ -40,8 +40,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A node takes no part in its cluster
-          description: "{{ $labels.instance }} runs, and its role is {{ $labels.role }}."
+          summary: A node is not an active cluster member
+          description: "{{ $labels.instance }} is running, but its role is {{ $labels.role }}."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnotincluster
 
       - alert: TicketingMemberSilent
@@ -50,8 +50,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The leader does not hear a member
-          description: Node {{ $labels.member }} has not answered its leader for {{ $value | humanizeDuration }}.
+          summary: The leader cannot reach a member
+          description: Node {{ $labels.member }} has not responded to the leader for {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmembersilent
 
       - alert: TicketingMemberLags
@@ -60,8 +60,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A member does not keep up with the leader
-          description: Node {{ $labels.member }} lacks {{ $value }} entries of the log.
+          summary: A member is lagging behind the leader
+          description: Node {{ $labels.member }} lags by {{ $value }} log entries.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmemberlags
 
       - alert: TicketingLeaderChanges
@@ -69,7 +69,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The leader changes often
+          summary: Frequent leader changes
           description: "{{ $labels.job }} has changed its leader {{ $value | humanize }} times in an hour."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingleaderchanges
 
@@ -82,8 +82,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Locks are granted slowly
-          description: One commit in a hundred takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}.
+          summary: High commit latency
+          description: The p99 commit latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingcommitsslow
 
       - alert: TicketingDiskSlow
@@ -95,8 +95,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A disk is slow
-          description: One fsync in a hundred takes {{ $value | humanizeDuration }} or longer on {{ $labels.instance }}.
+          summary: High fsync latency
+          description: The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdiskslow
 
       - alert: TicketingLeasesRunOut
@@ -104,8 +104,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Holders do not release their locks
-          description: "{{ $value | humanize }} leases ran out in 10 minutes."
+          summary: Leases are expiring before release
+          description: "{{ $value | humanize }} leases expired in 10 minutes."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingleasesrunout
 
       - alert: TicketingLateReleases
@@ -113,12 +113,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Clients work longer than their leases
-          description: "{{ $value | humanize }} releases in 10 minutes came after the end of the lease."
+          summary: Clients are outliving their leases
+          description: "{{ $value | humanize }} releases in 10 minutes were for locks that were no longer held."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglatereleases
 
       - alert: TicketingLimitNear
-        # The label `limit` is the setting.
+        # The `limit` label names the setting.
         expr: |
           (
             label_replace(ticketing_held_locks / ticketing_held_locks_max, "limit", "max-held", "", "")
@@ -138,7 +138,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A limit is near
+          summary: A resource limit is nearly reached
           description: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its limit {{ $labels.limit }}."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglimitnear
 
@@ -156,8 +156,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A certificate ends soon
-          description: The certificate of {{ $labels.setting }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
+          summary: A TLS certificate expires soon
+          description: The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingcertificateends
 
       - alert: TicketingWrongSecret
@@ -165,8 +165,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A client has a wrong secret
-          description: "{{ $value | humanize }} connections in 10 minutes did not prove that they know the secret."
+          summary: Clients are failing authentication
+          description: "{{ $value | humanize }} connections failed authentication in 10 minutes."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingwrongsecret
 
   # Servers report these conditions only after they have lasted for seconds, so the rules need no `for`.
