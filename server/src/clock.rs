@@ -1,22 +1,21 @@
-//! The clock of leases and waits.
+//! The clock for leases and wait timeouts.
 
 use ticketing_engine::{Nanos, SECOND};
 
-/// What the clock shows when a machine has just booted. What other nodes tell of
-/// happened before that, and a lease of 250 seconds or a tombstone of ten minutes of
-/// which nothing is to be lost lies that far back.
+/// The clock's value at boot. Events that other nodes report can predate this machine's boot, and
+/// their times must stay representable: a lease goes back up to 250 seconds, a tombstone ten
+/// minutes.
 const AT_BOOT: Nanos = 1_000 * SECOND;
 
-/// A monotonic clock, as a value so that a test can put its own in place.
+/// A monotonic clock that tests can replace.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(fn() -> Nanos);
 
 impl Clock {
-    /// The system's clock that goes on during suspend: a lease runs out while
-    /// the machine sleeps too.
+    /// The system clock that includes suspend time, because leases also expire while the machine sleeps.
     pub(crate) const SYSTEM: Self = Self(|| AT_BOOT + since_boot());
 
-    /// Another one, for tests and simulations.
+    /// A custom clock, for tests and simulations.
     pub(crate) const fn of(read: fn() -> Nanos) -> Self {
         Self(read)
     }
@@ -45,7 +44,7 @@ fn since_boot() -> Nanos {
     use std::sync::LazyLock;
     use std::time::Instant;
 
-    // A boot is as good as any other moment that lies behind.
+    // Any past instant works as the origin.
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     Nanos::try_from(START.elapsed().as_nanos()).unwrap_or(Nanos::MAX / 2)
 }
@@ -55,14 +54,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_forward() {
+    fn clock_advances() {
         let before = Clock::SYSTEM.now();
         std::thread::sleep(std::time::Duration::from_millis(2));
         assert!(Clock::SYSTEM.now() >= before + 2_000_000);
     }
 
     #[test]
-    fn on_a_machine_that_has_just_booted_nothing_lies_before_its_beginning() {
+    fn events_before_boot_are_representable() {
         let longest_remembered = 10 * 60 * SECOND;
         assert!(Clock::SYSTEM.now() - since_boot() > longest_remembered);
     }

@@ -1,11 +1,11 @@
-//! Counters of connections, requests and refusals, for the metrics page.
+//! Connection, request and error counters for the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ticketing_protocol::Reason;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -19,7 +19,7 @@ impl Counter {
     }
 }
 
-/// How many there are now.
+/// The current number of live objects.
 #[derive(Debug, Default)]
 pub(crate) struct Gauge(AtomicU64);
 
@@ -29,7 +29,7 @@ impl Gauge {
     }
 }
 
-/// One of those that a [`Gauge`] counts, as long as it lives.
+/// Increments a [`Gauge`] until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Counted(Arc<Counters>, fn(&Counters) -> &Gauge);
 
@@ -39,28 +39,28 @@ impl Drop for Counted {
     }
 }
 
-/// What happened, and what is there now.
+/// The counters and gauges of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Connections, from accept to close.
     pub(crate) connections: Gauge,
-    /// Those of them that have not authenticated yet.
+    /// Open connections that have not authenticated yet.
     pub(crate) unauthenticated: Gauge,
-    /// Connections that came in, those refused at once too.
+    /// Accepted connections, including those that were rejected immediately.
     pub(crate) accepted: Counter,
     /// Connections that authenticated.
     pub(crate) authenticated: Counter,
-    /// TLS handshakes that failed or took too long.
+    /// TLS handshakes that failed or timed out.
     pub(crate) tls_failures: Counter,
-    /// Times that a connection could not be accepted for want of descriptors or memory.
+    /// Accept calls that failed for lack of descriptors or memory.
     pub(crate) accept_failures: Counter,
     /// Requests that arrived.
     pub(crate) requests: Counter,
-    /// Times that a connection was not read on until it had read its answers.
+    /// Times that reading was paused because of unread responses.
     pub(crate) output_pauses: Counter,
-    /// Times that a connection was not read on until its requests in flight were fewer.
+    /// Times that reading was paused because of too many requests in flight.
     pub(crate) in_flight_pauses: Counter,
-    /// Connections whose client had died without an end of its connection.
+    /// Connections that were closed because their keep-alives stopped.
     pub(crate) silent: Counter,
     /// The memory that all sessions hold for unanswered requests and unsent responses, in 4 KiB pages.
     pub(crate) backlog_pages: AtomicUsize,
@@ -68,7 +68,7 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Counts one more of what `gauge` counts, until the value is dropped.
+    /// Increments `gauge` until the returned guard is dropped.
     pub(crate) fn count(self: &Arc<Self>, gauge: fn(&Self) -> &Gauge) -> Counted {
         gauge(self).0.fetch_add(1, Ordering::Relaxed);
         Counted(Arc::clone(self), gauge)
@@ -76,7 +76,7 @@ impl Counters {
 
     /// `E` frames with this reason.
     pub(crate) fn errors(&self, reason: Reason) -> &Counter {
-        // `ALL` has every reason; the first stands in for one that it had forgotten.
+        // `ALL` contains every reason, so the fallback is unreachable.
         let at = Reason::ALL.iter().position(|&other| other == reason).unwrap_or(0);
         &self.errors[at]
     }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gauge_counts_what_lives() {
+    fn gauge_counts_live_guards() {
         let counters = Arc::new(Counters::default());
         let one = counters.count(|counters| &counters.connections);
         let two = counters.count(|counters| &counters.connections);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_a_counter_of_its_own() {
+    fn every_reason_has_its_own_counter() {
         let counters = Counters::default();
         for reason in Reason::ALL {
             counters.errors(reason).add(1);

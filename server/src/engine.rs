@@ -1,4 +1,4 @@
-//! The engine of a server, as it begins.
+//! Engine initialization.
 
 use ticketing_cluster::wall_clock_token;
 use ticketing_engine::{Decider, Engine, Epoch};
@@ -8,21 +8,21 @@ use crate::config::Config;
 use crate::start_error::StartError;
 use crate::status::{Leader, Status};
 
-/// With what every engine of this server begins.
+/// The configuration for every engine that this server creates.
 pub(crate) fn engine(config: &Config) -> Result<ticketing_engine::Config, StartError> {
     Ok(ticketing_engine::Config {
         limits: config.limits.engine,
         hash_seed: [u64::from_ne_bytes(random()?), u64::from_ne_bytes(random()?)],
         place_grace_secs: config.place_grace_secs,
         max_hold_secs: config.max_hold_secs,
-        // A log has to be readable on every node, which the cluster finds out.
+        // With a log, the cluster enables renewals once every node can read their records.
         renews: config.cluster.is_none() && config.data_dir.is_none(),
         ..ticketing_engine::Config::default()
     })
 }
 
-/// One that decides without a log, and what clients are told of its server. Successive runs share one domain,
-/// and their tokens grow with the wall clock.
+/// A decider without a log, and the status to announce to clients. Successive runs share one
+/// fencing domain, and their tokens increase with the wall clock.
 pub(crate) fn in_memory(engine: ticketing_engine::Config) -> (Decider, Status) {
     let config = ticketing_engine::Config { next_token: wall_clock_token(), ..engine };
     let mut decider = Decider::new(config);

@@ -1,4 +1,4 @@
-//! Tells of leases that ran out: a holder that died, or that was slower than it thought.
+//! Logs expired leases, which indicate a holder that crashed or ran longer than its lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +11,17 @@ use tracing::warn;
 use crate::driver::Published;
 use crate::shared::Shared;
 
-/// After each line: thousands of leases may end together, and ten lines a second tell as much.
+/// The pause after each line. Thousands of leases can expire at once, and ten lines per second suffice.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// From the driver to [`tell`]: what does not fit is left out.
+/// The channel from the driver to [`log`]. The driver drops entries when it is full.
 pub(crate) fn channel() -> (mpsc::Sender<ExpiredLease>, mpsc::Receiver<ExpiredLease>) {
     mpsc::channel(16)
 }
 
-/// Until the driver has ended.
-pub(crate) async fn tell(
-    mut leases: mpsc::Receiver<ExpiredLease>,
-    shared: Arc<Shared>,
-    published: Published,
-) {
-    let mut told = 0;
+/// Logs expired leases until the driver exits.
+pub(crate) async fn log(mut leases: mpsc::Receiver<ExpiredLease>, shared: Arc<Shared>, published: Published) {
+    let mut logged = 0;
     while let Some(ExpiredLease { key, owner, token, connection, held_secs }) = leases.recv().await {
         let client = shared.addresses.of(connection, owner);
         let address =
@@ -34,15 +30,15 @@ pub(crate) async fn tell(
         let key = String::from_utf8_lossy(&key);
         warn!(
             ?key, client = %address, ?name, token, held_secs,
-            "a lease ran out: its holder has not released the lock"
+            "lease expired before the lock was released"
         );
-        told += 1;
+        logged += 1;
         sleep(PAUSE).await;
-        // First: what it counts has been sent by then.
+        // Read before checking the channel: every lease in this count has been sent by now.
         let all = published.read().engine.expired;
-        if leases.is_empty() && all > told {
-            warn!(left_out = all - told, "more leases ran out than the log has named");
-            told = all;
+        if leases.is_empty() && all > logged {
+            warn!(left_out = all - logged, "more leases expired than were logged");
+            logged = all;
             sleep(PAUSE).await;
         }
     }

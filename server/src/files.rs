@@ -1,33 +1,33 @@
-//! Reads files on a thread of their own, with a time limit: a file system that hangs blocks nobody.
+//! Reads files on a separate thread with a timeout, so that a hung file system cannot block the server.
 
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// How long files may take to be read.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for reading files.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why nothing came of it.
+/// The reason why a read did not complete.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFailure {
-    /// The file system hangs.
-    #[error("cannot be read: it took longer than {PATIENCE:?}")]
+    /// The read timed out.
+    #[error("cannot be read: timed out after {READ_TIMEOUT:?}")]
     Slow,
-    /// The file system hung before, and still does.
-    #[error("cannot be read: the last attempt has not come to an end")]
+    /// A previous read timed out and is still blocked.
+    #[error("cannot be read: the previous attempt is still blocked")]
     Hangs,
-    /// A defect.
+    /// The reading thread panicked or was cancelled.
     #[error("cannot be read: {0}")]
     Defect(String),
 }
 
-/// Runs `read` on a thread of its own, and waits for it that long. It is not ended
-/// with the wait: it keeps what was moved into it, which can so show that it goes on.
-pub(crate) async fn beside<T: Send + 'static>(
+/// Runs `read` on a blocking thread and waits for up to [`READ_TIMEOUT`]. After a timeout, `read`
+/// keeps running and owns its captured values, so a captured guard shows that it is still blocked.
+pub(crate) async fn read_with_timeout<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ReadFailure> {
-    match timeout(PATIENCE, spawn_blocking(read)).await {
+    match timeout(READ_TIMEOUT, spawn_blocking(read)).await {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(error)) => Err(ReadFailure::Defect(error.to_string())),
         Err(_) => Err(ReadFailure::Slow),
@@ -40,18 +40,24 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn what_hangs_is_given_up_and_goes_on_alone() {
-        assert_eq!(beside(|| 7).await.unwrap(), 7);
+    #[tokio::test(start_paused = true)]
+    async fn blocked_read_times_out_and_keeps_running() {
+        assert_eq!(read_with_timeout(|| 7).await.unwrap(), 7);
         let (release, released) = channel::<()>();
-        let (tell, told) = channel();
+        let (finish, finished) = channel();
         let hanging = move || {
             let _ = released.recv();
-            tell.send(()).unwrap();
+            finish.send(()).unwrap();
         };
-        assert!(matches!(beside(hanging).await, Err(ReadFailure::Slow)));
+        // A running blocking task stops the paused clock from advancing automatically.
+        let (result, ()) =
+            tokio::join!(biased; read_with_timeout(hanging), tokio::time::advance(2 * READ_TIMEOUT));
+        assert!(matches!(result, Err(ReadFailure::Slow)));
         drop(release);
-        told.recv().unwrap();
-        assert!(matches!(beside(|| panic!("a defect")).await, Err::<(), _>(ReadFailure::Defect(_))));
+        finished.recv().unwrap();
+        assert!(matches!(
+            read_with_timeout(|| panic!("injected")).await,
+            Err::<(), _>(ReadFailure::Defect(_))
+        ));
     }
 }

@@ -1,4 +1,4 @@
-//! A server on a thread of another program, for its unit tests.
+//! An embedded server for the unit tests of other programs.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,15 +14,15 @@ use crate::clock::Clock;
 use crate::config::{Config, Options, Secrets};
 use crate::credentials::Credentials;
 use crate::driver::commit::Commit;
-use crate::driver::{Driver, PlaceWriter, Published};
+use crate::driver::{Driver, Published, QueueWriter};
 use crate::engine::{engine, in_memory, random};
 use crate::shared::Shared;
 
 /// Loopback, on a port that the system picks.
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// A server in this process, until it is dropped: the one that the command starts without a flag, but for its
-/// port. It has no admin pages.
+/// An embedded server that runs until it is dropped. It has the default settings, except for its
+/// port, and no admin API.
 ///
 /// ```
 /// use ticketing_server::InProcess;
@@ -34,16 +34,16 @@ const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 #[derive(Debug)]
 pub struct InProcess {
     address: SocketAddr,
-    /// The thread ends when this is dropped.
+    /// Dropping this stops the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl InProcess {
-    /// Starts its thread. It serves when this returns.
+    /// Starts the server on a new thread. It accepts connections when this returns.
     ///
     /// # Errors
-    /// What the system said: there is no port, no thread, or no random bytes.
+    /// If the system cannot provide a port, a thread or random bytes.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (address, serving) = {
@@ -52,7 +52,7 @@ impl InProcess {
         };
 
         let (stop, stopped) = oneshot::channel();
-        let life = move || {
+        let run = move || {
             runtime.block_on(async {
                 tokio::select! {
                     () = serving => {}
@@ -60,12 +60,12 @@ impl InProcess {
                 }
             });
         };
-        let thread = thread::Builder::new().name("ticketing-test".to_owned()).spawn(life)?;
+        let thread = thread::Builder::new().name("ticketing-test".to_owned()).spawn(run)?;
         Ok(Self { address, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// The same server for a tokio runtime of the caller's, within which this is called: where it serves, and
-    /// the future that does.
+    /// Creates the server on the caller's tokio runtime, and must be called within it. Returns the
+    /// address and the future that runs the server.
     ///
     /// ```
     /// use ticketing_server::InProcess;
@@ -80,13 +80,13 @@ impl InProcess {
     /// ```
     ///
     /// # Errors
-    /// What the system said: there is no port, or no random bytes.
+    /// If the system cannot provide a port or random bytes.
     pub fn serve() -> io::Result<(SocketAddr, impl Future<Output = ()> + Send)> {
         let (clients, address) = bind("listen", ANY_PORT).map_err(io::Error::other)?;
         Ok((address, serve(clients).map_err(io::Error::other)?))
     }
 
-    /// Where it serves.
+    /// The listen address.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -94,17 +94,17 @@ impl InProcess {
 }
 
 impl Drop for InProcess {
-    /// Ends it at once, and all its connections, as the death of its process would.
+    /// Stops the server and closes all connections immediately, like a process crash.
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // If it has panicked, that was told.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
 }
 
-/// Serves clients for ever.
+/// Returns a future that serves clients and never completes.
 fn serve(
     clients: TcpListener,
 ) -> Result<impl Future<Output = ()> + Send, Box<dyn std::error::Error + Send + Sync>> {
@@ -112,7 +112,8 @@ fn serve(
     let engine = engine(&config)?;
     let (decider, status) = in_memory(engine);
     let run = Some(u32::from_ne_bytes(random()?));
-    let (shared, inbox) = Shared::new(&config, Credentials::load_here(&config)?, Clock::SYSTEM, status, run);
+    let (shared, inbox) =
+        Shared::new(&config, Credentials::load_blocking(&config)?, Clock::SYSTEM, status, run);
     let driver = Driver {
         decider,
         engine,
@@ -122,9 +123,9 @@ fn serve(
         published: Published::default(),
         status: shared.status.clone(),
         last_epoch: None,
-        places: PlaceWriter::default(),
+        places: QueueWriter::default(),
         handover: shared.handover(),
-        // Nobody tells of them.
+        // Expired leases are not logged.
         expired: mpsc::channel(1).0,
         interceptor: (),
     };
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_serves_until_it_is_dropped() {
+    fn serves_until_dropped() {
         let server = InProcess::start().unwrap();
         let mut one = Raw::open(server.address());
         let token = one.take("k", 1, 10);
@@ -155,11 +156,11 @@ mod tests {
 
         let address = server.address();
         drop(server);
-        assert!(TcpStream::connect(address).is_err(), "it has ended");
+        assert!(TcpStream::connect(address).is_err(), "the server has stopped");
     }
 
     #[test]
-    fn several_are_strangers_to_each_other() {
+    fn instances_are_independent() {
         let servers = [InProcess::start().unwrap(), InProcess::start().unwrap()];
         for server in &servers {
             let _ = Raw::open(server.address()).take("k", 1, 10);

@@ -1,32 +1,30 @@
 //! The Ticketing lock server.
 //!
-//! A connection is a `session` that owns the socket. All sessions feed one
-//! `driver`, which owns the lock engine and works in turns: everything that
-//! arrived meanwhile is decided together, committed together, and answered with
-//! one write a connection.
+//! Each connection is a `session` that owns its socket. All sessions feed one `driver`, which owns
+//! the lock engine and runs a loop: in each iteration it decides all pending requests, commits them
+//! as one batch, and responds with one write per connection.
 //!
 //! ```text
 //! client: connections ──requests──▶ driver ─▶ engine
 //!              ▲                       │
-//!              └────────answers────────┘
+//!              └───────responses───────┘
 //! ```
 //!
 //! ```text
-//! server.rs       what there is, and how it starts and stops
-//! client/         one connection, from its accept to its end
-//! admin/          health, status and metrics, over HTTP
+//! server.rs       startup and shutdown
+//! client/         client connections, from accept to close
+//! admin/          the HTTP admin API: health, status and metrics
 //! driver/         the task that owns the engine
-//! mode.rs         in memory, with a log on disk, or as a node of a cluster
+//! mode.rs         in-memory, standalone durable, or cluster node
 //! config/         the settings
-//! credentials/    secrets and certificates, which can change meanwhile
+//! credentials/    reloadable secrets and certificates
 //! ```
 //!
-//! The process around it is in `main.rs`, and its other commands are in `operate/`.
+//! The binary's entry point is `main.rs`, and its subcommands are in `operate/`.
 //!
-//! [`InProcess`] is a server on a thread of another program, in memory. Without the feature `full` there is
-//! nothing but that.
+//! [`InProcess`] is an in-memory server on a thread of another program. It is the only mode that is available without the `full` feature.
 //!
-//! [`Config`] says what to serve, [`Server`] serves it.
+//! [`Server`] runs a server with a given [`Config`].
 //!
 //! ```no_run
 //! use ticketing_server::config::Secrets;
@@ -41,7 +39,7 @@
 //! # }
 //! ```
 
-#![cfg_attr(not(feature = "full"), allow(dead_code, reason = "what the other ways to serve use"))]
+#![cfg_attr(not(feature = "full"), allow(dead_code, reason = "used only by the other modes"))]
 
 #[cfg(feature = "full")]
 mod admin;
@@ -78,7 +76,7 @@ pub use in_process::InProcess;
 pub use server::{Server, StopReason};
 pub use start_error::StartError;
 
-// Aliases, for programs that use them.
+// Previous names, kept for compatibility.
 #[doc(hidden)]
 pub use config::{BadSecret as BadToken, ClientSecrets as ClientTokens, PeerConfigError};
 #[doc(hidden)]

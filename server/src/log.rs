@@ -1,9 +1,8 @@
-//! The log lines of the process, on standard error.
+//! Logging to standard error.
 //!
-//! They leave by a thread of their own, through a buffer with an end: whoever
-//! reads standard error may stall, or go away, and nobody who waits for a lock
-//! pays for it. What finds no room is counted, and the count is told as soon as
-//! lines get through again.
+//! A dedicated thread writes the lines from a bounded buffer, so a reader of standard error that
+//! stalls or exits never delays a lock request. Lines that do not fit are dropped and counted, and
+//! the count is logged once writes succeed again.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal as _, Write};
@@ -18,23 +17,23 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Bytes of lines that may wait to be written.
-const MOST_BYTES: usize = 1024 * 1024;
+/// The capacity of the buffer.
+const MAX_BUFFERED_BYTES: usize = 1024 * 1024;
 
-/// How long the end of the process waits for its last lines to be taken.
-const LONGEST_FLUSH: Duration = Duration::from_millis(200);
+/// How long the process waits at exit for the remaining lines to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// From now on events, and panics, are lines on standard error.
+/// Sends tracing events and panics to standard error.
 ///
 /// # Errors
-/// If there is no thread to write them.
+/// If the writer thread cannot be started.
 pub(crate) fn init(format: LogFormat, level: LogLevel) -> io::Result<Log> {
     let log = Log::default();
     let lines = log.clone();
-    let tell_lost = |lost| {
-        warn!(lost, "log lines were lost: standard error did not take them");
+    let report_lost = |lost| {
+        warn!(lost, "log lines were lost: standard error was blocked or failed");
     };
-    thread::Builder::new().name("log".to_owned()).spawn(move || lines.write_to(io::stderr(), tell_lost))?;
+    thread::Builder::new().name("log".to_owned()).spawn(move || lines.write_to(io::stderr(), report_lost))?;
 
     let level = match level {
         LogLevel::Error => Level::ERROR,
@@ -43,41 +42,41 @@ pub(crate) fn init(format: LogFormat, level: LogLevel) -> io::Result<Log> {
         LogLevel::Debug => Level::DEBUG,
         LogLevel::Trace => Level::TRACE,
     };
-    // What a library does is of interest only where it goes wrong, or to whoever looks for it.
+    // Libraries log only warnings and errors, except at the trace level.
     let libraries = if level == Level::TRACE { level } else { level.min(Level::WARN) };
     let targets = Targets::new()
         .with_default(libraries)
         .with_target("ticketing", level)
-        // It warns at every message that does not arrive; the status tells who is out of reach.
+        // openraft warns about every undelivered message; the status already shows unreachable members.
         .with_target("openraft", if level == Level::TRACE { level } else { Level::ERROR })
-        // Its calls tell what went wrong to whoever made them. To itself it also tells that a peer's
-        // message came while this node stopped.
+        // These errors are also returned to the caller. The module also logs peer messages that
+        // arrive during shutdown.
         .with_target("openraft::raft", LevelFilter::OFF);
     let writer = log.clone();
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(move || writer.clone())
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)
-        // It would tell them on standard error itself, and panic if it cannot.
+        // Otherwise the subscriber writes its errors directly to standard error, and panics if that fails.
         .log_internal_errors(false);
     let registry = tracing_subscriber::registry();
     match format {
         LogFormat::Text => registry.with(lines.with_filter(targets)).init(),
         LogFormat::Json => registry.with(lines.json().with_filter(targets)).init(),
     }
-    // The usual hook writes to standard error itself, and would wait for it.
+    // The default hook writes directly to standard error, and could block on it.
     std::panic::set_hook(Box::new(|panic| {
         let trace = Backtrace::capture();
         if trace.status() == BacktraceStatus::Captured {
-            error!("a defect: {panic}\n{trace}");
+            error!("internal error: {panic}\n{trace}");
         } else {
-            error!("a defect: {panic}");
+            error!("internal error: {panic}");
         }
     }));
     Ok(log)
 }
 
-/// Lines on their way to standard error. Clones share them.
+/// A handle to the shared buffer of log lines.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log(Arc<Shared>);
 
@@ -90,28 +89,28 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Lines {
     waiting: Vec<u8>,
-    /// Lines for which there was no room.
+    /// Lines dropped because the buffer was full.
     lost: u64,
-    /// Some were taken and are being written.
-    in_hand: bool,
+    /// Whether the writer thread is writing a batch.
+    is_writing: bool,
 }
 
 impl Log {
-    /// Takes a line that is no event.
+    /// Logs a plain line that is not a tracing event.
     pub(crate) fn line(&self, text: &str) {
         self.push(format!("{text}\n").as_bytes());
     }
 
-    /// Waits until all lines are written, if standard error takes them.
+    /// Waits until all lines are written, for at most [`FLUSH_TIMEOUT`].
     pub(crate) fn flush(&self) {
-        let busy = |lines: &mut Lines| lines.in_hand || !lines.waiting.is_empty();
-        let waited = self.0.changed.wait_timeout_while(self.lock(), LONGEST_FLUSH, busy);
+        let busy = |lines: &mut Lines| lines.is_writing || !lines.waiting.is_empty();
+        let waited = self.0.changed.wait_timeout_while(self.lock(), FLUSH_TIMEOUT, busy);
         drop(waited);
     }
 
     fn push(&self, line: &[u8]) {
         let mut lines = self.lock();
-        if lines.waiting.len() + line.len() > MOST_BYTES {
+        if lines.waiting.len() + line.len() > MAX_BUFFERED_BYTES {
             lines.lost += 1;
             return;
         }
@@ -119,18 +118,18 @@ impl Log {
         self.0.changed.notify_all();
     }
 
-    /// Writes for ever. Tells how many lines were lost when one has got through.
-    fn write_to(&self, mut out: impl Write, tell_lost: impl Fn(u64)) {
+    /// The writer loop. Reports the number of lost lines after the next successful write.
+    fn write_to(&self, mut out: impl Write, report_lost: impl Fn(u64)) {
         let mut lost = 0;
         loop {
-            let (batch, without_room) = self.take();
-            lost += without_room;
+            let (batch, dropped) = self.take();
+            lost += dropped;
             match out.write_all(&batch) {
-                Ok(()) if lost > 0 => tell_lost(std::mem::take(&mut lost)),
+                Ok(()) if lost > 0 => report_lost(std::mem::take(&mut lost)),
                 Ok(()) => {}
                 Err(_) => lost += batch.iter().map(|&byte| u64::from(byte == b'\n')).sum::<u64>(),
             }
-            self.lock().in_hand = false;
+            self.lock().is_writing = false;
             self.0.changed.notify_all();
         }
     }
@@ -139,7 +138,7 @@ impl Log {
         let nothing = |lines: &mut Lines| lines.waiting.is_empty();
         let waited = self.0.changed.wait_while(self.lock(), nothing);
         let mut lines = waited.unwrap_or_else(PoisonError::into_inner);
-        lines.in_hand = true;
+        lines.is_writing = true;
         (std::mem::take(&mut lines.waiting), std::mem::take(&mut lines.lost))
     }
 
@@ -149,7 +148,7 @@ impl Log {
 }
 
 impl Write for Log {
-    /// Comes once for every event, with its whole line.
+    /// Called once per event, with the complete line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.push(line);
         Ok(line.len())
@@ -166,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes a batch when it is allowed to, or fails if it is told so.
+    /// Blocks each write until the test lets it succeed or fail.
     struct Reader {
         allowed: Receiver<bool>,
         taken: Sender<Vec<u8>>,
@@ -186,26 +185,28 @@ mod tests {
         }
     }
 
-    /// A log, a way to let a batch through, what came through, and the counts of what was lost.
+    /// Returns a log, the control for its writes, the written batches, and the reported loss counts.
     fn log() -> (Log, Sender<bool>, Receiver<Vec<u8>>, Receiver<u64>) {
         let (allow, allowed) = channel();
         let (taken, batches) = channel();
-        let (tell, lost) = channel();
+        let (report, lost) = channel();
         let log = Log::default();
         let writer = log.clone();
-        thread::spawn(move || writer.write_to(Reader { allowed, taken }, |lines| tell.send(lines).unwrap()));
+        thread::spawn(move || {
+            writer.write_to(Reader { allowed, taken }, |lines| report.send(lines).unwrap());
+        });
         (log, allow, batches, lost)
     }
 
     #[test]
-    fn lines_come_in_order_and_a_flush_waits_for_them() {
+    fn lines_are_written_in_order() {
         let (log, allow, batches, lost) = log();
         for number in 0..1000 {
             log.line(&number.to_string());
         }
         (0..1000).for_each(|_| allow.send(true).unwrap());
-        // It may give up before a slow machine is done.
-        while log.lock().in_hand || !log.lock().waiting.is_empty() {
+        // A flush can time out on a slow machine.
+        while log.lock().is_writing || !log.lock().waiting.is_empty() {
             log.flush();
         }
         let text = String::from_utf8(batches.try_iter().flatten().collect()).unwrap();
@@ -214,17 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_counted_and_told_when_lines_get_through_again() {
+    fn overflow_is_counted_and_reported_after_the_next_write() {
         let (log, allow, batches, lost) = log();
         let line = "x".repeat(999);
         log.line(&line);
-        // The first one is in the hands of the writer, who waits.
-        while !log.lock().in_hand {
+        // Wait until the writer is blocked on the first line.
+        while !log.lock().is_writing {
             thread::yield_now();
         }
-        let room = MOST_BYTES / 1000;
+        let room = MAX_BUFFERED_BYTES / 1000;
         (0..room + 7).for_each(|_| log.line(&line));
-        assert!(log.lock().waiting.len() <= MOST_BYTES);
+        assert!(log.lock().waiting.len() <= MAX_BUFFERED_BYTES);
         log.flush();
         allow.send(true).unwrap();
         allow.send(true).unwrap();
@@ -233,19 +234,19 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted_too() {
+    fn failed_writes_are_counted_as_lost() {
         let (log, allow, _batches, lost) = log();
         for _ in 0..3 {
             log.line("one");
             log.line("two");
             allow.send(false).unwrap();
             allow.send(false).unwrap();
-            while !log.lock().waiting.is_empty() || log.lock().in_hand {
+            while !log.lock().waiting.is_empty() || log.lock().is_writing {
                 thread::yield_now();
             }
         }
         log.line("three");
-        // What was not used up above fails it a few more times.
+        // Leftover failure permits from above fail a few more writes.
         (0..20).for_each(|_| allow.send(true).unwrap());
         while lost.try_recv().is_err() {
             log.line("four");

@@ -15,14 +15,14 @@ use tracing::{info, warn};
 
 use process::{Signal, Signals};
 
-/// It gives the memory of a crowd that has gone back to the system; the C library's
-/// allocator keeps whatever lies below a block that is still in use.
+/// jemalloc returns memory to the system after a load spike. The C library's allocator retains
+/// everything below the highest block that is still in use.
 #[cfg(all(unix, feature = "jemalloc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A setting that is wrong; the same code as for a flag that is.
-const WRONG_SETTING: u8 = 2;
+/// The exit code for an invalid setting, which matches clap's code for a usage error.
+const INVALID_SETTING: u8 = 2;
 
 fn main() -> ExitCode {
     // First, because it may restart the program, and a config file can be a pipe.
@@ -30,16 +30,16 @@ fn main() -> ExitCode {
     process::keep_files_private();
     let (mut config, sources) = match invocation_with_sources() {
         Ok((Invocation::Serve(config), sources)) => (config, sources),
-        Ok((Invocation::Operate(operation), _)) => return operate(operation),
+        Ok((Invocation::Operate(operation), sources)) => return operate(operation, sources.forces_init()),
         Ok((Invocation::Print(page), _)) => return print(&page),
-        Err(error) => return refuse(&error.to_string(), WRONG_SETTING),
+        Err(error) => return fail(&error.to_string(), INVALID_SETTING),
     };
     if config.end_with_stdin {
         process::end_with_stdin();
     }
     let log = match log::init(config.log_format, config.log_level) {
         Ok(log) => log,
-        Err(error) => return refuse(&format!("no thread could be started for the log: {error}"), 1),
+        Err(error) => return fail(&format!("cannot start the logging thread: {error}"), 1),
     };
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         warn!("{unknown}");
@@ -59,18 +59,18 @@ fn main() -> ExitCode {
 }
 
 fn run(config: Config) -> Result<(), String> {
-    // It only waits for signals: the server has threads of its own.
+    // This runtime only waits for signals: the server has its own threads.
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let outcome = runtime.block_on(serve(config));
-    // A write to a disk that hangs holds nobody up.
+    // A write to a hung disk must not block the exit.
     runtime.shutdown_background();
     outcome
 }
 
 async fn serve(config: Config) -> Result<(), String> {
-    // Before anybody can know that the server runs.
-    let mut signals = Signals::catch().map_err(|error| format!("signals cannot be caught: {error}"))?;
+    // Installed before the server announces that it is listening.
+    let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let mut starting = std::pin::pin!(Server::start(config));
     let mut reload = false;
     let mut server = loop {
@@ -88,9 +88,9 @@ async fn serve(config: Config) -> Result<(), String> {
     loop {
         let signal = tokio::select! {
             signal = signals.next() => signal,
-            why = server.failed() => return match why {
+            reason = server.failed() => return match reason {
                 StopReason::Failed => Err("the server failed; see the log".to_owned()),
-                // Whoever starts again what has failed must leave this one alone.
+                // Exit with 0, so that a supervisor does not restart a replaced node.
                 StopReason::Replaced => Ok(()),
             },
         };
@@ -99,26 +99,26 @@ async fn serve(config: Config) -> Result<(), String> {
             Signal::Stop => break,
         }
     }
-    info!("stopping: new acquires are refused, releases are served for a moment (a second signal ends that)");
+    info!("stopping: rejecting new acquires and draining releases (a second signal skips the drain)");
     server.shutdown(async move { while signals.next().await != Signal::Stop {} }).await;
     Ok(())
 }
 
-fn operate(operation: Operation) -> ExitCode {
+fn operate(operation: Operation, forces_init: bool) -> ExitCode {
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
-        // Without a standard error there is nobody to tell.
+        // A failure to write to standard error cannot be reported.
         let _ = writeln!(std::io::stderr(), "warning: {unknown}");
     }
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return refuse(&error.to_string(), 1),
+        Err(error) => return fail(&error.to_string(), 1),
     };
-    let outcome = runtime.block_on(operate::run(operation));
-    // A file system that hangs holds nobody up.
+    let outcome = runtime.block_on(operate::run(operation, forces_init));
+    // A hung file system must not block the exit.
     runtime.shutdown_background();
     match outcome {
         Ok(text) => print(&text),
-        Err(problem) => refuse(&problem, 1),
+        Err(problem) => fail(&problem, 1),
     }
 }
 
@@ -129,8 +129,8 @@ fn print(page: &str) -> ExitCode {
     }
 }
 
-fn refuse(problem: &str, code: u8) -> ExitCode {
-    // Without a standard error there is nobody to tell.
+fn fail(problem: &str, code: u8) -> ExitCode {
+    // A failure to write to standard error cannot be reported.
     let _ = writeln!(std::io::stderr(), "error: {problem}");
     ExitCode::from(code)
 }

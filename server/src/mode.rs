@@ -1,4 +1,4 @@
-//! The three ways to serve: in memory, alone with a log on disk, and as a node of a cluster.
+//! The three server modes: in-memory, standalone with a log on disk, and cluster node.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::engine::in_memory;
 use crate::start_error::StartError;
 use crate::status::{Leader, Status};
 
-/// What a server decides with, and through what it commits.
+/// The decider of a server and its commit path.
 pub(crate) struct Mode {
     pub(crate) decider: Decider,
     pub(crate) commit: Commit<Cluster>,
@@ -22,28 +22,28 @@ pub(crate) struct Mode {
 }
 
 impl Mode {
-    /// Without a data directory.
+    /// A standalone server without a data directory.
     pub(crate) fn in_memory(engine: ticketing_engine::Config) -> Self {
         let (decider, status) = in_memory(engine);
         Self { decider, commit: Commit::Memory, status }
     }
 
-    /// Alone, with everything on disk before it is told.
+    /// A standalone server that persists every change before acknowledging it.
     pub(crate) async fn durable(
-        folder: &Path,
+        directory: &Path,
         config: &Config,
         engine: ticketing_engine::Config,
     ) -> Result<Self, StartError> {
-        let alone = Alone {
-            data_dir: folder.to_owned(),
+        let standalone = Alone {
+            data_dir: directory.to_owned(),
             client: config.advertise.clone().unwrap_or_else(|| config.listen.to_string()),
             clock: || Clock::SYSTEM.now(),
             hash_seed: engine.hash_seed,
         };
-        Ok(Self::of(Cluster::alone_with_log_memory(alone, config.limits.log_memory()).await?, engine))
+        Ok(Self::of(Cluster::alone_with_log_memory(standalone, config.limits.log_memory()).await?, engine))
     }
 
-    /// One of several.
+    /// A cluster node.
     pub(crate) async fn member(
         membership: &Membership,
         peer: ticketing_peer::Config,

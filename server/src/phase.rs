@@ -1,14 +1,14 @@
-//! The phases of a server, from its start to its end.
+//! The lifecycle phases of a server.
 
 use tokio::sync::watch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// Leases of the last run may still be running.
+    /// Leases from the previous run may not have expired yet.
     Grace,
-    /// It serves.
+    /// Normal operation.
     Serving,
-    /// It takes no new connections and no new acquires.
+    /// New connections and acquires are rejected.
     Draining,
     /// Every connection is being closed.
     Ending,
@@ -18,7 +18,7 @@ pub(crate) enum Phase {
 pub(crate) fn reached(phases: &watch::Sender<Phase>, phase: Phase) -> impl Future<Output = ()> + use<> {
     let mut phases = phases.subscribe();
     async move {
-        // If nobody can change the phase any more, the process is ending anyway.
+        // The sender is dropped only when the server is stopping anyway.
         let _ = phases.wait_for(|&now| now >= phase).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What belongs to the process and not to the server: signals, limits.
+//! Process-wide setup: signals, resource limits and the allocator.
 
 use std::io;
 
@@ -15,7 +15,7 @@ pub(crate) fn raise_open_files(wanted: u64) {
     }
 }
 
-/// There is no such limit.
+/// Windows has no such limit.
 #[cfg(windows)]
 pub(crate) fn raise_open_files(_wanted: u64) {}
 
@@ -56,7 +56,7 @@ pub(crate) fn tune_allocator() -> io::Result<()> {
     Ok(())
 }
 
-/// What the server writes (keys, owners, tokens) is nobody else's to read.
+/// Restricts new files to their owner, because they contain keys, owners and tokens.
 #[cfg(unix)]
 pub(crate) fn keep_files_private() {
     use rustix::fs::Mode;
@@ -64,22 +64,21 @@ pub(crate) fn keep_files_private() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// A file there is readable by whom its folder says.
+/// On Windows, files inherit the permissions of their directory.
 #[cfg(windows)]
 pub(crate) fn keep_files_private() {}
 
-/// Ends this process in order when its standard input ends, as it does with the process that
-/// holds the other end, however that one dies.
+/// Shuts down gracefully when standard input closes, which happens however the parent process exits.
 #[cfg(unix)]
 pub(crate) fn end_with_stdin() {
     std::thread::spawn(|| {
-        // Nothing is ever written there.
+        // The parent never writes to it.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM);
     });
 }
 
-/// As above.
+/// The Windows equivalent, without signals.
 #[cfg(windows)]
 pub(crate) fn end_with_stdin() {
     std::thread::spawn(|| {
@@ -91,13 +90,13 @@ pub(crate) fn end_with_stdin() {
 #[cfg(windows)]
 static STDIN_ENDED: tokio::sync::Notify = tokio::sync::Notify::const_new();
 
-/// What the process is told by a signal.
+/// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
-    /// SIGTERM, SIGINT; on Windows Ctrl-C, Ctrl-Break, and the end of the console or the system.
+    /// SIGTERM or SIGINT. On Windows: Ctrl-C, Ctrl-Break, console close or system shutdown.
     Stop,
     /// SIGHUP.
-    #[cfg_attr(windows, expect(dead_code, reason = "there is nothing like it"))]
+    #[cfg_attr(windows, expect(dead_code, reason = "Windows has no SIGHUP"))]
     Reload,
 }
 
@@ -107,8 +106,8 @@ pub(crate) struct Signals {
     terminate: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,
     hangup: tokio::signal::unix::Signal,
-    /// A file as large as the process may make it: without a listener that is death without
-    /// a word, with one the write fails, and the log says so.
+    /// Without a handler, exceeding the file size limit kills the process silently. With one, the
+    /// write fails and the error is logged.
     _file_size: tokio::signal::unix::Signal,
 }
 
@@ -134,7 +133,7 @@ impl Signals {
     }
 }
 
-/// The events of the console that the process listens for.
+/// The console events that the process listens for.
 #[cfg(windows)]
 pub(crate) struct Signals {
     interrupt: tokio::signal::windows::CtrlC,

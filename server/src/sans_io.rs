@@ -1,6 +1,6 @@
-//! A server without sockets, disks and the system's clock, for simulations that bring their own.
+//! The server core without sockets, disks or the system clock, for simulations.
 //!
-//! No part of the stable interface: any release may change it.
+//! This module is not part of the stable API and may change in any release.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::clock::Clock;
 use crate::config::{Config, Options, Secrets};
 use crate::credentials::Credentials;
 use crate::driver::commit::{Commit, Proposals};
-use crate::driver::{Driver, PlaceWriter, Published};
+use crate::driver::{Driver, Published, QueueWriter};
 use crate::phase::Phase;
 use crate::shared::Shared;
 use crate::status::{Leader, Status};
@@ -26,12 +26,12 @@ pub use crate::client::output::Transport;
 pub use crate::driver::commit::Log;
 pub use crate::driver::interceptor::Interceptor;
 
-/// What the connections of a server share. Its driver, which decides, is a future beside it.
+/// The state that a server's connections share. The driver runs as a separate future.
 #[derive(Clone, Debug)]
 pub struct Core(Arc<Shared>);
 
 impl Core {
-    /// A server with the default settings, and its driver, which is to be run.
+    /// Returns a server with the default settings, and the driver future, which the caller must run.
     ///
     /// # Errors
     /// If the defaults cannot be used.
@@ -42,7 +42,7 @@ impl Core {
         interceptor: impl Interceptor,
     ) -> Result<(Self, impl Future<Output = ()> + Send), Box<dyn Error + Send + Sync>> {
         let config = Config::new(Options::default(), Secrets::default())?;
-        let credentials = Credentials::load_here(&config)?;
+        let credentials = Credentials::load_blocking(&config)?;
         let status = Status { domain: None, node: None, leader: Leader::Unknown };
         let (shared, inbox) = Shared::new(&config, credentials, Clock::of(clock), status, None);
         let driver = Driver {
@@ -54,7 +54,7 @@ impl Core {
             published: Published::default(),
             status: shared.status.clone(),
             last_epoch: None,
-            places: PlaceWriter::default(),
+            places: QueueWriter::default(),
             handover: shared.handover(),
             expired: mpsc::channel(1).0,
             interceptor,
@@ -62,7 +62,7 @@ impl Core {
         Ok((Self(Arc::new(shared)), driver.run()))
     }
 
-    /// Serves a client that knows this server by that address, from its handshake to its end.
+    /// Serves one client from handshake to close. `own_address` is the address that the client connected to.
     pub async fn serve(self, stream: impl Transport + Send, own_address: String) {
         let Self(shared) = self;
         let Some(admission) = AdmissionQueue::new(1).admit(&shared.counters).await else { return };
@@ -76,14 +76,14 @@ impl Core {
         serve_stream(stream, accepted, shared, current, own_address).await;
     }
 
-    /// Refuses new acquires and connections from now on, as a server does that was told to stop.
+    /// Starts rejecting new acquires and connections, as in a graceful shutdown.
     pub fn drain(&self) {
         self.0.phase.send_replace(Phase::Draining);
-        // There is room for it beside what connections may send; without a driver all is over.
+        // The channel reserves capacity for this message, so sending fails only if the driver has exited.
         let _ = self.0.driver.try_send(Message::Drain);
     }
 
-    /// How many connections there are.
+    /// The number of open connections.
     #[must_use]
     pub fn connections(&self) -> u64 {
         self.0.counters.connections.get()

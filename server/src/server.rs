@@ -1,4 +1,4 @@
-//! A server as a whole: what there is, and how it starts and stops.
+//! Server startup and shutdown.
 
 mod runtime;
 
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::admin::forced_releases::ForcedReleases;
-use crate::admin::lateness::Lateness;
+use crate::admin::member_health::HealthTracker;
 use crate::admin::pages;
 use crate::admin::state::Admin;
 use crate::client::listener::{self, bind};
@@ -22,7 +22,7 @@ use crate::client::mailbox::Message;
 use crate::clock::Clock;
 use crate::config::{Config, Membership, SecretSource};
 use crate::credentials::{Credentials, expiry};
-use crate::driver::{Driver, PlaceWriter, Published};
+use crate::driver::{Driver, Published, QueueWriter};
 use crate::engine::{engine, random};
 use crate::expired_leases;
 use crate::mode::Mode;
@@ -32,41 +32,41 @@ use crate::shared::Shared;
 use crate::start_error::StartError;
 use crate::status::Leader;
 
-/// Clients that were on their way when the server began to drain still get their answer.
-const LEAST_DRAIN: Duration = Duration::from_millis(500);
+/// The minimum drain time, so that requests that were in flight when the drain started get a response.
+const MIN_DRAIN: Duration = Duration::from_millis(500);
 
-/// How long a server alone may take to find out who holds what.
-const LONGEST_RECOVERY: Duration = Duration::from_secs(60);
+/// How long a standalone server may take to recover its locks.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a leader tries to hand its leadership over before it drains.
-const LONGEST_HAND_OVER: Duration = Duration::from_secs(2);
+/// How long a leader tries to transfer leadership before it drains.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long holders may go on releasing. A lease can be far longer than an operator waits for a server
-/// to stop.
-const LONGEST_DRAIN: Duration = Duration::from_secs(2);
+/// How long the server keeps serving releases. A lease can be far longer than an operator would
+/// wait for a shutdown.
+const MAX_DRAIN: Duration = Duration::from_secs(2);
 
-/// Limit for the hand-over, the drain and the wait for rejoining nodes together.
-const LONGEST_STAY: Duration = Duration::from_millis(2500);
+/// Limit for the leadership transfer, the drain and the wait for rejoining nodes together.
+const SERVING_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// How long connections may take to hear that this is the end.
-const LONGEST_DISCONNECT: Duration = Duration::from_secs(1);
+/// How long sessions may take to notify their clients and close.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the log may take to become what an earlier release can open; it could end at any moment. One
-/// of the usual size needs half a second.
-const LONGEST_LOG_CLOSE: Duration = Duration::from_millis(1500);
+/// How long the log may take to reach a state that an earlier release can open. Interrupting this
+/// is safe. A log of typical size needs half a second.
+const LOG_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Limit for all steps of a graceful shutdown together.
-const LONGEST_SHUTDOWN: Duration = Duration::from_millis(4500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// Limit for a graceful shutdown and the release of all resources after it.
-const LONGEST_EXIT: Duration = Duration::from_millis(4750);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(4750);
 
-/// Why a server has stopped by itself.
+/// The reason why a server stopped without a shutdown request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// A defect, or a disk; the log tells.
+    /// An internal error or a disk failure; the log has the details.
     Failed,
-    /// Another process has taken its place in the cluster, as an operator wanted.
+    /// An operator replaced this member with another process.
     Replaced,
 }
 
@@ -94,20 +94,20 @@ impl Server {
         Ok(Self { instance, runtime })
     }
 
-    /// Where clients are served.
+    /// The bound client address.
     #[must_use]
     pub const fn client_addr(&self) -> SocketAddr {
         self.instance.client_addr
     }
 
-    /// Where the admin pages are served.
+    /// The bound address of the admin API, if it is enabled.
     #[must_use]
     pub const fn admin_addr(&self) -> Option<SocketAddr> {
         self.instance.admin_addr
     }
 
     /// Reloads secrets and certificates in the background and logs the result. If one of them is invalid,
-    /// all stay as they are.
+    /// the previous credentials stay in use.
     pub fn reload(&self) {
         self.instance.reload.notify_one();
     }
@@ -122,18 +122,18 @@ impl Server {
     /// disk, and releases everything that [dropping the server](Self) releases.
     pub async fn shutdown(self, hurry: impl Future<Output = ()>) {
         let (Self { instance, runtime }, start) = (self, Instant::now());
-        let (is_patient, hurried) = oneshot::channel::<()>();
+        let (keep_draining, hurried) = oneshot::channel::<()>();
         let stopped = runtime.spawn(instance.shutdown(async { hurried.await.unwrap_or_default() }));
         let relay_hurry = async {
             hurry.await;
-            drop(is_patient);
+            drop(keep_draining);
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            _ = timeout_at(start + LONGEST_SHUTDOWN, stopped) => {}
+            _ = timeout_at(start + SHUTDOWN_TIMEOUT, stopped) => {}
             () = relay_hurry => {}
         }
-        runtime.close(start + LONGEST_EXIT).await;
+        runtime.close(start + EXIT_TIMEOUT).await;
         info!("stopped");
     }
 }
@@ -154,7 +154,7 @@ struct Instance {
     listener: JoinHandle<()>,
     admin: Option<JoinHandle<()>>,
     reload: Arc<Notify>,
-    /// The log that it commits through, if it has one.
+    /// The replicated log; `None` for an in-memory standalone server.
     cluster: Option<Cluster>,
     has_peers: bool,
 }
@@ -167,7 +167,7 @@ impl Instance {
 
         let mode = match (member, &config.data_dir) {
             (Some((membership, peer)), _) => Mode::member(membership, peer, &config, engine).await?,
-            (None, Some(folder)) => Mode::durable(folder, &config, engine).await?,
+            (None, Some(directory)) => Mode::durable(directory, &config, engine).await?,
             (None, None) => Mode::in_memory(engine),
         };
 
@@ -180,8 +180,8 @@ impl Instance {
         let (shared, grace) = (Arc::new(shared), config.restart_grace);
 
         let published = Published::default();
-        let (expired, to_tell) = expired_leases::channel();
-        tell_start(&config, mode.status.domain);
+        let (expired, expired_receiver) = expired_leases::channel();
+        log_start(&config, mode.status.domain);
         let cluster = mode.cluster();
         if let Some((cluster, address)) = cluster.as_ref().zip(admin_addr) {
             cluster.announce_admin(dialable(address));
@@ -196,19 +196,19 @@ impl Instance {
             published: published.clone(),
             status: shared.status.clone(),
             last_epoch: None,
-            places: PlaceWriter::default(),
+            places: QueueWriter::default(),
             handover: shared.handover(),
             expired,
             interceptor: (),
         };
-        tokio::spawn(expired_leases::tell(to_tell, Arc::clone(&shared), published.clone()));
+        tokio::spawn(expired_leases::log(expired_receiver, Arc::clone(&shared), published.clone()));
         let driver = tokio::spawn(driver.run());
         if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {
-            // It has only itself to wait for: nobody is turned away meanwhile.
+            // A standalone server depends on no peer, so it finishes recovery before it accepts clients.
             let mut statuses = shared.status.subscribe();
             let serving = statuses.wait_for(|status| status.leader == Leader::Local);
             let is_serving = tokio::select! {
-                serving = timeout(LONGEST_RECOVERY, serving) => serving.is_ok(),
+                serving = timeout(RECOVERY_TIMEOUT, serving) => serving.is_ok(),
                 () = cluster.ended() => false,
             };
             if !is_serving {
@@ -226,15 +226,15 @@ impl Instance {
                 listener: listener.abort_handle(),
                 started: Instant::now(),
                 restart_grace: grace,
-                surveys: Arc::new(Semaphore::new(1)),
-                lateness: Lateness::default(),
+                scan_permit: Arc::new(Semaphore::new(1)),
+                member_health: HealthTracker::default(),
                 forced: ForcedReleases::default(),
             };
             tokio::spawn(pages::serve(socket, admin))
         });
 
         let reload = Arc::new(Notify::new());
-        tokio::spawn(tell_certificates_daily(Arc::clone(&shared)));
+        tokio::spawn(check_certificates_daily(Arc::clone(&shared)));
         tokio::spawn(reload_on_request(Arc::clone(&shared), Arc::clone(&reload)));
         if !grace.is_zero() {
             tokio::spawn(end_grace(Arc::clone(&shared), grace));
@@ -246,7 +246,7 @@ impl Instance {
             None => info!(client = %client_addr, tls, "listening"),
         }
         if let Some(membership) = config.cluster.filter(|membership| membership.init) {
-            tokio::spawn(initialise(membership));
+            tokio::spawn(initialize(membership));
         }
 
         Ok(Self {
@@ -277,17 +277,17 @@ impl Instance {
             }
         };
         let (what, ended) = tokio::select! {
-            ended = &mut self.driver => ("the task that owns the locks", ended),
-            ended = &mut self.listener => ("the task that accepts connections", ended),
-            ended = admin => ("the task that serves the admin pages", ended),
+            ended = &mut self.driver => ("driver task", ended),
+            ended = &mut self.listener => ("client listener task", ended),
+            ended = admin => ("admin API task", ended),
             () = superseded => {
                 let stage = self.cluster.as_ref().map(|cluster| cluster.state().borrow().stage);
                 return if stage == Some(Stage::Superseded) { StopReason::Replaced } else { StopReason::Failed };
             }
         };
         match ended {
-            Ok(()) => error!("{what} ended"),
-            Err(error) => error!(%error, "{what} ended"),
+            Ok(()) => error!("{what} exited unexpectedly"),
+            Err(error) => error!(%error, "{what} exited unexpectedly"),
         }
         StopReason::Failed
     }
@@ -296,7 +296,7 @@ impl Instance {
         let (shared, start) = (&self.shared, Instant::now());
         // Before the drain, so that no client is rejected during the transfer.
         if let Some(cluster) = self.cluster.as_ref().filter(|_| self.has_peers) {
-            cluster.hand_over(LONGEST_HAND_OVER).await;
+            cluster.hand_over(TRANSFER_TIMEOUT).await;
         }
 
         shared.phase.send_replace(Phase::Draining);
@@ -304,41 +304,40 @@ impl Instance {
         let draining = Instant::now();
         let drained = async {
             while shared.counters.connections.get() > 0
-                && (self.published.read().engine.held > 0 || draining.elapsed() < LEAST_DRAIN)
-                && draining.elapsed() < LONGEST_DRAIN
-                && start.elapsed() < LONGEST_STAY
+                && (self.published.read().engine.held > 0 || draining.elapsed() < MIN_DRAIN)
+                && draining.elapsed() < MAX_DRAIN
+                && start.elapsed() < SERVING_TIMEOUT
             {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let others_are_back = async {
+        let peers_rejoined = async {
             if let Some(cluster) = self.cluster.as_ref().filter(|_| self.has_peers) {
-                cluster.let_others_return(LONGEST_STAY.saturating_sub(start.elapsed())).await;
+                cluster.let_others_return(SERVING_TIMEOUT.saturating_sub(start.elapsed())).await;
             }
         };
         tokio::select! {
-            ((), ()) = async { tokio::join!(drained, others_are_back) } => {}
-            () = hurry => {}
+            ((), ()) = async { tokio::join!(drained, peers_rejoined) } => {}
+            () = hurry => info!("drain skipped on request"),
         }
 
         shared.phase.send_replace(Phase::Ending);
         let ending = Instant::now();
-        while shared.counters.connections.get() > 0 && ending.elapsed() < LONGEST_DISCONNECT {
+        while shared.counters.connections.get() > 0 && ending.elapsed() < DISCONNECT_TIMEOUT {
             sleep(Duration::from_millis(5)).await;
         }
         if let Some(cluster) = &self.cluster {
-            // Whatever it has told is on disk.
-            let _ = timeout(LONGEST_LOG_CLOSE, cluster.shutdown()).await;
+            // Everything that was acknowledged is already on disk.
+            let _ = timeout(LOG_CLOSE_TIMEOUT, cluster.shutdown()).await;
         }
     }
 }
 
-/// Initialises the cluster as soon as a process runs for every node, unless that
-/// was done before.
-async fn initialise(membership: Membership) {
+/// Initializes the cluster once all members are running, unless it is already initialized.
+async fn initialize(membership: Membership) {
     let peer = match membership.peer.load().await {
         Ok(peer) => peer,
-        Err(error) => return error!(%error, "the cluster is not initialised"),
+        Err(error) => return error!(%error, "cluster initialization failed"),
     };
     let init = Init {
         slots: membership.slots,
@@ -349,18 +348,18 @@ async fn initialise(membership: Membership) {
         wait: Duration::from_secs(3600),
     };
     match init.run().await {
-        Ok(identity) => info!(%identity, "initialised the cluster"),
+        Ok(identity) => info!(%identity, "initialized the cluster"),
         Err(InitError::Exists { identity, .. }) => {
-            info!(%identity, "nothing to initialise: there is a cluster");
+            info!(%identity, "cluster is already initialized");
         }
-        Err(error) => warn!(%error, "the cluster is not initialised"),
+        Err(error) => warn!(%error, "cluster initialization failed"),
     }
 }
 
-/// Tells of certificates that end soon, or that other nodes refuse, now and once a day.
-async fn tell_certificates_daily(shared: Arc<Shared>) {
+/// Warns about expiring or untrusted certificates, at startup and once a day.
+async fn check_certificates_daily(shared: Arc<Shared>) {
     loop {
-        shared.credentials.tell_certificates();
+        shared.credentials.log_certificate_problems();
         sleep(expiry::DAY).await;
     }
 }
@@ -371,14 +370,14 @@ async fn reload_on_request(shared: Arc<Shared>, requested: Arc<Notify>) {
         match shared.credentials.reload().await {
             Ok(()) => {
                 info!("reloaded all secrets and certificates");
-                shared.credentials.tell_certificates();
+                shared.credentials.log_certificate_problems();
             }
-            Err(error) => error!(%error, "reload failed, all secrets and certificates stay as they were"),
+            Err(error) => error!(%error, "reload failed; keeping the previous secrets and certificates"),
         }
     }
 }
 
-fn tell_start(config: &Config, domain: Option<Domain>) {
+fn log_start(config: &Config, domain: Option<Domain>) {
     let version = env!("CARGO_PKG_VERSION");
     match domain {
         Some(domain) => info!(version, %domain, "starting"),
@@ -387,20 +386,20 @@ fn tell_start(config: &Config, domain: Option<Domain>) {
     match &config.data_dir {
         None if config.cluster.is_some() => {}
         None => warn!(
-            "a restart forgets who holds what, and fencing tokens then go on from the wall clock: \
-             --data-dir keeps both, --restart-grace lets old leases run out first"
+            "locks are in memory only: a restart loses them, and fencing tokens resume from the wall clock; set \
+             --data-dir to persist both, or --restart-grace to let old leases expire first"
         ),
-        Some(folder) => {
-            info!(data_dir = %folder.display(), "every grant and release is on disk before it is told");
+        Some(directory) => {
+            info!(data_dir = %directory.display(), "grants and releases are fsynced before they are acknowledged");
         }
     }
     if matches!(config.client_token, SecretSource::None) && !config.listen.ip().is_loopback() {
-        warn!(listen = %config.listen, "other machines are served without a client secret");
+        warn!(listen = %config.listen, "accepting remote clients without a client secret");
     }
 }
 
 async fn end_grace(shared: Arc<Shared>, grace: Duration) {
-    info!(seconds = grace.as_secs(), "clients are told to wait until old leases have run out");
+    info!(seconds = grace.as_secs(), "restart grace period started: waiting for old leases to expire");
     sleep(grace).await;
     let ended = shared.phase.send_if_modified(|phase| {
         let ends = *phase == Phase::Grace;
@@ -410,11 +409,11 @@ async fn end_grace(shared: Arc<Shared>, grace: Duration) {
         ends
     });
     if ended {
-        info!("old leases have run out: serving");
+        info!("restart grace period ended: serving");
     }
 }
 
-/// Where a program on this machine reaches what listens at this address.
+/// The address at which a local process can connect to a listener on `address`.
 fn dialable(address: SocketAddr) -> SocketAddr {
     match address {
         _ if !address.ip().is_unspecified() => address,

@@ -1,4 +1,4 @@
-//! What the connections and the admin pages of a server share.
+//! State shared by the client connections and the admin API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::client::addresses::ClientAddresses;
 use crate::client::mailbox::Message;
-use crate::client::refusals::{RefusalKind, RefusalLog};
+use crate::client::rejection_log::{RejectionKind, RejectionLog};
 use crate::clock::Clock;
 use crate::config::{Config, Limits};
 use crate::counters::Counters;
@@ -18,7 +18,7 @@ use crate::handover::{Handover, Senders};
 use crate::phase::Phase;
 use crate::status::Status;
 
-/// What the connections and the admin pages of a server share.
+/// State shared by the client connections and the admin API.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
@@ -26,22 +26,22 @@ pub(crate) struct Shared {
     pub(crate) counters: Arc<Counters>,
     pub(crate) credentials: Credentials,
     pub(crate) phase: watch::Sender<Phase>,
-    /// What this server is to clients, which changes in a cluster.
+    /// The status announced to clients. It changes only in a cluster.
     pub(crate) status: watch::Sender<Status>,
-    /// The server's own address as clients know it; `None`: where they came in.
+    /// The address to advertise to clients; `None` uses the local address of each connection.
     pub(crate) advertise: Option<String>,
     pub(crate) driver: mpsc::Sender<Message>,
     pub(crate) last_conn: AtomicU64,
     pub(crate) addresses: ClientAddresses,
-    pub(crate) refusals: RefusalLog,
-    /// What clients may ask for.
+    pub(crate) rejection_log: RejectionLog,
+    /// The protocol extensions that clients may request.
     pub(crate) offered: Extensions,
-    /// Tells a server that serves alone from every other one.
+    /// A random ID that distinguishes this standalone server process from all others.
     pub(crate) run: Option<u32>,
     pub(crate) senders: Senders,
 }
 
-/// What its settings allow a server to speak.
+/// The protocol extensions that the settings allow.
 const fn offered(config: &Config) -> Extensions {
     match (config.place_grace_secs, config.max_hold_secs) {
         (0, 0) => Extensions::FIRST,
@@ -52,7 +52,7 @@ const fn offered(config: &Config) -> Extensions {
 }
 
 impl Shared {
-    /// Those of a server that begins, and the inbox of its driver.
+    /// Returns the initial state and the driver's inbox.
     pub(crate) fn new(
         config: &Config,
         credentials: Credentials,
@@ -60,7 +60,7 @@ impl Shared {
         status: Status,
         run: Option<u32>,
     ) -> (Self, mpsc::Receiver<Message>) {
-        // A connection has at most one batch, its end and its lost grants under way at a time.
+        // A connection has at most three messages in flight: a batch, its close and its undelivered grants.
         let messages = (config.limits.connections as usize).saturating_mul(3).saturating_add(1);
         let (driver, inbox) = mpsc::channel(messages.min(Semaphore::MAX_PERMITS));
         let phase = if config.restart_grace.is_zero() { Phase::Serving } else { Phase::Grace };
@@ -75,7 +75,7 @@ impl Shared {
             driver,
             last_conn: AtomicU64::new(0),
             addresses: ClientAddresses::default(),
-            refusals: RefusalLog::default(),
+            rejection_log: RejectionLog::default(),
             offered: offered(config),
             run,
             senders: Senders::default(),
@@ -88,13 +88,13 @@ impl Shared {
         Handover::new(self.senders.clone())
     }
 
-    /// A number that no connection had before.
+    /// Allocates a unique connection ID.
     pub(crate) fn next_conn(&self) -> ConnId {
         ConnId(self.last_conn.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// Whether it is time for another log line about clients that were refused for this.
-    pub(crate) fn may_log(&self, refusal: RefusalKind) -> bool {
-        self.refusals.is_due(refusal, self.clock.now())
+    /// Whether the rate limit allows another log line for this kind of rejection.
+    pub(crate) fn may_log(&self, kind: RejectionKind) -> bool {
+        self.rejection_log.is_due(kind, self.clock.now())
     }
 }

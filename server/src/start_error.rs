@@ -1,4 +1,4 @@
-//! What can stand in the way of a start.
+//! Startup errors.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,34 +6,34 @@ use std::net::SocketAddr;
 use crate::config::PeerConfigError;
 use crate::credentials::CredentialsError;
 
-/// Why a server does not start.
+/// The reason kind a server failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Certificate or client secrets.
+    /// A certificate or secret is unreadable or invalid.
     #[error(transparent)]
     Credentials(CredentialsError),
-    /// What is kept on disk.
+    /// The storage or the replicated log failed to start.
     #[cfg(feature = "full")]
     #[error(transparent)]
     Cluster(#[from] ticketing_cluster::StartError),
-    /// An address that cannot be listened on.
-    #[error("--{setting} {address}: cannot listen there: {source}{}", advice(source.kind()))]
+    /// An address cannot be bound.
+    #[error("--{setting} {address}: cannot listen: {source}{}", advice(source.kind()))]
     Listen {
         /// The setting with the address.
         setting: &'static str,
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The log is there and cannot be gone on with.
+    /// The log was read, but the server did not become ready.
     #[error("--data-dir: the log was read, but recovery did not complete; see the log lines above")]
     NoRecovery,
-    /// The secret or the certificates of the peers.
+    /// The peer secret or certificates are unreadable or invalid.
     #[error(transparent)]
     Peer(#[from] PeerConfigError),
-    /// No random bytes.
-    #[error("the system gives no random bytes: {0}")]
+    /// The system's random number generator failed.
+    #[error("cannot obtain random bytes from the system: {0}")]
     Random(getrandom::Error),
 }
 
@@ -43,12 +43,12 @@ impl From<CredentialsError> for StartError {
     }
 }
 
-/// What to do about an address that cannot be listened on.
-fn advice(why: io::ErrorKind) -> &'static str {
-    if why == io::ErrorKind::AddrInUse {
-        ". Another program does, perhaps another server: end it, or choose another port"
-    } else if why == io::ErrorKind::AddrNotAvailable {
-        ". Choose an address of this machine, or 0.0.0.0 for all"
+/// The suggested fix for a bind error.
+fn advice(kind: io::ErrorKind) -> &'static str {
+    if kind == io::ErrorKind::AddrInUse {
+        ". Stop the process that uses this port, or choose another port"
+    } else if kind == io::ErrorKind::AddrNotAvailable {
+        ". Use a local address, or 0.0.0.0 for all interfaces"
     } else {
         ""
     }

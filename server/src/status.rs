@@ -1,35 +1,34 @@
-//! What clients are told about this server: its fencing domain, its number, and who leads.
+//! The status that clients see: the fencing domain, the node ID and the leader.
 
 use std::sync::Arc;
 
 use ticketing_cluster::NodeId;
 use ticketing_protocol::handshake::Domain;
 
-/// What this server is to its clients at the moment.
+/// The server's current status, as announced to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
-    /// The fencing domain; `None`: this server takes part in nothing, and no client
-    /// is served.
+    /// The fencing domain; `None` while the node is not an active member and rejects clients.
     pub(crate) domain: Option<Domain>,
-    /// Its number in a cluster.
+    /// The node ID, in a cluster.
     pub(crate) node: Option<NodeId>,
     pub(crate) leader: Leader,
 }
 
-/// Where the leader is, as clients are told.
+/// The leader, as announced to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Leader {
     /// This server.
     Local,
     /// This server, which is transferring leadership to the node at `host:port`.
     Leaving(Arc<str>),
-    /// Another one, at `host:port`.
+    /// Another node, at `host:port`.
     Remote(Arc<str>),
     Unknown,
 }
 
 impl Leader {
-    /// As a frame names it to a client that knows this server as `own`.
+    /// The leader's address for a client that knows this server as `own`.
     pub(crate) fn address<'a>(&'a self, own: &'a str) -> &'a str {
         match self {
             Self::Local | Self::Leaving(_) => own,

@@ -1,4 +1,4 @@
-//! What the tests of this crate have in common.
+//! Helpers for this crate's unit tests.
 
 use std::sync::{Arc, LazyLock};
 
@@ -21,9 +21,9 @@ impl Transport for DuplexStream {
     const FAILED_WRITE_MAY_SEND: bool = false;
 }
 
-/// The clock of the runtime, which a test can pause: it begins at an hour.
+/// The runtime's clock, which a test can pause. It starts at one hour.
 pub(crate) fn paused_clock() -> Clock {
-    // Another origin for each test thread, but then nobody compares across tests.
+    // Each test thread has its own origin; times are never compared across tests.
     thread_local! {
         static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     }
@@ -38,7 +38,7 @@ pub(crate) fn config() -> Config {
 }
 
 pub(crate) fn shared_with(config: &Config, limits: Limits) -> (Arc<Shared>, mpsc::Receiver<Message>) {
-    let credentials = Credentials::load_here(config).unwrap();
+    let credentials = Credentials::load_blocking(config).unwrap();
     let status = Status { domain: Some(Domain([7; 16])), node: None, leader: Leader::Local };
     let (shared, inbox) = Shared::new(config, credentials, paused_clock(), status, None);
     (Arc::new(Shared { limits, ..shared }), inbox)
@@ -59,7 +59,7 @@ pub(crate) fn request(frame: ClientFrame<'_>) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn answer(frame: ServerFrame<'_>) -> Vec<u8> {
+pub(crate) fn response(frame: ServerFrame<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     frame.encode(&mut bytes);
     bytes

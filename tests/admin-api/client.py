@@ -1,4 +1,4 @@
-"""A client that holds every answer against the document, and notes what it has met."""
+"""A client that validates every response against the OpenAPI document, and records its coverage."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Any
 
 import requests
 from document import API
-from servers import PATIENCE
+from servers import TIMEOUT
 
 
 def lists(value: Any, name: str = "") -> Iterator[tuple[str, bool]]:
-    """All lists in a value, each by the name of its field, and whether there is something in it."""
+    """Yields the field name of each list in a value, and whether the list is non-empty."""
     if isinstance(value, dict):
         for field, part in value.items():
             yield from lists(part, field)
@@ -25,14 +25,14 @@ def lists(value: Any, name: str = "") -> Iterator[tuple[str, bool]]:
 class Client:
     def __init__(self, session: requests.Session) -> None:
         self._session = session
-        #: The answers so far: method, path as in the document, status.
-        self.met: set[tuple[str, str, int]] = set()
+        #: The responses so far: method, documented path and status.
+        self.covered: set[tuple[str, str, int]] = set()
         self._lists: set[str] = set()
         self._filled: set[str] = set()
 
     @property
     def always_empty(self) -> set[str]:
-        """The fields whose lists were empty in every answer."""
+        """The fields whose lists were empty in every response."""
         return self._lists - self._filled
 
     def send(
@@ -45,26 +45,26 @@ class Client:
         headers: dict[str, str] | None = None,
         **query: str,
     ) -> requests.Response:
-        """Sends a request. `path` is as in the document, and `part` what it leaves open."""
+        """Sends a request. `path` is the documented template, and `part` is its parameter."""
         head, _, rest = path.partition("{")
         url = server + head + (part if rest else "")
-        answer = self._session.request(method, url, params=query, headers=headers, timeout=PATIENCE)
-        API[path][method].Case(path_parameters={"key": part, "slot": part}).validate_response(answer)
-        self.met.add((method, path, answer.status_code))
-        return answer
+        response = self._session.request(method, url, params=query, headers=headers, timeout=TIMEOUT)
+        API[path][method].Case(path_parameters={"key": part, "slot": part}).validate_response(response)
+        self.covered.add((method, path, response.status_code))
+        return response
 
-    def ask(self, server: str, method: str, path: str, status: int, **request: Any) -> Any:
-        """What the answer tells, which must have this status."""
-        answer = self.send(server, method, path, **request)
-        assert answer.status_code == status, f"{method} {answer.url}: {answer.status_code} {answer.text}"
-        kind = answer.headers.get("content-type", "")
+    def expect(self, server: str, method: str, path: str, status: int, **request: Any) -> Any:
+        """Sends a request, asserts its status, and returns the parsed body."""
+        response = self.send(server, method, path, **request)
+        assert response.status_code == status, f"{method} {response.url}: {response.status_code} {response.text}"
+        kind = response.headers.get("content-type", "")
         if kind == "application/json":
-            told = answer.json()
+            body = response.json()
         elif kind == "text/event-stream":
-            told = json.loads(answer.text.partition("data: ")[2])
+            body = json.loads(response.text.partition("data: ")[2])
         else:
-            return answer.text
-        found = list(lists(told))
+            return response.text
+        found = list(lists(body))
         self._lists.update(name for name, _ in found)
         self._filled.update(name for name, is_filled in found if is_filled)
-        return told
+        return body

@@ -1,4 +1,4 @@
-"""The servers that all tests ask."""
+"""The servers that all tests share."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ def session() -> Iterator[requests.Session]:
 
 
 @pytest.fixture(scope="session")
-def alone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with servers.alone(tmp_path_factory.mktemp("alone")) as admin:
+def standalone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with servers.standalone(tmp_path_factory.mktemp("standalone")) as admin:
         yield admin
 
 

@@ -1,4 +1,4 @@
-"""The document of the admin API, as a test reads it."""
+"""Loads the OpenAPI document in a strict form."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ PATH = ROOT / "docs" / "openapi.yaml"
 
 CONFIG = schemathesis.Config.from_dict(
     {
-        # What is generated is the same in every run.
+        # Every run generates the same cases.
         "generation": {"deterministic": True, "max-examples": 10},
-        # Each route is asked with one method that it does not know, not with all of them.
+        # Try one unsupported method per route instead of all.
         "phases": {"coverage": {"unexpected-methods": ["put"]}},
-        # It forbids every 5xx. A 503 is in the document, and another check forbids what is not.
+        # This check forbids every 5xx, but 503 is documented. Another check rejects undocumented statuses.
         "checks": {"not_a_server_error": {"enabled": False}},
     }
 )
 
 
 def close(schema: Any, is_whole: bool = True) -> None:
-    """Forbids all fields that a schema does not name: clients ignore them, but the document must know them."""
+    """Forbids undeclared fields. Clients ignore them, but the document must list them all."""
     if isinstance(schema, list):
         for part in schema:
             close(part, is_whole)
@@ -32,16 +32,16 @@ def close(schema: Any, is_whole: bool = True) -> None:
         if is_whole and (refers or "allOf" in schema or schema.get("type") == "object"):
             schema["unevaluatedProperties"] = False
         for name, part in schema.items():
-            # What `allOf` names is a part of an object.
+            # A member of `allOf` describes only part of an object.
             close(part, name != "allOf")
 
 
 def read() -> dict[str, Any]:
-    """The document, which knows all fields."""
+    """The document, with all schemas closed."""
     document: dict[str, Any] = yaml.safe_load(PATH.read_text())
     close(document["paths"])
     for schema in document["components"]["schemas"].values():
-        # It is closed where it is referred to.
+        # Closed at each reference instead.
         close(schema, is_whole=False)
     return document
 

@@ -1,4 +1,4 @@
-// The status page as a person uses it: in a browser, at a real cluster, whose leader dies meanwhile.
+// Tests the status page in a browser against a real cluster, including a leader failure.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -9,26 +9,25 @@ import { promisify } from 'node:util';
 
 import axe from 'axe-core';
 
-import { acquire, built, findChromium, openBrowser, PATIENCE_MS, startCluster, until } from './support.mjs';
+import { acquire, built, findChromium, openBrowser, TIMEOUT_MS, startCluster, until } from './support.mjs';
 
-/** What a page would do with it if it were markup, a shell if it were a command, and a reader if it were seen. */
+/** A key with markup, shell metacharacters and control characters. */
 const HOSTILE = `<img/src=x/onerror=alert(1)>it's"$HOME"\u202e\u001b[31m`;
 
 const chromium = findChromium();
-const skip = chromium ? false : 'there is no Chromium on PATH, nor named by CHROMIUM';
 
-/** Status, headers and body of a page, for a caller that names the server so. */
+/** Fetches a URL with the given `host` header. Returns the status, headers and body. */
 function get(url, host) {
   return new Promise((resolve, reject) => {
-    const asked = request(url, { headers: { host } }, async (answer) => {
-      const parts = await answer.toArray();
-      resolve({ status: answer.statusCode, headers: answer.headers, body: Buffer.concat(parts).toString() });
+    const outgoing = request(url, { headers: { host } }, async (response) => {
+      const parts = await response.toArray();
+      resolve({ status: response.statusCode, headers: response.headers, body: Buffer.concat(parts).toString() });
     });
-    asked.on('error', reject).end();
+    outgoing.on('error', reject).end();
   });
 }
 
-/** The words in these elements that do not stand on one line, in the page. */
+/** The words in the matching elements that wrap across lines. Runs in the page. */
 function brokenWords(selector) {
   const broken = [];
   for (const element of document.querySelectorAll(selector)) {
@@ -54,62 +53,64 @@ async function leaderOf(cluster) {
   });
 }
 
-/** A page at a node, and all that it has complained of. */
+/** Opens a node's page, and collects its console errors, dialogs and foreign requests. */
 async function open(browser, node) {
   const page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
-  page.setDefaultTimeout(PATIENCE_MS);
-  const complaints = [];
-  page.on('console', (message) => message.type() !== 'log' && complaints.push(message.text()));
-  page.on('pageerror', (error) => complaints.push(error.message));
-  page.on('dialog', (dialog) => complaints.push(`dialog: ${dialog.message()}`));
-  page.on('request', (asked) => {
-    if (!asked.url().startsWith(`${node.admin}/`) && !asked.url().startsWith('data:')) complaints.push(`asked for ${asked.url()}`);
+  page.setDefaultTimeout(TIMEOUT_MS);
+  const errors = [];
+  page.on('console', (message) => message.type() !== 'log' && errors.push(message.text()));
+  page.on('pageerror', (error) => errors.push(error.message));
+  page.on('dialog', (dialog) => errors.push(`dialog: ${dialog.message()}`));
+  page.on('request', (outgoing) => {
+    if (!outgoing.url().startsWith(`${node.admin}/`) && !outgoing.url().startsWith('data:')) errors.push(`requested ${outgoing.url()}`);
   });
   await page.goto(node.admin);
-  return { page, complaints };
+  return { page, errors };
 }
 
-/** By all rules, or by these. */
+/** Runs axe with all rules, or only with `rules`. */
 async function checkAccessibility(page, what, rules) {
-  // Without the last word all of it would come back.
+  // The trailing `undefined` keeps the whole library from being returned.
   await page.evaluate(`${axe.source}; undefined`);
   const { violations } = await page.evaluate((runOnly) => globalThis.axe.run(runOnly ? { runOnly } : {}), rules);
   const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html.slice(0, 200)).join(' | ')}`);
   assert.deepEqual(found, [], what);
 }
 
-test('the status page', { skip }, async (t) => {
+test('the status page', async (t) => {
+  assert.ok(chromium, 'requires Chromium on PATH, or its path in CHROMIUM');
   const cluster = await startCluster(t);
   const leader = await leaderOf(cluster);
   const follower = cluster.nodes.find((node) => node !== leader);
   for (const key of ['payroll', HOSTILE]) {
-    const look = () => fetch(`${leader.admin}/locks/${encodeURIComponent(key)}`);
+    const fetchLock = () => fetch(`${leader.admin}/locks/${encodeURIComponent(key)}`);
     acquire(t, cluster, key);
-    await until(key, async () => (await look()).ok);
+    await until(key, async () => (await fetchLock()).ok);
     acquire(t, cluster, key);
-    await until(`a waiter for ${key}`, async () => (await (await look()).json()).waiters === 1);
+    await until(`a waiter for ${key}`, async () => (await (await fetchLock()).json()).waiters === 1);
   }
 
   const browser = await openBrowser(t, chromium);
-  const [there, elsewhere] = await Promise.all([open(browser, leader), open(browser, follower)]);
-  const { page } = there;
+  const [atLeader, atFollower] = await Promise.all([open(browser, leader), open(browser, follower)]);
+  const { page } = atLeader;
 
-  await t.test('shows who leads, and who is waited for', async () => {
-    await page.locator('#headline', { hasText: 'This node leads' }).waitFor();
+  await t.test('shows the leader and the contended locks', async () => {
+    await page.locator('#headline', { hasText: 'This node is the leader' }).waitFor();
     await page.locator('#queues tr', { hasText: 'payroll' }).waitFor();
     const rest = cluster.nodes.filter((node) => node !== leader);
-    for (const { client } of rest) await page.locator('#members tr', { hasText: client }).locator('[data-state=well]').waitFor();
-    // Of what ends soon elsewhere it does not know.
+    // On a loaded machine, a member is correctly reported as slow.
+    for (const { client } of rest) await page.locator('#members tr', { hasText: client }).locator('.state', { hasText: /healthy|slow/ }).waitFor();
+    // The page points to the CLI for the other members' limits and certificates.
     await page.locator('#others', { hasText: 'ticketing status --admin' }).waitFor();
-    await elsewhere.page.locator('#headline', { hasText: `does not lead: ${leader.slot} does` }).waitFor();
-    await elsewhere.page.locator('#notice[data-state=well]').waitFor();
-    await elsewhere.page.locator('#members tr', { hasText: '(this one)' }).locator('[data-state=well]').waitFor();
-    await elsewhere.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot}, .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
-    assert.equal(await elsewhere.page.locator('#advice a').getAttribute('href'), `${leader.admin}/`);
-    for (const part of ['#locks', '#skip']) assert.ok(await elsewhere.page.locator(part).isHidden(), part);
+    await atFollower.page.locator('#headline', { hasText: `The leader is ${leader.slot}.` }).waitFor();
+    await atFollower.page.locator('#notice[data-state=ok]').waitFor();
+    await atFollower.page.locator('#members tr', { hasText: '(this node)' }).locator('[data-state=ok]').waitFor();
+    await atFollower.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot} .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
+    assert.equal(await atFollower.page.locator('#advice a').getAttribute('href'), `${leader.admin}/`);
+    for (const part of ['#locks', '#skip']) assert.ok(await atFollower.page.locator(part).isHidden(), part);
   });
 
-  await t.test('shows a name as text, and a command that frees just that lock', async () => {
+  await t.test('renders a key as text, with a command that releases only that grant', async () => {
     await page.fill('#find', HOSTILE.slice(0, 9));
     await page.locator('#lock-name', { hasText: `<img/src=x/onerror=alert(1)>it's"$HOME"\\u{202e}\\u{1b}[31m` }).waitFor();
     assert.equal(await page.locator('img').count(), 0);
@@ -119,24 +120,24 @@ test('the status page', { skip }, async (t) => {
     const environment = { ...process.env, PATH: `${built}${path.delimiter}${process.env.PATH}` };
     const { stdout } = await promisify(execFile)('bash', ['-c', command], { env: environment });
     assert.ok(stdout.includes(token), stdout);
-    // The next one in the queue has it, and the page tells so.
+    // The page shows that the next waiter now holds the lock.
     await until('the next holder', async () => (await page.locator('#token').textContent()) !== token);
     assert.equal(await page.locator('#waiting').textContent(), '0');
-    // No command against the next one stands ready, and what was done can be seen.
+    // No command is prepared against the new holder, and the forced release is listed.
     assert.equal(await page.inputValue('#reason'), '');
     assert.ok((await page.locator('#command').isHidden()) && (await page.locator('#copy').isHidden()));
-    await page.locator('#lock-state', { hasText: /It was freed by force at .*the host is gone.*It is held by/ }).waitFor();
-    const freed = page.locator('#releases tr', { hasText: `the host is gone; it's "$HOME"` });
-    assert.match(await freed.textContent(), /onerror=alert.*ticketing@.*127\.0\.0\.1/);
-    // Its holder hears of it when it releases the lock, and was not late.
+    await page.locator('#lock-state', { hasText: /Released by force at .*the host is gone.*Now held by/ }).waitFor();
+    const forced = page.locator('#releases tr', { hasText: `the host is gone; it's "$HOME"` });
+    assert.match(await forced.textContent(), /onerror=alert.*ticketing@.*127\.0\.0\.1/);
+    // The previous holder finds out when it releases, and the page does not blame it for being late.
     const late = ['--server', cluster.clients, 'release', HOSTILE, '--token', token];
     await assert.rejects(promisify(execFile)(path.join(built, 'ticketing'), late), { code: 108 });
-    await page.locator('#refusals tr', { hasText: 'an operator had freed it' }).waitFor();
-    await page.locator('figure', { hasText: /Commit by a majority.*\d ms/ }).waitFor();
+    await page.locator('#refusals tr', { hasText: 'released by an operator' }).waitFor();
+    await page.locator('figure', { hasText: /Commit latency.*\d ms/ }).waitFor();
     await page.click('#close');
   });
 
-  await t.test('shows locks whose names mean something in an address', async () => {
+  await t.test('shows keys with characters that are special in URLs', async () => {
     for (const key of ['.', '..', 'a/../b', '?#%']) {
       const { stdout } = await promisify(execFile)(path.join(built, 'ticketing'), ['--server', cluster.clients, 'acquire', key, '--token-only']);
       await page.fill('#find', key);
@@ -145,48 +146,48 @@ test('the status page', { skip }, async (t) => {
     await page.click('#close');
   });
 
-  await t.test('can be used without a mouse, and by everybody', async () => {
+  await t.test('is keyboard-operable and accessible', async () => {
     await page.reload();
-    // Its tables are empty until it has heard of the server.
-    await page.locator('#headline', { hasText: 'This node leads' }).waitFor();
+    // The tables are empty until the first snapshot arrives.
+    await page.locator('#headline', { hasText: 'This node is the leader' }).waitFor();
     await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.keyboard.type('payroll');
     await page.locator('#lock-name', { hasText: 'payroll' }).waitFor();
     await checkAccessibility(page, 'at the leader');
     await page.emulateMedia({ colorScheme: 'dark' });
-    await checkAccessibility(page, 'in the dark', ['color-contrast']);
-    await checkAccessibility(elsewhere.page, 'at a node that does not lead');
+    await checkAccessibility(page, 'in dark mode', ['color-contrast']);
+    await checkAccessibility(atFollower.page, 'at a follower');
     await page.setViewportSize({ width: 360, height: 700 });
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, 'nothing is wider than a phone');
     assert.deepEqual(await page.evaluate(brokenWords, '#limits th, #members thead th'), []);
   });
 
-  await t.test('tells no names to a page of another site', async () => {
+  await t.test('reveals no keys to a cross-site page', async () => {
     for (const route of ['/', '/events']) {
       const { status, headers, body } = await get(leader.admin + route, 'evil.example');
       assert.equal(status, 403, route);
-      assert.ok(!body.includes('payroll') && /names no address/.test(body), body);
+      assert.ok(!body.includes('payroll') && /host header must be/.test(body), body);
       if (route === '/') assert.match(headers['content-security-policy'], /default-src 'none'.*frame-ancestors 'none'/);
     }
   });
 
-  assert.deepEqual([there.complaints, elsewhere.complaints], [[], []]);
+  assert.deepEqual([atLeader.errors, atFollower.errors], [[], []]);
 
-  await t.test('says where to go when the leader dies, and comes back with it', async () => {
-    // It would start the node again at once.
+  await t.test('points to the other nodes when the leader dies, and reconnects after its restart', async () => {
+    // Otherwise the supervisor would restart the node immediately.
     cluster.supervisor.kill('SIGSTOP');
     process.kill(leader.pid, 'SIGKILL');
-    await page.locator('#headline', { hasText: 'has not answered since' }).waitFor();
+    await page.locator('#headline', { hasText: 'has not responded since' }).waitFor();
     assert.match(await page.locator('#advice').textContent(), new RegExp(follower.client));
     const others = cluster.nodes.filter((node) => node !== leader).map(({ slot }) => slot);
-    const next = new RegExp(`This node leads|does not lead: [${others.join('')}] does`);
-    await elsewhere.page.locator('#headline', { hasText: next }).waitFor();
-    const heir = await leaderOf({ nodes: cluster.nodes.filter((node) => node !== leader) });
-    const told = heir === follower ? elsewhere.page : (await open(browser, heir)).page;
-    await told.locator('#warnings li', { hasText: `Member ${leader.slot} does not answer` }).waitFor();
+    const next = new RegExp(`This node is the leader|The leader is [${others.join('')}]\\.`);
+    await atFollower.page.locator('#headline', { hasText: next }).waitFor();
+    const successor = await leaderOf({ nodes: cluster.nodes.filter((node) => node !== leader) });
+    const successorPage = successor === follower ? atFollower.page : (await open(browser, successor)).page;
+    await successorPage.locator('#warnings li', { hasText: `Member ${leader.slot} is unreachable` }).waitFor();
     cluster.supervisor.kill('SIGCONT');
-    await page.locator('#headline', { hasText: /This node (leads|does not lead)/ }).waitFor();
-    assert.deepEqual(elsewhere.complaints, []);
+    await page.locator('#headline', { hasText: /This node is (the leader|a follower)/ }).waitFor();
+    assert.deepEqual(atFollower.errors, []);
   });
 });

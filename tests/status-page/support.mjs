@@ -1,4 +1,4 @@
-// What the test needs: a cluster, holders of locks, and a browser.
+// Test fixtures: a cluster, lock holders and a browser.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -10,31 +10,31 @@ import { fileURLToPath } from 'node:url';
 
 import { chromium } from 'playwright-core';
 
-/** Generous: other work may fill the machine. */
-export const PATIENCE_MS = 30_000;
+/** Generous, to allow for a loaded machine. */
+export const TIMEOUT_MS = 30_000;
 
-/** Where cargo put what it built. */
+/** The directory of the workspace binaries. */
 export const built = process.env.TICKETING_BUILT ?? fileURLToPath(new URL('../../target/debug', import.meta.url));
 
-/** Waits until `condition` gives something true, and returns that. */
+/** Waits until `condition` returns a truthy value, and returns it. */
 export async function until(what, condition) {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   for (;;) {
     const seen = await condition();
     if (seen) return seen;
-    assert.ok(performance.now() < deadline, `never came: ${what}`);
+    assert.ok(performance.now() < deadline, `timed out waiting for ${what}`);
     await sleep(20);
   }
 }
 
-/** A cluster of three on this machine, whose nodes are started again when they end. */
+/** Starts a local three-node cluster whose nodes are restarted when they exit. */
 export async function startCluster(t) {
-  // Its leader is to stay, also when a browser holds it up.
+  // Long election timeouts keep the leader stable while the browser loads the machine.
   const env = { ...process.env, TICKETING_PEER_ROUND_TRIP: '500' };
   const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--nodes', '3'], { env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve, reject) => child.on('error', reject).on('close', resolve));
   t.after(() => {
-    // It ends its nodes, once it runs.
+    // The supervisor must be running to stop its nodes.
     child.kill('SIGCONT');
     child.kill('SIGTERM');
     return ended;
@@ -49,20 +49,20 @@ export async function startCluster(t) {
   return { nodes, supervisor: child, clients: nodes.map((node) => node.client).join(',') };
 }
 
-/** Acquires a lock, which stays held until its lease ends; or waits for it as long as the test goes on. */
+/** Acquires a lock until its lease expires, or waits for it until the test ends. */
 export function acquire(t, cluster, key) {
   const args = ['--server', cluster.clients, 'acquire', '--lease', '200', '--wait', '200', key];
   const child = spawn(path.join(built, 'ticketing'), args, { stdio: 'ignore' });
   t.after(() => child.kill('SIGKILL'));
 }
 
-/** The browser's program; `undefined`: there is none. */
+/** The path of the browser, or `undefined` if none is installed. */
 export function findChromium() {
   const names = ['chromium', 'chromium-browser', 'google-chrome'];
-  const places = (process.env.PATH ?? '').split(path.delimiter).flatMap((folder) => names.map((name) => path.join(folder, name)));
-  return [process.env.CHROMIUM, ...places].find((place) => {
+  const candidates = (process.env.PATH ?? '').split(path.delimiter).flatMap((directory) => names.map((name) => path.join(directory, name)));
+  return [process.env.CHROMIUM, ...candidates].find((candidate) => {
     try {
-      accessSync(place, constants.X_OK);
+      accessSync(candidate, constants.X_OK);
       return true;
     } catch {
       return false;
@@ -70,7 +70,7 @@ export function findChromium() {
   });
 }
 
-/** A browser that asks nobody but the server. */
+/** Launches a browser with background networking disabled. */
 export async function openBrowser(t, executablePath) {
   const args = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
   const browser = await chromium.launch({ executablePath, args });

@@ -1,7 +1,10 @@
-//! Requests to the admin address of a server, for the programs of operators.
+//! An HTTP client for the admin API, shared by the `ticketing` and `ticketing-server` commands.
 //!
-//! One request a connection, over plain HTTP/1.0: an admin page is small, and the address is as a rule
-//! one of this machine.
+//! **This crate is internal to Ticketing and has no semver guarantee.** Any release may change its
+//! API. Other programs should use the HTTP API that `docs/openapi.yaml` specifies.
+//!
+//! It sends one HTTP/1.0 request per connection, without TLS: responses are small, and the address
+//! is usually local.
 
 use std::fmt;
 use std::fs;
@@ -16,38 +19,39 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// What a page of another site cannot make a browser send. Its value names who asks.
+/// The header that mutations require. A cross-site page cannot make a browser send it. Its value
+/// names the operator.
 pub const OPERATOR_HEADER: &str = "ticketing-operator";
 
-/// How long a server may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long it may take to say that it is there.
-const PATIENCE_TO_REACH: Duration = Duration::from_secs(3);
+/// The timeout for a reachability probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The HTTP status of who asks for a secret.
+/// The HTTP status for a missing or wrong secret.
 const UNAUTHORIZED: u16 = 401;
 
-/// No answer is longer.
-const LONGEST: u64 = 16 << 20;
+/// The size limit of a response.
+const MAX_RESPONSE_BYTES: u64 = 16 << 20;
 
-/// Why there is no answer.
+/// A failed admin request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// Nobody answers there, or no server of ours.
+    /// The address did not respond, or is not a Ticketing server.
     #[error("{0}")]
     Unreachable(String),
-    /// The server says no.
+    /// The server returned an error status.
     #[error("{said}")]
     Refused {
         /// The HTTP status.
         status: u16,
-        /// Why.
+        /// The error message.
         said: String,
     },
 }
 
-/// A text as a part of a path or of a query.
+/// Percent-encodes a path segment or query value.
 ///
 /// ```
 /// use ticketing_admin_client::escape;
@@ -59,30 +63,30 @@ pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// The secret that an admin address asks for. Never shown.
+/// The admin secret. `Debug` hides it.
 #[derive(Clone)]
 pub struct AdminSecret {
-    /// The value of the header `authorization` that proves it.
+    /// The value of the `authorization` header.
     credentials: String,
 }
 
 impl AdminSecret {
-    /// The first one in a file, as the server takes it for its `--admin-secret-file`.
+    /// Reads the first secret in a file, in the format of the server's `--admin-secret-file`.
     ///
     /// # Errors
-    /// What is wrong with the file, with its name.
+    /// A message with the path and the cause, if the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, String> {
         let wrong = |problem: String| format!("--admin-secret-file {}: {problem}", path.display());
         let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;
         let secrets = ticketing_inputs::secrets(&bytes).map_err(|problem| wrong(problem.to_string()))?;
-        let first = secrets.first().ok_or_else(|| wrong("there is no secret in it".to_owned()))?;
+        let first = secrets.first().ok_or_else(|| wrong("no secret found".to_owned()))?;
         Ok(Self::new(first))
     }
 
-    /// This secret.
+    /// Wraps the given secret.
     #[must_use]
     pub fn new(secret: &[u8]) -> Self {
-        // Any name will do.
+        // The server ignores the user name.
         let named = [b"operator:", secret].concat();
         Self { credentials: format!("Basic {}", BASE64_STANDARD.encode(named)) }
     }
@@ -94,49 +98,49 @@ impl fmt::Debug for AdminSecret {
     }
 }
 
-/// Finds out within three seconds whether a server answers at all, for whoever can ask another one.
+/// Checks within three seconds whether a server responds, so that the caller can fall back to another.
 ///
 /// # Errors
-/// [`AdminError::Unreachable`], in words for whoever named the address.
+/// [`AdminError::Unreachable`], with a message for the user.
 pub async fn reach(admin: SocketAddr) -> Result<(), AdminError> {
-    match ask(admin, None, "GET", "/healthz", PATIENCE_TO_REACH).await {
-        // It may be unwell, but it is there.
+    match send(admin, None, "GET", "/healthz", PROBE_TIMEOUT).await {
+        // An error status also shows that the server is reachable.
         Ok(_) | Err(AdminError::Refused { .. }) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Sends a request with an empty body, and returns the body of the answer. `secret`: that of the admin
-/// address, if it has one.
+/// Sends a request with an empty body and returns the response body. Pass `secret` if the admin API
+/// requires authentication.
 ///
 /// # Errors
-/// [`AdminError`], in words for whoever named the address.
+/// [`AdminError`], with a message for the user.
 pub async fn request(
     admin: SocketAddr,
     secret: Option<&AdminSecret>,
     method: &str,
     path: &str,
 ) -> Result<String, AdminError> {
-    ask(admin, secret, method, path, PATIENCE).await
+    send(admin, secret, method, path, REQUEST_TIMEOUT).await
 }
 
-/// Who runs this program, for the server's log.
+/// The user name, for the server's audit log.
 fn user() -> String {
     let named = |variable| std::env::var(variable).ok().filter(|name| !name.is_empty());
     let name = ["SUDO_USER", "USER", "USERNAME"].into_iter().find_map(named);
-    escape(name.as_deref().unwrap_or("somebody"))
+    escape(name.as_deref().unwrap_or("unknown"))
 }
 
-async fn ask(
+async fn send(
     admin: SocketAddr,
     secret: Option<&AdminSecret>,
     method: &str,
     path: &str,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<String, AdminError> {
     let unreachable = |problem: String| AdminError::Unreachable(problem);
     if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(unreachable(format!("{path:?} cannot be asked for")));
+        return Err(unreachable(format!("invalid request path {path:?}")));
     }
     let exchange = async {
         let mut stream = TcpStream::connect(admin).await?;
@@ -147,27 +151,29 @@ async fn ask(
             "{method} {path} HTTP/1.0\r\nhost: {admin}\r\n{authorization}{OPERATOR_HEADER}: {user}\r\ncontent-length: 0\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.take(LONGEST).read_to_end(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
+        let mut response = Vec::new();
+        stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
+        Ok::<_, std::io::Error>(response)
     };
-    let answer = timeout(patience, exchange).await;
-    let answer = answer.map_err(|_| unreachable(format!("{admin} does not answer")))?.map_err(|error| {
-        unreachable(format!("{admin}: {error} (is it the --admin address of a running server?)"))
-    })?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let nonsense =
+    let response = timeout(time_limit, exchange).await;
+    let response = response
+        .map_err(|_| unreachable(format!("{admin} did not respond within {time_limit:?}")))?
+        .map_err(|error| {
+            unreachable(format!("{admin}: {error} (is it the --admin address of a running server?)"))
+        })?;
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let not_http =
         || unreachable(format!("{admin} does not speak HTTP (is it the --admin address of a server?)"));
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(nonsense)?;
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(nonsense)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or_else(not_http)?;
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(not_http)?;
     match status {
         200 => Ok(body.to_owned()),
         UNAUTHORIZED => {
             let said = match secret {
                 None => {
-                    format!("{admin} asks for its secret: name the file that has it with --admin-secret-file")
+                    format!("{admin} requires authentication: set --admin-secret-file")
                 }
-                Some(_) => format!("{admin} has another secret than the one in --admin-secret-file"),
+                Some(_) => format!("{admin} rejected the secret in --admin-secret-file"),
             };
             Err(AdminError::Refused { status, said })
         }

@@ -1,4 +1,4 @@
-//! Who may ask about locks: somebody on this machine, and no page that a browser shows.
+//! Access control for lock details: local callers only, and no cross-site browser requests.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,30 +9,31 @@ use ticketing_admin_client::OPERATOR_HEADER;
 
 use crate::admin::listener::BoundedListener;
 
-/// Of the name of an operator, so many characters are kept.
-const LONGEST_NAME: usize = 48;
+/// The operator's name is truncated to this many characters.
+const MAX_NAME_CHARS: usize = 48;
 
-/// What is said instead of an answer.
-pub(crate) type Refusal = (StatusCode, String);
+/// An HTTP error response.
+pub(crate) type ErrorResponse = (StatusCode, String);
 
-/// Whoever wants a change must say so in a way that pages cannot make a browser say to another site. Browsers
-/// add `origin` to whatever a page changes, also at its own site, as which this address may pose.
-pub(crate) fn check_change(headers: &HeaderMap) -> Result<(), Refusal> {
+/// Protects mutations against cross-site requests. A page cannot make a browser send the operator
+/// header to another site. Browsers also add `origin` to every same-site mutation, which covers DNS
+/// rebinding.
+pub(crate) fn check_change(headers: &HeaderMap) -> Result<(), ErrorResponse> {
     if !headers.contains_key(OPERATOR_HEADER) {
         return Err((StatusCode::FORBIDDEN, format!("the header {OPERATOR_HEADER} is missing\n")));
     }
     if headers.contains_key(header::ORIGIN) {
-        return Err((StatusCode::FORBIDDEN, "no page in a browser may ask for this\n".to_owned()));
+        return Err((StatusCode::FORBIDDEN, "browser requests may not make changes\n".to_owned()));
     }
     Ok(())
 }
 
-/// Who asks, and where.
+/// The two ends of an admin connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
     pub(crate) from: SocketAddr,
     to: Option<SocketAddr>,
-    /// Whether the secret of the operators was proved.
+    /// Whether the caller authenticated with the admin secret.
     pub(crate) is_operator: bool,
 }
 
@@ -43,42 +44,43 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
 }
 
 impl Caller {
-    /// Who asks for a change, by their own word, and from where.
+    /// The caller's self-reported name and its address, for the audit log.
     pub(crate) fn describe(&self, headers: &HeaderMap) -> String {
         let name = headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or_default();
-        let name = name.chars().filter(char::is_ascii_graphic).take(LONGEST_NAME).collect::<String>();
+        let name = name.chars().filter(char::is_ascii_graphic).take(MAX_NAME_CHARS).collect::<String>();
         format!("{name}@{}", self.from)
     }
 
-    /// Names of locks, and of who holds them, are told on this machine alone, and to no page that a
-    /// browser shows: one whose name leads here all of a sudden has that name in `host`. Who knows the secret may
-    /// ask from anywhere, and a browser sends it to no other name than the one it was typed for.
-    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    /// Allows access to keys and client names only from this machine, and only if `host` is an
+    /// address: a DNS rebinding page sends its own name there. A caller with the admin secret is
+    /// always allowed, because a browser sends credentials only to the host that they were entered
+    /// for.
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), ErrorResponse> {
         if self.is_operator {
             return Ok(());
         }
         let from = self.from.ip().to_canonical();
         if !from.is_loopback() && self.to.map(|to| to.ip().to_canonical()) != Some(from) {
-            let told =
-                "this is told on the machine of the server only: ask there, or through a tunnel to it\n";
-            return Err((StatusCode::FORBIDDEN, told.to_owned()));
+            let message =
+                "only local requests are allowed: connect from the server's machine, or use a tunnel\n";
+            return Err((StatusCode::FORBIDDEN, message.to_owned()));
         }
         let host = headers.get(header::HOST).map(|host| host.to_str().unwrap_or_default());
         if host.is_some_and(|host| !is_address(host)) {
-            let told = "the header host names no address: ask for http://127.0.0.1 and the port\n";
-            return Err((StatusCode::FORBIDDEN, told.to_owned()));
+            let message = "the host header must be localhost or an IP address: use http://127.0.0.1:PORT\n";
+            return Err((StatusCode::FORBIDDEN, message.to_owned()));
         }
         Ok(())
     }
 }
 
-/// `localhost` or an IP address, with a port or without.
+/// Whether `host` is `localhost` or an IP address, with an optional port.
 fn is_address(host: &str) -> bool {
     let is_ip = |name: &str| name.parse::<IpAddr>().is_ok();
     let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let name = name.map_or(host, |(name, _)| name);
     let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
-    // An address of IPv6 may stand there without brackets.
+    // An IPv6 address may come without brackets.
     name.eq_ignore_ascii_case("localhost") || is_ip(host) || is_ip(bare)
 }
 
@@ -87,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_leads_here_is_no_address() {
+    fn rebinding_host_names_are_not_addresses() {
         for host in
             ["127.0.0.1:9225", "127.0.0.1", "[::1]:9225", "::1", "localhost:9225", "LOCALHOST", "10.0.0.5:1"]
         {

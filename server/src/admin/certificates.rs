@@ -1,28 +1,28 @@
-//! When the certificates of this server end.
+//! Certificate expiry times for the admin API.
 
 use std::time::SystemTime;
 
 use serde::Serialize;
 
-use crate::admin::moment::unix_millis;
+use crate::admin::timestamp::unix_millis;
 use crate::credentials::expiry::Expiry;
 use crate::shared::Shared;
 
-/// When the first certificate in a file ends.
+/// The earliest expiry among the certificates in one file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Certificate {
     pub(crate) setting: &'static str,
     pub(crate) ends_ms: i64,
-    /// Whole days that are left, below 0 when it is over; `None`: more than a month.
+    /// Whole days left, negative after expiry; `None` if 30 or more remain.
     pub(crate) days_left: Option<i64>,
 }
 
-/// Those of all settings, the one that ends first in front.
+/// All configured certificates, ordered by expiry.
 pub(crate) fn certificates(shared: &Shared) -> Vec<Certificate> {
     let now = i64::try_from(unix_millis(SystemTime::now()) / 1000).unwrap_or(i64::MAX);
     let certificate = |expiry: Expiry| Certificate {
         setting: expiry.setting,
-        ends_ms: expiry.ends.saturating_mul(1000),
+        ends_ms: expiry.not_after.saturating_mul(1000),
         days_left: expiry.days_left(now),
     };
     let mut certificates = shared.credentials.expiries().into_iter().map(certificate).collect::<Vec<_>>();

@@ -54,7 +54,7 @@ pub(crate) async fn release(admin: &Admin, key: Key<'_>, token: u64) -> Outcome 
     let mailbox = Arc::new(Mailbox::new(shared.next_conn(), Extensions::NONE));
     let mut requests = Requests::default();
     requests.push(ClientFrame::Release { token, key }.into(), shared.clock.now());
-    mailbox.hand_over(requests.owed());
+    mailbox.submit(requests.outstanding());
     if shared.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.is_err() {
         return Outcome::Unknown;
     }

@@ -1,4 +1,4 @@
-//! The listener of the admin pages: few connections at a time, each for a short time.
+//! The admin listener, which bounds the number of connections and their lifetime.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -25,37 +25,37 @@ const MAX_REQUEST_BYTES: usize = 32 * 1024;
 /// A connection that would exceed this is closed.
 const MAX_BLOCKED_BYTES: u32 = 4 << 20;
 
-/// With all permits taken, the oldest connection makes room for the next when it has
-/// had this time: whoever stalls does not keep the others out.
-const LEAST_TIME: Duration = Duration::from_secs(1);
+/// When all permits are taken, the oldest connection is evicted once it reaches this age, so that
+/// stalled callers cannot block others.
+const MIN_LIFETIME: Duration = Duration::from_secs(1);
 
-/// After this a connection is cut, whatever it is at.
-const LONGEST_TIME: Duration = Duration::from_secs(10);
+/// Every connection is closed at this age.
+const MAX_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Pause after an accept that failed.
+/// The pause after a failed accept.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A descriptor that is given up when there is no other one for a connection: a server
-/// whose clients have taken all of them can still be watched.
+/// A reserved descriptor that is closed when an accept fails, so that the server can still be
+/// monitored after clients have exhausted all descriptors.
 #[derive(Clone, Default)]
 struct Spare(Arc<Mutex<Option<File>>>);
 
 impl Spare {
-    /// Whether there was one to be given up.
-    fn give_up(&self) -> bool {
+    /// Closes the descriptor, and returns whether it was open.
+    fn release(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take().is_some()
     }
 
     fn refill(&self) {
         let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if file.is_none() {
-            // Where there is no such file, there is no spare descriptor.
+            // Platforms without this file have no spare descriptor.
             *file = File::open("/dev/null").ok();
         }
     }
 }
 
-/// Refills the spare descriptor with that of a connection that ends.
+/// Reopens the spare descriptor when a connection closes.
 struct Refill(Spare);
 
 impl Drop for Refill {
@@ -64,14 +64,14 @@ impl Drop for Refill {
     }
 }
 
-/// A listener that takes no more than so many connections at a time.
+/// A listener that limits the number of concurrent connections.
 pub(crate) struct BoundedListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
     /// One permit for each of [`MAX_BLOCKED_BYTES`].
     blocked_bytes: Arc<Semaphore>,
     spare: Spare,
-    /// Those that are open, the oldest first: since when, and how to cut them.
+    /// The open connections, oldest first, with their start time and eviction signal.
     open: VecDeque<(Instant, oneshot::Sender<()>)>,
 }
 
@@ -88,18 +88,18 @@ impl BoundedListener {
         }
     }
 
-    /// A permit, if need be the oldest connection's.
+    /// Acquires a permit, and evicts the oldest connection if necessary.
     async fn permit(&mut self) -> Option<OwnedSemaphorePermit> {
-        self.open.retain(|(_, cut)| !cut.is_closed());
+        self.open.retain(|(_, evict)| !evict.is_closed());
         let oldest = self.open.front().map_or_else(Instant::now, |(since, _)| *since);
         let permits = Arc::clone(&self.permits).acquire_owned();
-        // Nobody closes the semaphore.
-        match timeout_at(oldest + LEAST_TIME, permits).await {
+        // The semaphore is never closed.
+        match timeout_at(oldest + MIN_LIFETIME, permits).await {
             Ok(permit) => permit.ok(),
             Err(_) => {
-                if let Some((_, cut)) = self.open.pop_front() {
-                    // It may have ended by itself.
-                    let _ = cut.send(());
+                if let Some((_, evict)) = self.open.pop_front() {
+                    // The connection may already have closed.
+                    let _ = evict.send(());
                 }
                 Arc::clone(&self.permits).acquire_owned().await.ok()
             }
@@ -108,27 +108,27 @@ impl BoundedListener {
 }
 
 impl axum::serve::Listener for BoundedListener {
-    type Io = Brief;
+    type Io = DeadlineStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Brief, SocketAddr) {
+    async fn accept(&mut self) -> (DeadlineStream, SocketAddr) {
         let (tcp, peer) = loop {
             match self.listener.accept().await {
                 Ok(accepted) => break accepted,
-                Err(_) if self.spare.give_up() => {}
+                Err(_) if self.spare.release() => {}
                 Err(_) => sleep(RETRY).await,
             }
         };
         // The connection works with the default buffers, too.
         let _ = cap_buffers(&tcp);
         let permit = self.permit().await;
-        let (cut, is_cut) = oneshot::channel();
-        self.open.push_back((Instant::now(), cut));
+        let (evict, evicted) = oneshot::channel();
+        self.open.push_back((Instant::now(), evict));
         (
-            Brief {
+            DeadlineStream {
                 tcp,
-                end: Box::pin(sleep(LONGEST_TIME)),
-                is_cut,
+                end: Box::pin(sleep(MAX_LIFETIME)),
+                evicted,
                 request_bytes: 0,
                 blocked_bytes: Arc::clone(&self.blocked_bytes),
                 blocked: None,
@@ -152,13 +152,13 @@ fn cap_buffers(tcp: &TcpStream) -> io::Result<()> {
     socket.set_recv_buffer_size(MAX_REQUEST_BYTES)
 }
 
-/// A connection whose time is limited.
-pub(crate) struct Brief {
+/// A connection with a limited lifetime.
+pub(crate) struct DeadlineStream {
     // Closed before the spare descriptor is refilled.
     tcp: TcpStream,
     _refill: Refill,
     end: Pin<Box<Sleep>>,
-    is_cut: oneshot::Receiver<()>,
+    evicted: oneshot::Receiver<()>,
     /// Read since the last write.
     request_bytes: usize,
     blocked_bytes: Arc<Semaphore>,
@@ -167,18 +167,19 @@ pub(crate) struct Brief {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Brief {
+impl DeadlineStream {
     pub(crate) fn local_addr(&self) -> Option<SocketAddr> {
         self.tcp.local_addr().ok()
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let is_over = self.end.as_mut().poll(cx).is_ready() || Pin::new(&mut self.is_cut).poll(cx).is_ready();
-        if is_over { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+        let is_expired =
+            self.end.as_mut().poll(cx).is_ready() || Pin::new(&mut self.evicted).poll(cx).is_ready();
+        if is_expired { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
     }
 }
 
-impl AsyncRead for Brief {
+impl AsyncRead for DeadlineStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -195,7 +196,7 @@ impl AsyncRead for Brief {
     }
 }
 
-impl AsyncWrite for Brief {
+impl AsyncWrite for DeadlineStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(buf)])
     }

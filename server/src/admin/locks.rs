@@ -1,4 +1,4 @@
-//! Who holds a key, who waits for it, and how to free it, for an operator on this machine.
+//! The lock endpoints: holders, waiters and forced release.
 
 use std::time::SystemTime;
 
@@ -13,18 +13,21 @@ use ticketing_engine::Waiting;
 use ticketing_protocol::Key;
 use tracing::warn;
 
-use crate::admin::caller::{Caller, Refusal, check_change};
+use crate::admin::caller::{Caller, ErrorResponse, check_change};
 use crate::admin::commit::{self, Outcome};
 use crate::admin::forced_releases::ForcedRelease;
-use crate::admin::moment::unix_millis;
-use crate::admin::selection::{Rank, Seen, Selection, Unseen, Wanted, look, peek, seconds, survey};
+use crate::admin::selection::{
+    ListParams, LockInfo, Rank, ReadError, Selection, read_linearizable, read_stale, scan_linearizable,
+    seconds,
+};
 use crate::admin::state::Admin;
+use crate::admin::timestamp::unix_millis;
 
-/// Of so many who wait for a key something is told.
-const LONGEST_QUEUE: usize = 1000;
+/// The maximum number of waiters in a response.
+const MAX_LISTED_WAITERS: usize = 1000;
 
-/// More is no reason.
-const LONGEST_REASON: usize = 500;
+/// The maximum length of the reason for a forced release.
+const MAX_REASON_BYTES: usize = 500;
 
 pub(crate) fn router() -> Router<Admin> {
     Router::new()
@@ -38,11 +41,11 @@ async fn list(
     State(admin): State<Admin>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
-    Query(wanted): Query<Wanted>,
-) -> Result<Json<Value>, Refusal> {
+    Query(wanted): Query<ListParams>,
+) -> Result<Json<Value>, ErrorResponse> {
     caller.check(&headers)?;
-    let selection = survey(&admin, Selection::new(wanted)?, Selection::consider).await;
-    let selection = selection.map_err(|unseen| refusal(&admin, unseen))?;
+    let selection = scan_linearizable(&admin, Selection::new(wanted)?, Selection::consider).await;
+    let selection = selection.map_err(|error| error_response(&admin, error))?;
     Ok(Json(selection.page(&admin)))
 }
 
@@ -52,22 +55,21 @@ async fn show(
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
     Path(key): Path<String>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Value>, ErrorResponse> {
     caller.check(&headers)?;
-    // No key has a space. With one behind them, a browser leaves the keys `.` and `..` in a path alone.
+    // Keys contain no spaces. A trailing space stops a browser from normalizing the keys `.` and `..`.
     let key = key.trim_end_matches(' ');
-    Key::new(key)
-        .map_err(|error| (StatusCode::NOT_FOUND, format!("no lock can have this name: {error}\n")))?;
+    Key::new(key).map_err(|error| (StatusCode::NOT_FOUND, format!("invalid key: {error}\n")))?;
     let wanted = key.to_owned();
-    let seen = look(&admin, move |now, engine| {
+    let lock = read_linearizable(&admin, move |now, engine| {
         let held = engine.held_key(now, wanted.as_bytes())?;
-        let queue = engine.queue_of(now, wanted.as_bytes()).take(LONGEST_QUEUE).collect::<Vec<_>>();
-        Some((Seen::of(&held, Rank::of_age(held.token)), queue))
+        let queue = engine.queue_of(now, wanted.as_bytes()).take(MAX_LISTED_WAITERS).collect::<Vec<_>>();
+        Some((LockInfo::of(&held, Rank::of_age(held.token)), queue))
     });
-    let seen = seen.await.map_err(|unseen| refusal(&admin, unseen))?;
-    let (seen, queue) = seen.ok_or_else(|| {
-        let told = format!("nobody holds {key:?}: it is free (capitals and small letters differ)\n");
-        (StatusCode::NOT_FOUND, told)
+    let lock = lock.await.map_err(|error| error_response(&admin, error))?;
+    let (lock, queue) = lock.ok_or_else(|| {
+        let message = format!("{key:?} is not held (keys are case-sensitive)\n");
+        (StatusCode::NOT_FOUND, message)
     })?;
     let waiting = |Waiting { owner, connection, left }: &Waiting| {
         let (client, client_name) = admin.client(*connection, *owner);
@@ -78,15 +80,15 @@ async fn show(
             "wait_left_seconds": seconds(*left),
         })
     };
-    let mut page = seen.json(&admin);
+    let mut page = lock.json(&admin);
     page["queue"] = queue.iter().map(waiting).collect();
     Ok(Json(page))
 }
 
-/// Which grant is to end, and why.
+/// The parameters of a forced release.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Forced {
+struct ReleaseParams {
     token: u64,
     reason: String,
 }
@@ -97,47 +99,44 @@ async fn release(
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
     Path(key): Path<String>,
-    Query(Forced { token, reason }): Query<Forced>,
-) -> Result<String, Refusal> {
+    Query(ReleaseParams { token, reason }): Query<ReleaseParams>,
+) -> Result<String, ErrorResponse> {
     caller.check(&headers)?;
     check_change(&headers)?;
     let reason = reason.trim();
-    if reason.is_empty() || reason.len() > LONGEST_REASON {
-        let told =
-            format!("a reason is needed, of at most {LONGEST_REASON} bytes: it is written to the log\n");
-        return Err((StatusCode::BAD_REQUEST, told));
+    if reason.is_empty() || reason.len() > MAX_REASON_BYTES {
+        let message = format!("a reason of 1 to {MAX_REASON_BYTES} bytes is required for the audit log\n");
+        return Err((StatusCode::BAD_REQUEST, message));
     }
-    let legal = Key::new(&key).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
+    let valid_key = Key::new(&key).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
     let wanted = key.clone();
     // Only for the audit log: the release itself goes through the replicated log.
-    let holder = peek(&admin, move |now, engine| {
+    let holder = read_stale(&admin, move |now, engine| {
         engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
     });
-    let holder = holder.await.map_err(|unseen| refusal(&admin, unseen))?;
+    let holder = holder.await.map_err(|error| error_response(&admin, error))?;
     let (client, client_name) =
         holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
     let (holder, name) = (client.as_deref(), client_name.as_deref());
     let by = caller.describe(&headers);
-    match commit::release(&admin, legal, token).await {
+    match commit::release(&admin, valid_key, token).await {
         Outcome::Released => {
-            warn!(key, token, holder, name, reason, by, "an operator has released a lock");
+            warn!(key, token, holder, name, reason, by, "lock released by an operator");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());
-            admin.forced.note(ForcedRelease { at_ms, key, token, client, client_name, reason, by });
+            admin.forced.record(ForcedRelease { at_ms, key, token, client, client_name, reason, by });
             Ok(String::new())
         }
-        Outcome::NotHeld => {
-            Err((StatusCode::NOT_FOUND, format!("{key:?} is not held, or not under that token\n")))
-        }
-        Outcome::NotLeader => Err(not_leading(&admin)),
-        // It may be in the log, and count later: the audit trail must not lack it then.
+        Outcome::NotHeld => Err((StatusCode::NOT_FOUND, format!("{key:?} is not held with that token\n"))),
+        Outcome::NotLeader => Err(not_leader(&admin)),
+        // The release may still commit, so the audit log must record it.
         Outcome::Unknown => {
-            warn!(key, token, holder, name, reason, by, "an operator has released a lock, or tried to");
-            let told = format!(
-                "it is not known whether {key:?} was released: the log has not confirmed it. Ask again with \
-                 the token {token}, which frees no later holder\n"
+            warn!(key, token, holder, name, reason, by, "forced release has an unknown outcome");
+            let message = format!(
+                "unknown whether {key:?} was released: the commit was not confirmed. Retry with token {token}, \
+                 which cannot release a later holder\n"
             );
-            Err((StatusCode::SERVICE_UNAVAILABLE, told))
+            Err((StatusCode::SERVICE_UNAVAILABLE, message))
         }
     }
 }
@@ -147,43 +146,43 @@ async fn forced_releases(
     State(admin): State<Admin>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Value>, ErrorResponse> {
     caller.check(&headers)?;
     Ok(Json(json!({ "forced_releases": admin.forced.last() })))
 }
 
-fn refusal(admin: &Admin, unseen: Unseen) -> Refusal {
-    match unseen {
-        Unseen::Elsewhere => not_leading(admin),
-        Unseen::Overdue => overdue(),
+fn error_response(admin: &Admin, error: ReadError) -> ErrorResponse {
+    match error {
+        ReadError::NotLeader => not_leader(admin),
+        ReadError::Timeout => timed_out(),
     }
 }
 
-fn overdue() -> Refusal {
-    (StatusCode::SERVICE_UNAVAILABLE, "the server did not answer in time\n".to_owned())
+fn timed_out() -> ErrorResponse {
+    (StatusCode::SERVICE_UNAVAILABLE, "the server did not respond in time\n".to_owned())
 }
 
-/// Only the node that leads knows who waits.
-fn not_leading(admin: &Admin) -> Refusal {
+/// Redirects the caller to the leader, which is the only node that knows all waiters.
+fn not_leader(admin: &Admin) -> ErrorResponse {
     let leader = admin.cluster.as_ref().and_then(|cluster| {
         let Status { leader, node, .. } = cluster.status();
         let leader = leader?;
         Some((node == Some(leader.node), cluster.admin_of(leader.node), leader))
     });
-    let told = match leader {
+    let message = match leader {
         Some((true, ..)) => {
-            let why = admin.obstacle().unwrap_or("its leadership is changing".into());
-            format!("this server cannot tell who holds what: {why}. Ask the other nodes, or later\n")
+            let why = admin.obstacle().unwrap_or("leadership is changing".into());
+            format!("this server cannot read locks: {why}. Try another node, or retry later\n")
         }
         Some((false, address, MemberStatus { slot, client, .. })) => {
-            let way =
+            let hint =
                 address.map(|address| format!(" (on its machine: --admin {address})")).unwrap_or_default();
             format!(
-                "this node does not lead: ask the admin address of node {slot}, which clients reach at \
-                 {client}{way}\n"
+                "this node is not the leader: use the admin address of node {slot}, client address \
+                 {client}{hint}\n"
             )
         }
-        None => "this server grants nothing at the moment, and knows of no leader\n".to_owned(),
+        None => "no leader is known: retry later\n".to_owned(),
     };
-    (StatusCode::MISDIRECTED_REQUEST, told)
+    (StatusCode::MISDIRECTED_REQUEST, message)
 }

@@ -1,22 +1,22 @@
-//! The members of the cluster, and how each one does.
+//! The cluster members and their health.
 
 use std::net::SocketAddr;
 
 use serde::Serialize;
 use ticketing_cluster::{MemberStatus, NodeId, Status};
 
-use crate::admin::lateness::{BEHIND, Lateness, SILENT_MS, SLOW_MS, Worst};
+use crate::admin::member_health::{BEHIND, HealthTracker, SLOW_MS, UNREACHABLE_MS, WorstSample};
 
 /// The cluster as this node sees it.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Members {
-    /// The slot of this node.
+    /// This node's member name.
     own: String,
     term: u64,
-    /// The slot of the node that leads.
+    /// The leader's member name.
     leader: Option<String>,
     pub(crate) members: Vec<Member>,
-    /// `ticketing-server finish-upgrade` is still to be said.
+    /// Whether `ticketing-server finish-upgrade` still has to be run.
     upgrade_unfinished: bool,
 }
 
@@ -24,32 +24,35 @@ pub(crate) struct Members {
 pub(crate) struct Member {
     pub(crate) slot: String,
     node: NodeId,
-    /// Where clients reach it.
+    /// The client address.
     client: String,
-    /// Where operators reach it on its own machine, if it has told.
+    /// The admin address on the member's own machine, if it has announced one.
     admin: Option<SocketAddr>,
     votes: bool,
     pub(crate) health: Health,
-    /// Since it last acknowledged something; only the leader knows.
+    /// Time since the last acknowledgement. Known only on the leader.
     heard_ms_ago: Option<u64>,
-    /// Entries of the log that it lacks; only the leader knows.
+    /// The lag in log entries. Known only on the leader.
     behind: Option<u64>,
-    /// The worst of the last half minute, by which it is judged; only the leader knows.
-    worst: Option<Worst>,
-    /// What it runs, if it has told.
+    /// The worst values of the last 30 seconds, which determine `health`. Known only on the leader.
+    worst: Option<WorstSample>,
+    /// The member's version, if it has announced one.
     release: Option<String>,
 }
 
-/// How a member does, as the leader sees it.
+/// A member's health, as the leader observes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Health {
-    Leads,
-    Well,
+    #[serde(rename = "leads")]
+    Leader,
+    #[serde(rename = "well")]
+    Healthy,
     Behind,
     Slow,
-    Silent,
-    /// This node does not lead, and cannot know.
+    #[serde(rename = "silent")]
+    Unreachable,
+    /// This node is not the leader, so it has no data.
     Unknown,
 }
 
@@ -58,7 +61,7 @@ impl Members {
     pub(crate) fn of(
         status: Status,
         is_ready: bool,
-        lateness: &Lateness,
+        member_health: &HealthTracker,
         admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
     ) -> Self {
         let Status { applied, leader, serving, node: own, .. } = status;
@@ -66,25 +69,25 @@ impl Members {
         let member = |votes: bool| {
             move |member: MemberStatus| {
                 let MemberStatus { node, slot, client, heard_ms_ago, matched, release, .. } = member;
-                // The leader has all that there is.
+                // The leader cannot lag behind itself.
                 let is_leader = leading == Some(node);
                 let heard_ms_ago = heard_ms_ago.filter(|_| serving && !is_leader);
                 let behind = matched.filter(|_| serving && !is_leader);
                 let behind = behind.map(|matched| applied.saturating_sub(matched));
-                let worst = heard_ms_ago.and_then(|_| lateness.worst(node));
-                let lately = worst.unwrap_or_default();
+                let worst = heard_ms_ago.and_then(|_| member_health.worst(node));
+                let recent = worst.unwrap_or_default();
                 let health = match (heard_ms_ago, behind) {
-                    _ if is_leader => Health::Leads,
-                    _ if own == Some(node) && is_ready => Health::Well,
-                    // Whom the leader has never heard.
-                    (None, _) if serving => Health::Silent,
+                    _ if is_leader => Health::Leader,
+                    _ if own == Some(node) && is_ready => Health::Healthy,
+                    // The leader has had no contact with this member yet.
+                    (None, _) if serving => Health::Unreachable,
                     (None, _) => Health::Unknown,
-                    (Some(SILENT_MS..), _) => Health::Silent,
+                    (Some(UNREACHABLE_MS..), _) => Health::Unreachable,
                     (Some(SLOW_MS..), _) => Health::Slow,
-                    _ if lately.is_slow => Health::Slow,
+                    _ if recent.is_slow => Health::Slow,
                     (_, Some(BEHIND..)) => Health::Behind,
-                    _ if lately.is_behind => Health::Behind,
-                    (Some(_), _) => Health::Well,
+                    _ if recent.is_behind => Health::Behind,
+                    (Some(_), _) => Health::Healthy,
                 };
                 let admin = admin_of(node);
                 Member { slot, node, client, admin, votes, health, heard_ms_ago, behind, worst, release }
@@ -125,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_tells_who_is_slow() {
+    fn leader_reports_member_health() {
         let status = Status {
             slot: "b".into(),
             serving: true,
@@ -140,10 +143,10 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let members = Members::of(status, true, &Lateness::default(), &|_| None);
+        let members = Members::of(status, true, &HealthTracker::default(), &|_| None);
         assert_eq!(
             health(&members),
-            [Health::Well, Health::Leads, Health::Slow, Health::Behind, Health::Silent]
+            [Health::Healthy, Health::Leader, Health::Slow, Health::Behind, Health::Unreachable]
         );
         assert_eq!(members.members[0].behind, Some(10));
         assert_eq!((members.leader.as_deref(), members.members[3].votes), (Some("b"), false));
@@ -155,7 +158,7 @@ mod tests {
             node: Some(1),
             slot: "a".into(),
             leader: Some(member(2, None, None)),
-            // From when it led itself.
+            // Left over from when this node was the leader.
             voters: vec![
                 member(1, Some(1), Some(1)),
                 member(2, Some(99_999), Some(1)),
@@ -164,8 +167,9 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let seen = |is_ready| health(&Members::of(status.clone(), is_ready, &Lateness::default(), &|_| None));
-        assert_eq!(seen(true), [Health::Well, Health::Leads, Health::Unknown]);
-        assert_eq!(seen(false), [Health::Unknown, Health::Leads, Health::Unknown]);
+        let seen =
+            |is_ready| health(&Members::of(status.clone(), is_ready, &HealthTracker::default(), &|_| None));
+        assert_eq!(seen(true), [Health::Healthy, Health::Leader, Health::Unknown]);
+        assert_eq!(seen(false), [Health::Unknown, Health::Leader, Health::Unknown]);
     }
 }

@@ -1,5 +1,5 @@
-//! The metrics page. Everything is counted where it happens, and only written
-//! down in the format of Prometheus here; no key is ever a label.
+//! Renders the metrics in the Prometheus text format. Values are counted where the events happen
+//! and only formatted here. A key is never used as a label.
 
 #[cfg(target_os = "linux")]
 mod process;
@@ -16,7 +16,7 @@ use crate::admin::state::Admin;
 use crate::driver::Report;
 use crate::shared::Shared;
 
-/// The page, as of now.
+/// Renders the current values.
 pub(crate) fn render(admin: &Admin) -> String {
     let (shared, report) = (&*admin.shared, &admin.report());
     let status = admin.cluster.as_ref().map(Cluster::status);
@@ -35,14 +35,14 @@ pub(crate) fn render(admin: &Admin) -> String {
         }
     });
     let mut page = handle.render();
-    // To write into a string cannot fail.
+    // Writing to a string cannot fail.
     let _ = histograms(&mut page, report, cluster);
     #[cfg(target_os = "linux")]
     let _ = process::write(&mut page);
     page
 }
 
-fn now(name: &'static str, help: &'static str, value: u64) {
+fn current(name: &'static str, help: &'static str, value: u64) {
     describe_gauge!(name, help);
     // Exact up to 2^53, far above every limit.
     gauge!(name).set(value as f64);
@@ -60,13 +60,17 @@ fn total(name: &'static str, help: &'static str, value: u64) {
 
 fn build() {
     let name = "ticketing_build_info";
-    describe_gauge!(name, "1, beside the version of this server.");
+    describe_gauge!(name, "Always 1, labelled with the server version.");
     gauge!(name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
 }
 
 fn health(admin: &Admin, report: &Report) {
     let is_leading = report.is_leader && admin.can_commit();
-    now("ticketing_leading", "1 while this server is the leader and can commit, else 0.", is_leading.into());
+    current(
+        "ticketing_leading",
+        "1 while this server is the leader and can commit, else 0.",
+        is_leading.into(),
+    );
     let (name, degraded) = ("ticketing_degraded", admin.degraded());
     describe_gauge!(name, "1 while this server is degraded for this reason, else 0.");
     for reason in Degradation::ALL {
@@ -84,35 +88,30 @@ fn histograms(page: &mut String, report: &Report, cluster: Option<&Status>) -> f
     times(
         page,
         "ticketing_grant_duration_seconds",
-        "From the arrival of an acquire to its answer, where the lock was free.",
+        "Time from the arrival of an acquire to its response, for uncontended locks.",
         &timings.grant,
     )?;
     times(
         page,
         "ticketing_queue_duration_seconds",
-        "From the arrival of an acquire until the lock was handed on to it, where it had to queue.",
+        "Time from the arrival of an acquire to its grant, for acquires that were queued.",
         &timings.queue,
     )?;
     if cluster.is_some() {
         times(
             page,
             "ticketing_commit_duration_seconds",
-            "From the proposal of a batch until a majority had it.",
+            "Time from the proposal of a batch until a quorum committed it.",
             &timings.commit,
         )?;
     }
     if let Some(syncs) = cluster.and_then(|status| status.sync_times.as_ref()) {
-        times(
-            page,
-            "ticketing_fsync_duration_seconds",
-            "How long the disk took to make sure of what was written to the log.",
-            syncs,
-        )?;
+        times(page, "ticketing_fsync_duration_seconds", "Duration of WAL fsyncs.", syncs)?;
     }
     Ok(())
 }
 
-/// The recorder counts one time after the other. These are counted already.
+/// Writes an aggregated histogram directly, because the recorder accepts only individual samples.
 fn times(page: &mut String, name: &str, help: &str, times: &HistogramSnapshot) -> fmt::Result {
     writeln!(page, "# HELP {name} {help}\n# TYPE {name} histogram")?;
     for (bound, count) in times.cumulative() {
@@ -124,21 +123,21 @@ fn times(page: &mut String, name: &str, help: &str, times: &HistogramSnapshot) -
 
 fn connections(shared: &Shared) {
     let (counters, limits) = (&shared.counters, &shared.limits);
-    now("ticketing_connections", "Open connections.", counters.connections.get());
-    now("ticketing_connections_max", "Limit of open connections.", limits.connections.into());
-    now(
+    current("ticketing_connections", "Open connections.", counters.connections.get());
+    current("ticketing_connections_max", "Limit of open connections.", limits.connections.into());
+    current(
         "ticketing_unauthenticated_connections",
         "Open connections that have not authenticated yet.",
         counters.unauthenticated.get(),
     );
-    now(
+    current(
         "ticketing_unauthenticated_connections_max",
-        "Limit of connections that have not authenticated yet.",
+        "Limit of unauthenticated connections.",
         limits.unauthenticated.into(),
     );
     total(
         "ticketing_connections_accepted_total",
-        "Connections that came in, those turned away too.",
+        "Incoming connections, including rejected ones.",
         counters.accepted.get(),
     );
     total(
@@ -148,117 +147,114 @@ fn connections(shared: &Shared) {
     );
     total(
         "ticketing_accept_failures_total",
-        "Times that no connection could be accepted, for want of file descriptors as a rule.",
+        "Failed accept calls, usually caused by a lack of file descriptors.",
         counters.accept_failures.get(),
     );
     total("ticketing_tls_failures_total", "TLS handshakes that failed.", counters.tls_failures.get());
     total(
         "ticketing_silent_connections_total",
-        "Connections that were closed because their client waited and gave no more signs of life.",
+        "Connections that were closed because a waiting client stopped sending keep-alives.",
         counters.silent.get(),
     );
     let name = "ticketing_errors_total";
-    describe_counter!(name, "Connections that the server ended with an error, by reason.");
+    describe_counter!(name, "Connections that the server closed with an error, by reason.");
     for reason in Reason::ALL {
         counter!(name, "reason" => reason.as_str()).absolute(counters.errors(reason).get());
     }
-    now(
+    current(
         "ticketing_unread_output_bytes_max",
-        "Limit of the answers that a connection may leave unread.",
+        "Limit of unread response bytes per connection.",
         limits.unread_output as u64,
     );
     total(
         "ticketing_output_pauses_total",
-        "Times that a connection was not read on until it had read its answers.",
+        "Times that reading from a connection was paused because of unread responses.",
         counters.output_pauses.get(),
     );
-    now(
+    current(
         "ticketing_in_flight_max",
-        "Limit of the requests of one connection without an answer.",
+        "Limit of in-flight requests per connection.",
         limits.engine.in_flight_per_connection.into(),
     );
     total(
         "ticketing_in_flight_pauses_total",
-        "Times that a connection was not read on until its requests in flight were fewer.",
+        "Times that reading from a connection was paused because of too many in-flight requests.",
         counters.in_flight_pauses.get(),
     );
 }
 
 fn certificates(shared: &Shared) {
     let name = "ticketing_certificate_expiry_timestamp_seconds";
-    describe_gauge!(
-        name,
-        "When the first certificate in the file of this setting ends, in seconds since 1970."
-    );
+    describe_gauge!(name, "Earliest certificate expiry in this setting's file, as a Unix timestamp.");
     for expiry in shared.credentials.expiries() {
-        gauge!(name, "setting" => expiry.setting).set(expiry.ends as f64);
+        gauge!(name, "setting" => expiry.setting).set(expiry.not_after as f64);
     }
 }
 
 fn locks(shared: &Shared, report: &Report) {
     let (engine, limits) = (&report.engine, &shared.limits.engine);
-    now("ticketing_held_locks", "Locks that are held.", engine.held);
-    now("ticketing_held_locks_max", "Limit of locks held at one time.", limits.held.into());
-    now("ticketing_waiters", "Acquires that wait.", engine.waiters);
-    now("ticketing_waiters_max", "Limit of acquires that wait.", limits.waiters.into());
-    now("ticketing_places", "Acquires that wait and whose places are in the log.", engine.places);
-    now("ticketing_places_max", "Limit of places in the log.", limits.places.into());
-    now(
-        "ticketing_waiters_per_key_max",
-        "Limit of acquires that wait for one key.",
-        limits.waiters_per_key.into(),
+    current("ticketing_held_locks", "Locks that are held.", engine.held);
+    current("ticketing_held_locks_max", "Limit of held locks.", limits.held.into());
+    current("ticketing_waiters", "Acquires that are waiting in a queue.", engine.waiters);
+    current("ticketing_waiters_max", "Limit of waiters.", limits.waiters.into());
+    current("ticketing_places", "Waiters whose queue entries are replicated.", engine.places);
+    current("ticketing_places_max", "Limit of replicated queue entries.", limits.places.into());
+    current("ticketing_waiters_per_key_max", "Limit of waiters per key.", limits.waiters_per_key.into());
+    current(
+        "ticketing_tombstones",
+        "Tombstones: acquires that were verified as not granted.",
+        engine.tombstones,
     );
-    now("ticketing_tombstones", "Verified refusals that are remembered.", engine.tombstones);
-    now(
-        "ticketing_tombstones_max",
-        "Limit of verified refusals that are remembered.",
-        limits.tombstones.into(),
-    );
+    current("ticketing_tombstones_max", "Limit of tombstones.", limits.tombstones.into());
 }
 
 fn replication(shared: &Shared, report: &Report, status: &Status) {
-    now("ticketing_term", "Election term.", status.term);
-    now("ticketing_voters", "Nodes that have a vote.", status.voters.len() as u64);
-    now("ticketing_learners", "Nodes that are about to have one.", status.learners.len() as u64);
-    now("ticketing_applied_index", "Last entry of the log that is applied here.", status.applied);
-    now("ticketing_log_bytes", "Memory that the log takes.", status.log_bytes);
-    now("ticketing_batches_in_flight", "Batches that wait for a majority.", report.batches_in_flight);
-    now(
+    current("ticketing_term", "Current Raft term.", status.term);
+    current("ticketing_voters", "Voting members.", status.voters.len() as u64);
+    current("ticketing_learners", "Non-voting members that are catching up.", status.learners.len() as u64);
+    current("ticketing_applied_index", "Index of the last log entry applied on this node.", status.applied);
+    current("ticketing_log_bytes", "Memory used by the Raft log.", status.log_bytes);
+    current(
+        "ticketing_batches_in_flight",
+        "Batches that are waiting for a quorum.",
+        report.batches_in_flight,
+    );
+    current(
         "ticketing_out_of_touch_milliseconds",
-        "Time since a majority was seen, by this node or through its leader.",
+        "Time since the last contact with a quorum, directly or through the leader.",
         status.out_of_touch_ms,
     );
     seconds(
         "ticketing_out_of_touch_seconds",
-        "Time since a majority was seen, by this node or through its leader.",
+        "Time since the last contact with a quorum, directly or through the leader.",
         Duration::from_millis(status.out_of_touch_ms),
     );
 
     let leadership = report.leadership.age(shared.clock.now()).unwrap_or_default();
     seconds(
         "ticketing_leadership_age_seconds",
-        "For how long this node has seen the same one lead; 0: it knows of no leader.",
+        "Time since this node observed the current leader take over; 0 if no leader is known.",
         leadership,
     );
     total(
         "ticketing_leader_changes_total",
-        "Times that this node saw one begin to lead, after the first.",
+        "Leader changes observed by this node, excluding the first election.",
         report.leadership.changes(),
     );
     members(status, leadership);
 
     let name = "ticketing_role";
-    describe_gauge!(name, "1 for what this node is, 0 for everything else.");
+    describe_gauge!(name, "1 for this node's current role, else 0.");
     for role in ticketing_cluster::ROLES {
         gauge!(name, "role" => role).set(if status.role == role { 1.0 } else { 0.0 });
     }
 }
 
-/// What a leader knows of the others. A node that it has never heard is silent since it leads.
+/// Per-member metrics, on the leader only. A member without any contact counts from the leader's election.
 fn members(status: &Status, leadership: Duration) {
     let (lag, silence) = ("ticketing_member_lag_entries", "ticketing_member_silence_seconds");
-    describe_gauge!(lag, "Entries of the log that a member is still to get; the leader alone tells.");
-    describe_gauge!(silence, "Time since a member answered the leader, which alone tells.");
+    describe_gauge!(lag, "Log entries by which a member lags. Reported by the leader only.");
+    describe_gauge!(silence, "Time since a member last responded. Reported by the leader only.");
     if status.role != "leader" {
         return;
     }
@@ -275,17 +271,25 @@ fn members(status: &Status, leadership: Duration) {
 
 fn outcomes(shared: &Shared, report: &Report) {
     let engine = &report.engine;
-    total("ticketing_requests_total", "Requests that arrived.", shared.counters.requests.get());
+    total("ticketing_requests_total", "Requests received.", shared.counters.requests.get());
     total("ticketing_grants_total", "Acquires that were granted.", engine.granted);
-    total("ticketing_timeouts_total", "Acquires whose wait ran out.", engine.timed_out);
-    total("ticketing_busy_total", "Acquires that were refused: a limit, a cancel, or draining.", engine.busy);
+    total("ticketing_timeouts_total", "Acquires that timed out while waiting.", engine.timed_out);
+    total(
+        "ticketing_busy_total",
+        "Acquires that were rejected as busy: limit reached, cancelled, or draining.",
+        engine.busy,
+    );
     total("ticketing_releases_total", "Locks that were released.", engine.released);
     total("ticketing_not_held_total", "Releases of a token that does not hold its key.", engine.not_held);
-    total("ticketing_expirations_total", "Locks whose lease ran out.", engine.expired);
+    total("ticketing_expirations_total", "Leases that expired.", engine.expired);
     total(
         "ticketing_lost_grants_total",
-        "Grants that were lost with their connection, and given back or granted anew.",
+        "Grants that could not be delivered, and were released or granted again.",
         engine.given_back,
     );
-    total("ticketing_turns_total", "Batches of requests and timers that were worked through.", report.turns);
+    total(
+        "ticketing_turns_total",
+        "Iterations of the driver loop, each of which processes a batch of requests and timers.",
+        report.turns,
+    );
 }

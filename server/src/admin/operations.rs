@@ -1,4 +1,4 @@
-//! What an operator can have a cluster do.
+//! The cluster management endpoints.
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, Query, State};
@@ -33,27 +33,27 @@ async fn finish_upgrade(
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
 ) -> (StatusCode, String) {
-    if let Err(refusal) = caller.check(&headers) {
-        return refusal;
+    if let Err(error_response) = caller.check(&headers) {
+        return error_response;
     }
     operate(&admin, &headers, async |cluster| cluster.finish_upgrade().await.map(|()| String::new())).await
 }
 
-/// Who is to lead; nobody: whoever fits best.
+/// The target of a leadership transfer. `None` selects the best candidate.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Heir {
+struct TransferTarget {
     to: Option<String>,
 }
 
 async fn transfer(
     State(admin): State<Admin>,
     ConnectInfo(caller): ConnectInfo<Caller>,
-    Query(Heir { to }): Query<Heir>,
+    Query(TransferTarget { to }): Query<TransferTarget>,
     headers: HeaderMap,
 ) -> Response {
-    if let Err(refusal) = caller.check(&headers) {
-        return refusal.into_response();
+    if let Err(error_response) = caller.check(&headers) {
+        return error_response.into_response();
     }
     let transferred = operate(&admin, &headers, async |cluster| {
         let leader = cluster.transfer_leadership(to.as_deref()).await?;
@@ -61,24 +61,24 @@ async fn transfer(
     });
     match transferred.await {
         (StatusCode::OK, leader) => ([(header::CONTENT_TYPE, "application/json")], leader).into_response(),
-        refusal => refusal.into_response(),
+        error_response => error_response.into_response(),
     }
 }
 
-/// Does what an operator of a cluster asks for, and answers what that says.
+/// Runs a cluster operation and converts its result to a response.
 async fn operate(
     admin: &Admin,
     headers: &HeaderMap,
-    deed: impl AsyncFnOnce(&Cluster) -> Result<String, String>,
+    operation: impl AsyncFnOnce(&Cluster) -> Result<String, String>,
 ) -> (StatusCode, String) {
-    if let Err(refusal) = check_change(headers) {
-        return refusal;
+    if let Err(error_response) = check_change(headers) {
+        return error_response;
     }
     let Some(cluster) = admin.cluster.as_ref().filter(|_| admin.has_peers) else {
-        return (StatusCode::CONFLICT, "this server is in no cluster\n".to_owned());
+        return (StatusCode::CONFLICT, "this server is not part of a cluster\n".to_owned());
     };
-    match deed(cluster).await {
-        Ok(answer) => (StatusCode::OK, answer),
+    match operation(cluster).await {
+        Ok(body) => (StatusCode::OK, body),
         Err(problem) => (StatusCode::CONFLICT, format!("{problem}\n")),
     }
 }

@@ -1,5 +1,4 @@
-//! The admin pages: health, status, metrics, and a page for people. Small answers over HTTP, on an
-//! address of their own.
+//! The admin router, with the health, status and metrics endpoints. It has its own listen address.
 
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -22,10 +21,10 @@ use crate::admin::state::Admin;
 use crate::admin::warnings::warnings;
 use crate::admin::{locks, metrics, operations, status_page};
 
-/// Serves the pages for ever.
+/// Serves the admin API until the task is dropped.
 pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
     if let Some(cluster) = admin.cluster.as_ref().filter(|_| admin.has_peers) {
-        tokio::spawn(admin.lateness.clone().follow(cluster.clone()));
+        tokio::spawn(admin.member_health.clone().follow(cluster.clone()));
     }
     let guarded = Router::new()
         .route("/status", get(status))
@@ -41,7 +40,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
         .merge(guarded)
         .with_state(admin)
         .into_make_service_with_connect_info::<Caller>();
-    // It ends only with the process.
+    // `serve` never returns.
     let _ = axum::serve(BoundedListener::new(listener), pages).await;
 }
 
@@ -63,7 +62,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let domain = shared.status.borrow().domain;
     let members = admin.members(cluster.clone());
     let certificates = certificates(shared);
-    // Nobody looks at all locks for this, so it is not known how many wait for one of them.
+    // This endpoint does not scan the locks, so the longest queue is unknown.
     let nearly_reached = limits_of(&admin, &report, 0);
     let degraded = admin.degraded();
     Json(json!({
@@ -93,13 +92,13 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
             "max_per_key": limits.engine.waiters_per_key,
         },
         "tombstones": { "standing": report.engine.tombstones, "max": limits.engine.tombstones },
-        // As text: JSON readers lose digits of such numbers.
+        // A string, because JSON parsers round 64-bit numbers.
         "next_token": report.next_token.to_string(),
     }))
 }
 
 async fn metrics_page(State(admin): State<Admin>) -> impl IntoResponse {
-    // Not on a thread that serves clients.
+    // Rendered off the threads that serve clients.
     let page = spawn_blocking(move || metrics::render(&admin));
     match page.await {
         Ok(page) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response(),

@@ -1,5 +1,4 @@
-//! A page of locks: the first of an order, from a place on, of as many as there are. And how all of them
-//! are looked at without a delay for those who want one.
+//! Sorts and paginates the held locks, and scans them without delaying lock requests.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -12,49 +11,50 @@ use ticketing_engine::{ConnId, Engine, HeldKey, Nanos};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::admin::caller::Refusal;
+use crate::admin::caller::ErrorResponse;
 use crate::admin::commit::barrier;
 use crate::admin::state::Admin;
-use crate::client::mailbox::{Look, Message};
+use crate::client::mailbox::{Inspect, Message};
 
-/// Locks on one page, at most.
-const LONGEST_PAGE: usize = 1000;
+/// The maximum page size.
+const MAX_PAGE_SIZE: usize = 1000;
 
-/// Locks that are looked at while everybody else waits: a tenth of a millisecond.
+/// Locks scanned per step. A step blocks the driver for about 0.1 ms.
 const STEP: u32 = 4096;
 
-/// Then it is their turn for a while.
+/// The pause between steps, in which the driver serves clients.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A look at all locks takes a fifth of the time of the thread that grants them, while it lasts. If that
-/// thread was in use, the next look waits so many times as long: no loop of requests can keep that up.
-const REST: u32 = 4;
-const LONGEST_REST: Duration = Duration::from_secs(2);
+/// A running scan takes a fifth of the driver's time. If the driver granted locks during a scan,
+/// the next scan waits this multiple of its duration, so that repeated requests cannot sustain that
+/// load.
+const COOLDOWN_FACTOR: u32 = 4;
+const MAX_COOLDOWN: Duration = Duration::from_secs(2);
 
-/// How long the task that owns the locks may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long to wait for the driver.
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why nothing is told of locks.
+/// The reason why the locks cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unseen {
-    /// Another node decides, or nobody does.
-    Elsewhere,
-    /// The task that owns the locks did not answer in time.
-    Overdue,
+pub(crate) enum ReadError {
+    /// This node is not the leader, or cannot commit.
+    NotLeader,
+    /// The driver or the commit did not respond in time.
+    Timeout,
 }
 
-/// Which locks, in which order.
+/// The query parameters of `GET /locks`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Wanted {
-    /// The beginning of their names.
+pub(crate) struct ListParams {
+    /// The key prefix.
     #[serde(default)]
     prefix: String,
     #[serde(default)]
     sort: Sort,
-    #[serde(default = "hundred")]
+    #[serde(default = "default_limit")]
     limit: usize,
-    /// Where the page before has ended.
+    /// The cursor from the previous page.
     #[serde(default)]
     after: Option<String>,
 }
@@ -67,15 +67,15 @@ pub(crate) enum Sort {
     Age,
     /// The longest queue first.
     Queue,
-    /// The lease that ends first.
+    /// The lease that expires first.
     End,
 }
 
-const fn hundred() -> usize {
+const fn default_limit() -> usize {
     100
 }
 
-/// A place in that order: the least stands first. Tokens are as old as their grants.
+/// A position in the sort order, ascending. The token breaks ties, and orders grants by age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank(u64, u64);
 
@@ -84,7 +84,7 @@ impl Rank {
         Self(0, token)
     }
 
-    /// As `next` names it. A number that is too great is beyond the end.
+    /// Parses a `next` cursor. A number that overflows is past the end.
     fn parse(text: &str) -> Option<Self> {
         let number = |digits: &str| Some(u64::try_from(digits.parse::<u128>().ok()?).unwrap_or(u64::MAX));
         let (first, token) = text.split_once('-')?;
@@ -97,9 +97,9 @@ impl Rank {
     }
 }
 
-/// A lock, apart from the engine.
+/// An owned copy of a held lock.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct LockInfo {
     rank: Rank,
     key: Box<[u8]>,
     owner: u64,
@@ -110,7 +110,7 @@ pub(crate) struct Seen {
     waiters: u32,
 }
 
-impl Seen {
+impl LockInfo {
     pub(crate) fn of(held: &HeldKey<'_>, rank: Rank) -> Self {
         let HeldKey { key, owner, token, connection, held_secs, left, waiters } = *held;
         Self { rank, key: key.into(), owner, token, connection, held_secs, left, waiters }
@@ -120,7 +120,7 @@ impl Seen {
         let (client, client_name) = admin.client(self.connection, self.owner);
         json!({
             "key": String::from_utf8_lossy(&self.key),
-            // As text: JSON readers lose digits of such numbers.
+            // Strings, because JSON parsers round 64-bit numbers.
             "token": self.token.to_string(),
             "owner": self.owner.to_string(),
             "client": client,
@@ -132,66 +132,69 @@ impl Seen {
     }
 }
 
-impl PartialEq for Seen {
+impl PartialEq for LockInfo {
     fn eq(&self, other: &Self) -> bool {
         self.rank == other.rank
     }
 }
 
-impl Eq for Seen {}
+impl Eq for LockInfo {}
 
-impl PartialOrd for Seen {
+impl PartialOrd for LockInfo {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Seen {
+impl Ord for LockInfo {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.rank.cmp(&other.rank)
     }
 }
 
-/// The first locks of the order that were seen so far: one more than a page has, which tells whether
-/// there is another page.
+/// The top locks scanned so far. It keeps one more than the page size, to detect a next page.
 #[derive(Debug)]
 pub(crate) struct Selection {
-    wanted: Wanted,
+    params: ListParams,
     after: Option<Rank>,
-    /// The last one on top.
-    first: BinaryHeap<Seen>,
+    /// A max-heap, so the lowest-priority lock is evicted first.
+    first: BinaryHeap<LockInfo>,
 }
 
 impl Selection {
-    pub(crate) fn new(wanted: Wanted) -> Result<Self, Refusal> {
-        let wrong = |told: String| (StatusCode::BAD_REQUEST, told);
-        if !(1..=LONGEST_PAGE).contains(&wanted.limit) {
-            return Err(wrong(format!("limit is {}; it must be 1 to {LONGEST_PAGE}\n", wanted.limit)));
+    pub(crate) fn new(params: ListParams) -> Result<Self, ErrorResponse> {
+        let bad_request = |message: String| (StatusCode::BAD_REQUEST, message);
+        if !(1..=MAX_PAGE_SIZE).contains(&params.limit) {
+            return Err(bad_request(format!("limit is {}; it must be 1 to {MAX_PAGE_SIZE}\n", params.limit)));
         }
-        let after = wanted.after.as_deref().map(|after| {
-            let told = || wrong(format!("after is {after:?}; it must be what \"next\" of a page has\n"));
-            Rank::parse(after).ok_or_else(told)
+        let after = params.after.as_deref().map(|after| {
+            let message = || {
+                bad_request(format!(
+                    "after is {after:?}; it must be the \"next\" value of the previous page\n"
+                ))
+            };
+            Rank::parse(after).ok_or_else(message)
         });
-        Ok(Self { after: after.transpose()?, wanted, first: BinaryHeap::new() })
+        Ok(Self { after: after.transpose()?, params, first: BinaryHeap::new() })
     }
 
-    /// The first locks of all.
+    /// Selects the first `limit` locks, without a filter.
     pub(crate) fn first(sort: Sort, limit: usize) -> Self {
-        let wanted = Wanted { prefix: String::new(), sort, limit, after: None };
-        Self { after: None, wanted, first: BinaryHeap::new() }
+        let params = ListParams { prefix: String::new(), sort, limit, after: None };
+        Self { after: None, params, first: BinaryHeap::new() }
     }
 
     pub(crate) fn consider(&mut self, now: Nanos, held: &HeldKey<'_>) {
-        let first = match self.wanted.sort {
+        let first = match self.params.sort {
             Sort::Age => 0,
             Sort::Queue => u64::from(u32::MAX - held.waiters),
-            // The end stays where it is between two looks; what is left of the lease does not.
+            // The expiry time is stable between scans, unlike the remaining time.
             Sort::End => held.left.map_or(Nanos::MAX, |left| now.saturating_add(left)),
         };
         let rank = Rank(first, held.token);
-        let is_full = self.first.len() > self.wanted.limit;
+        let is_full = self.first.len() > self.params.limit;
         if self.after.is_some_and(|after| rank <= after)
-            || !held.key.starts_with(self.wanted.prefix.as_bytes())
+            || !held.key.starts_with(self.params.prefix.as_bytes())
             || is_full && self.first.peek().is_some_and(|last| rank > last.rank)
         {
             return;
@@ -199,19 +202,19 @@ impl Selection {
         if is_full {
             self.first.pop();
         }
-        self.first.push(Seen::of(held, rank));
+        self.first.push(LockInfo::of(held, rank));
     }
 
-    /// Of the first locks of all: those.
+    /// The selected locks, without a cursor.
     pub(crate) fn locks(self, admin: &Admin) -> Vec<Value> {
-        let locks = self.first.into_sorted_vec().into_iter().take(self.wanted.limit);
+        let locks = self.first.into_sorted_vec().into_iter().take(self.params.limit);
         locks.map(|seen| seen.json(admin)).collect()
     }
 
     pub(crate) fn page(self, admin: &Admin) -> Value {
         let mut locks = self.first.into_sorted_vec();
-        let has_more = locks.len() > self.wanted.limit;
-        locks.truncate(self.wanted.limit);
+        let has_more = locks.len() > self.params.limit;
+        locks.truncate(self.params.limit);
         let next = locks.last().filter(|_| has_more).map(|last| last.rank.text());
         let locks = locks.iter().map(|seen| seen.json(admin)).collect::<Vec<_>>();
         json!({ "locks": locks, "next": next })
@@ -219,18 +222,21 @@ impl Selection {
 }
 
 /// Reads the leader's engine linearizably.
-pub(crate) async fn look<T: Send + 'static>(
+pub(crate) async fn read_linearizable<T: Send + 'static>(
     admin: &Admin,
-    see: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
-) -> Result<T, Unseen> {
-    confirmed(admin, peek(admin, see)).await
+    visit: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
+) -> Result<T, ReadError> {
+    confirmed(admin, read_stale(admin, visit)).await
 }
 
 /// Returns the result of `read` once a barrier behind it has committed in the same epoch.
 ///
 /// That proves that no other leader had committed anything before the read, and that everything it saw is
 /// committed. A leadership check alone would not prove the latter: the engine runs ahead of the log.
-async fn confirmed<T>(admin: &Admin, read: impl Future<Output = Result<T, Unseen>>) -> Result<T, Unseen> {
+async fn confirmed<T>(
+    admin: &Admin,
+    read: impl Future<Output = Result<T, ReadError>>,
+) -> Result<T, ReadError> {
     let epoch = admin.epoch();
     let seen = read.await?;
     if admin.cluster.is_none() {
@@ -238,70 +244,70 @@ async fn confirmed<T>(admin: &Admin, read: impl Future<Output = Result<T, Unseen
     }
     let is_committed = barrier(admin).await;
     if admin.epoch() != epoch || (!is_committed && !admin.can_commit()) {
-        return Err(Unseen::Elsewhere);
+        return Err(ReadError::NotLeader);
     }
-    if is_committed { Ok(seen) } else { Err(Unseen::Overdue) }
+    if is_committed { Ok(seen) } else { Err(ReadError::Timeout) }
 }
 
 /// Reads the leader's engine between two batches. The result may be stale or uncommitted.
-pub(crate) async fn peek<T: Send + 'static>(
+pub(crate) async fn read_stale<T: Send + 'static>(
     admin: &Admin,
-    see: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
-) -> Result<T, Unseen> {
+    visit: impl FnOnce(Nanos, &Engine) -> T + Send + 'static,
+) -> Result<T, ReadError> {
     if !admin.can_commit() {
-        return Err(Unseen::Elsewhere);
+        return Err(ReadError::NotLeader);
     }
-    let (told, seen) = oneshot::channel();
-    let look = Look(Box::new(move |now, engine| {
-        // Whoever asked may have gone.
-        let _ = told.send(engine.map(|engine| see(now, engine)));
+    let (sender, receiver) = oneshot::channel();
+    let inspect = Inspect(Box::new(move |now, engine| {
+        // The caller may have disconnected.
+        let _ = sender.send(engine.map(|engine| visit(now, engine)));
     }));
-    let asked = async {
-        admin.shared.driver.send(Message::Look(look)).await.ok()?;
-        seen.await.ok()
+    let request = async {
+        admin.shared.driver.send(Message::Inspect(inspect)).await.ok()?;
+        receiver.await.ok()
     };
-    match timeout(PATIENCE, asked).await {
-        Ok(Some(seen)) => seen.ok_or(Unseen::Elsewhere),
-        Ok(None) | Err(_) => Err(Unseen::Overdue),
+    match timeout(DRIVER_TIMEOUT, request).await {
+        Ok(Some(seen)) => seen.ok_or(ReadError::NotLeader),
+        Ok(None) | Err(_) => Err(ReadError::Timeout),
     }
 }
 
-/// Shows all locks that are held, a few at a time: whoever wants one does not wait for that.
+/// Visits all held locks in small steps, so that lock requests are not delayed.
 /// Each lock is read linearizably; the whole is not an atomic snapshot.
-pub(crate) async fn survey<T: Send + 'static>(
+pub(crate) async fn scan_linearizable<T: Send + 'static>(
     admin: &Admin,
     seen: T,
-    see: fn(&mut T, Nanos, &HeldKey<'_>),
-) -> Result<T, Unseen> {
-    confirmed(admin, scan(admin, seen, see)).await
+    visit: fn(&mut T, Nanos, &HeldKey<'_>),
+) -> Result<T, ReadError> {
+    confirmed(admin, scan(admin, seen, visit)).await
 }
 
 async fn scan<T: Send + 'static>(
     admin: &Admin,
     mut seen: T,
-    see: fn(&mut T, Nanos, &HeldKey<'_>),
-) -> Result<T, Unseen> {
-    // Whoever asks for many pages at once gets one after the other.
-    let turn = Arc::clone(&admin.surveys).acquire_owned().await;
+    visit: fn(&mut T, Nanos, &HeldKey<'_>),
+) -> Result<T, ReadError> {
+    // Concurrent scans run one at a time.
+    let permit = Arc::clone(&admin.scan_permit).acquire_owned().await;
     let granted = || admin.published.read().engine.granted;
-    let (begin, before, mut has_paused) = (Instant::now(), granted(), false);
+    let (start, before, mut has_paused) = (Instant::now(), granted(), false);
     let mut next = Some(0);
     while let Some(from) = next {
         if from > 0 {
             sleep(PAUSE).await;
             has_paused = true;
         }
-        (seen, next) = peek(admin, move |now, engine| {
-            let next = engine.held_keys(now, from, STEP, |held| see(&mut seen, now, &held));
+        (seen, next) = read_stale(admin, move |now, engine| {
+            let next = engine.held_keys(now, from, STEP, |held| visit(&mut seen, now, &held));
             (seen, next)
         })
         .await?;
     }
     if has_paused && granted() != before {
-        let rest = sleep(LONGEST_REST.min(begin.elapsed() * REST));
+        let cooldown = sleep(MAX_COOLDOWN.min(start.elapsed() * COOLDOWN_FACTOR));
         tokio::spawn(async move {
-            rest.await;
-            drop(turn);
+            cooldown.await;
+            drop(permit);
         });
     }
     Ok(seen)
@@ -318,11 +324,11 @@ mod tests {
     use super::*;
 
     fn select(sort: Sort, limit: usize, after: Option<String>) -> Selection {
-        Selection::new(Wanted { prefix: "a".into(), sort, limit, after }).unwrap()
+        Selection::new(ListParams { prefix: "a".into(), sort, limit, after }).unwrap()
     }
 
     #[test]
-    fn pages_follow_each_other_without_a_gap() {
+    fn pagination_has_no_gaps() {
         let name = |number: u64| format!("{}{number}", if number.is_multiple_of(2) { "a" } else { "b" });
         let keys = (0..100).map(|number| (name(number), number));
         let keys: Vec<_> = keys.collect();
@@ -330,7 +336,7 @@ mod tests {
             let (mut after, mut seen) = (None, Vec::new());
             for now in (0..).step_by(10) {
                 let mut selection = select(sort, 7, after.take());
-                // In any order.
+                // The scan order does not matter.
                 for (key, number) in keys.iter().rev() {
                     selection.consider(
                         now,
@@ -366,9 +372,9 @@ mod tests {
     }
 
     #[test]
-    fn the_lease_that_ends_first_stands_first() {
+    fn sort_by_end_puts_the_earliest_expiry_first() {
         let mut selection = Selection::first(Sort::End, 3);
-        // That of a grant which has not committed has not begun.
+        // The lease of an uncommitted grant has not started.
         for (token, left) in [(1, None), (2, Some(250)), (3, Some(1)), (4, Some(60)), (5, Some(1))] {
             selection.consider(
                 0,
@@ -384,7 +390,7 @@ mod tests {
             );
         }
         let tokens = selection.first.into_sorted_vec().into_iter().map(|seen| seen.token);
-        // One more than were wanted tells that there are more.
+        // The extra entry shows that there is another page.
         assert_eq!(tokens.collect::<Vec<_>>(), [3, 5, 4, 2]);
     }
 }

@@ -1,4 +1,4 @@
-//! What the admin pages tell about, and whether this server grants locks.
+//! The state behind the admin API, and the readiness check.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -12,13 +12,13 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::admin::forced_releases::ForcedReleases;
-use crate::admin::lateness::Lateness;
+use crate::admin::member_health::HealthTracker;
 use crate::admin::members::Members;
 use crate::driver::{Published, Report};
 use crate::phase::Phase;
 use crate::shared::Shared;
 
-/// What the pages tell about.
+/// The state that the admin handlers share.
 #[derive(Clone, Debug)]
 pub(crate) struct Admin {
     pub(crate) shared: Arc<Shared>,
@@ -28,18 +28,18 @@ pub(crate) struct Admin {
     /// The task that accepts clients.
     pub(crate) listener: AbortHandle,
     pub(crate) started: Instant,
-    /// How long a server alone grants nothing after its start.
+    /// How long a standalone server waits after startup before granting locks.
     pub(crate) restart_grace: Duration,
-    /// Whoever goes through all locks has it.
-    pub(crate) surveys: Arc<Semaphore>,
-    /// How the others have answered lately.
-    pub(crate) lateness: Lateness,
-    /// What operators have freed.
+    /// The single permit for scanning all locks.
+    pub(crate) scan_permit: Arc<Semaphore>,
+    /// Recent health samples of the other members.
+    pub(crate) member_health: HealthTracker,
+    /// Recent forced releases.
     pub(crate) forced: ForcedReleases,
 }
 
 impl Admin {
-    /// What keeps it from granting, if anything does.
+    /// The reason why this server is not ready, if any.
     pub(crate) fn obstacle(&self) -> Option<Cow<'static, str>> {
         let fixed = match *self.shared.phase.borrow() {
             _ if self.shared.driver.is_closed() || self.listener.is_finished() => "failed",
@@ -48,8 +48,8 @@ impl Admin {
             }
             Phase::Draining | Phase::Ending => "shutting down",
             Phase::Serving => {
-                let decides = self.published.read().is_leader;
-                return self.cluster.as_ref().and_then(|cluster| obstacle_in_cluster(cluster, decides));
+                let is_granting = self.published.read().is_leader;
+                return self.cluster.as_ref().and_then(|cluster| obstacle_in_cluster(cluster, is_granting));
             }
         };
         Some(fixed.into())
@@ -76,18 +76,18 @@ impl Admin {
         self.cluster.as_ref().is_none_or(|cluster| {
             // A leader with peers commits through their disks.
             let lacks_disk = !self.has_peers && self.degraded().contains(&Degradation::DiskStalled);
-            !lacks_disk && cluster.out_of_touch() <= OUT_OF_TOUCH
+            !lacks_disk && cluster.out_of_touch() <= QUORUM_TIMEOUT
         })
     }
 
-    /// The cluster, of which this is the status; `None`: this server is alone.
+    /// The members in `status`; `None` for a standalone server.
     pub(crate) fn members(&self, status: Option<Status>) -> Option<Members> {
         let admin_of = |node| self.cluster.as_ref()?.admin_of(node);
         let status = status.filter(|_| self.has_peers)?;
-        Some(Members::of(status, self.obstacle().is_none(), &self.lateness, &admin_of))
+        Some(Members::of(status, self.obstacle().is_none(), &self.member_health, &admin_of))
     }
 
-    /// Address and name of the client of an acquire, as far as they are known.
+    /// The address and name of the client behind an acquire, if known.
     pub(crate) fn client(
         &self,
         connection: Option<ConnId>,
@@ -97,8 +97,8 @@ impl Admin {
         client.map_or((None, None), |client| (Some(client.address.to_string()), client.name))
     }
 
-    /// What the driver last said; of the locks, what is in this node's own table while it
-    /// does not decide: an engine that stands by knows of none.
+    /// The driver's latest report. On a follower, whose engine is empty, the lock figures come from
+    /// the replicated table.
     pub(crate) fn report(&self) -> Report {
         let mut report = self.published.read();
         let applied = self.cluster.as_ref().and_then(Cluster::applied).filter(|_| !report.is_leader);
@@ -110,35 +110,35 @@ impl Admin {
     }
 }
 
-/// A majority that was not seen for this long is missed.
-const OUT_OF_TOUCH: Duration = Duration::from_secs(2);
+/// The quorum counts as lost after this long without contact.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `decides`: whether the driver grants locks here.
-fn obstacle_in_cluster(cluster: &Cluster, decides: bool) -> Option<Cow<'static, str>> {
+/// `is_granting` is whether the driver on this node grants locks.
+fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'static, str>> {
     let state = cluster.state().borrow().clone();
-    let leads = state.leader.as_ref().is_some_and(|leader| Some(leader.node) == state.node);
+    let is_leader = state.leader.as_ref().is_some_and(|leader| Some(leader.node) == state.node);
     let grace = cluster.restart_grace_left();
     let fixed = match state.stage {
-        Stage::Blank if state.why_blank.is_empty() => "in no cluster: looking for it",
-        Stage::Blank => return Some(format!("in no cluster: {}", state.why_blank).into()),
-        Stage::Forming => "the cluster has not begun",
-        Stage::QuorumLost => "the cluster has ended: the memory of a majority of its nodes is lost",
-        Stage::Superseded => "another process has taken this node's place",
+        Stage::Blank if state.why_blank.is_empty() => "not in a cluster: contacting peers",
+        Stage::Blank => return Some(format!("not in a cluster: {}", state.why_blank).into()),
+        Stage::Forming => "the cluster is still forming",
+        Stage::QuorumLost => "the cluster is permanently lost: a majority of its nodes lost their state",
+        Stage::Superseded => "replaced by another process",
         Stage::Broken => "failed",
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
-        Stage::Member if cluster.out_of_touch() > OUT_OF_TOUCH => "cut off from the majority",
+        Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",
         Stage::Member if state.leader.is_none() => "no leader is known",
         Stage::Member if grace.is_some() => return grace.map(in_grace),
-        // Whoever restarts one node after the other goes by this.
-        Stage::Member if !state.votes => "catching up: it has no vote yet",
-        Stage::Member if leads && !decides => "elected, and about to grant locks",
+        // Rolling restarts depend on this: the next node may stop only once this one votes.
+        Stage::Member if !state.votes => "catching up: not a voter yet",
+        Stage::Member if is_leader && !is_granting => "elected leader, but not granting locks yet",
         Stage::Member => return None,
     };
     Some(fixed.into())
 }
 
-/// What is said as long as nothing is granted because of locks that nobody here knows of.
+/// The readiness message during the restart grace period.
 fn in_grace(left: Duration) -> Cow<'static, str> {
     let seconds = left.as_secs() + 1;
-    format!("nothing is granted for another {seconds} s: old leases may still run (--restart-grace)").into()
+    format!("waiting another {seconds} s for old leases to expire (--restart-grace)").into()
 }

@@ -1,7 +1,7 @@
-//! Which client is behind a connection, also for a while after its end: what it holds outlives it.
+//! Maps connections to clients. Entries outlive their connections for a while, because locks do too.
 //!
-//! The log names no connections, so a new leader knows only the owner of what it takes over. But clients
-//! connect to every node, and tell each one with what their owners begin.
+//! The log does not record connections, so a new leader knows only the owner of each lock that it
+//! takes over. However, clients connect to every node and announce the prefix of their owner IDs.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -10,74 +10,74 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ticketing_engine::ConnId;
 use ticketing_protocol::handshake::owner_prefix;
 
-/// So many connections that have ended are remembered.
-const ENDED: usize = 16_384;
+/// The number of closed connections to remember.
+const MAX_CLOSED: usize = 16_384;
 
-/// By so much the prefix of a client's owners may have grown: 64 billion acquires.
+/// How far a client's owner prefix may have advanced by carries: 64 billion acquires.
 const CARRIES: u32 = 15;
 
-/// Who is at the other end.
+/// The identity of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Client {
     pub(crate) address: SocketAddr,
-    /// How it calls itself.
+    /// The client's self-reported name.
     pub(crate) name: Option<Box<str>>,
-    /// Of its first acquire.
+    /// The prefix of the client's first owner ID.
     pub(crate) owner_prefix: Option<u32>,
 }
 
 /// The addresses and names of clients.
 #[derive(Debug, Default)]
-pub(crate) struct ClientAddresses(Mutex<Known>);
+pub(crate) struct ClientAddresses(Mutex<Registry>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct Registry {
     by_connection: HashMap<ConnId, Client>,
     by_owner_prefix: BTreeSet<(u32, u64)>,
-    /// The oldest first.
-    ended: VecDeque<ConnId>,
+    /// Closed connections, oldest first.
+    closed: VecDeque<ConnId>,
 }
 
-/// A connection that is open.
-pub(crate) struct Open<'a>(&'a ClientAddresses, ConnId);
+/// Marks the connection as closed when dropped.
+pub(crate) struct OpenConnection<'a>(&'a ClientAddresses, ConnId);
 
 impl ClientAddresses {
-    pub(crate) fn opened(&self, connection: ConnId, client: Client) -> Open<'_> {
-        let mut known = self.known();
-        known.by_owner_prefix.extend(client.owner_prefix.map(|prefix| (prefix, connection.0)));
-        known.by_connection.insert(connection, client);
-        Open(self, connection)
+    pub(crate) fn opened(&self, connection: ConnId, client: Client) -> OpenConnection<'_> {
+        let mut registry = self.registry();
+        registry.by_owner_prefix.extend(client.owner_prefix.map(|prefix| (prefix, connection.0)));
+        registry.by_connection.insert(connection, client);
+        OpenConnection(self, connection)
     }
 
-    /// The client of an acquire: by its connection, or by its owner if it has none here.
+    /// Finds the client of an acquire by its connection, or by its owner if it has no connection here.
     pub(crate) fn of(&self, connection: Option<ConnId>, owner: u64) -> Option<Client> {
-        let known = self.known();
+        let registry = self.registry();
         let connection = connection.or_else(|| {
             let prefix = owner_prefix(owner);
             let near = (prefix.saturating_sub(CARRIES), 0)..=(prefix, u64::MAX);
-            known.by_owner_prefix.range(near).next_back().map(|&(_, latest)| ConnId(latest))
+            registry.by_owner_prefix.range(near).next_back().map(|&(_, latest)| ConnId(latest))
         })?;
-        known.by_connection.get(&connection).cloned()
+        registry.by_connection.get(&connection).cloned()
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // What is behind it is whole at every moment.
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        // The data is consistent at all times, so poisoning is harmless.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open<'_> {
+impl OpenConnection<'_> {
     pub(crate) const fn connection(&self) -> ConnId {
         self.1
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for OpenConnection<'_> {
     fn drop(&mut self) {
-        let Known { by_connection, by_owner_prefix, ended } = &mut *self.0.known();
-        ended.push_back(self.1);
-        if ended.len() > ENDED
-            && let Some(oldest) = ended.pop_front()
+        let Registry { by_connection, by_owner_prefix, closed } = &mut *self.0.registry();
+        closed.push_back(self.1);
+        if closed.len() > MAX_CLOSED
+            && let Some(oldest) = closed.pop_front()
             && let Some(Client { owner_prefix: Some(prefix), .. }) = by_connection.remove(&oldest)
         {
             by_owner_prefix.remove(&(prefix, oldest.0));
@@ -97,16 +97,19 @@ mod tests {
     fn an_address_outlives_its_connection_for_a_while() {
         let addresses = ClientAddresses::default();
         let _stays = addresses.opened(ConnId(0), client(1, None));
-        for connection in 1..=ENDED as u64 + 1 {
+        for connection in 1..=MAX_CLOSED as u64 + 1 {
             drop(addresses.opened(ConnId(connection), client(1, Some(7))));
         }
-        let known = |connection| addresses.of(Some(ConnId(connection)), 0).is_some();
-        assert_eq!([0, 1, 2, ENDED as u64 + 1, u64::MAX].map(known), [true, false, true, true, false]);
-        assert_eq!(addresses.known().by_owner_prefix.len(), ENDED);
+        let registry = |connection| addresses.of(Some(ConnId(connection)), 0).is_some();
+        assert_eq!(
+            [0, 1, 2, MAX_CLOSED as u64 + 1, u64::MAX].map(registry),
+            [true, false, true, true, false]
+        );
+        assert_eq!(addresses.registry().by_owner_prefix.len(), MAX_CLOSED);
     }
 
     #[test]
-    fn an_owner_is_of_the_latest_client_that_began_just_below_it() {
+    fn owner_maps_to_the_latest_client_with_the_nearest_lower_prefix() {
         let addresses = ClientAddresses::default();
         for (port, prefix) in [(1, Some(100)), (2, Some(102)), (3, Some(100)), (4, None)] {
             drop(addresses.opened(ConnId(port.into()), client(port, prefix)));

@@ -1,9 +1,8 @@
-//! The quota of connections that have not authenticated yet.
+//! Limits the number of unauthenticated connections.
 //!
-//! When a server comes back, all its clients do, at once: more than the quota. They
-//! are admitted one after the other, as quickly as those before them authenticate. Anonymous
-//! peers that stall must not make them wait for that, so the queue is patient only as long
-//! as permits become free quickly.
+//! After a restart, all clients reconnect at once and exceed the quota. They are admitted in order,
+//! as fast as earlier ones authenticate. Stalled unauthenticated peers must not delay them for
+//! long, so the queue has a wait budget that lasts only while permits are returned quickly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,26 +12,26 @@ use tokio::time::{Instant, timeout};
 
 use crate::counters::{Counted, Counters};
 
-/// How long a connection waits when no permit becomes free at all.
-const MAX_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a connection waits if no permit is returned at all.
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// Clients hold a permit for less than this, also when they are far away or very many;
-/// anonymous peers that stall hold theirs for the whole time that a handshake may take.
+/// Real clients hold a permit for less than this, even if they are distant or numerous. Stalled
+/// peers hold theirs for the full handshake timeout.
 const USUAL_HANDSHAKE: Duration = Duration::from_secs(4);
 
-/// Admits connections to the handshake, in their order.
+/// Admits connections to the handshake in FIFO order.
 pub(crate) struct AdmissionQueue {
     permits: Arc<Semaphore>,
-    /// What each admitted connection adds to the patience: with this, the queue may move as
-    /// slowly as it does when every handshake takes the usual time.
+    /// The wait budget that each admission adds. It lets the queue advance as slowly as it would if
+    /// every handshake took [`USUAL_HANDSHAKE`].
     earned: Duration,
-    patience: Duration,
+    wait_budget: Duration,
 }
 
-/// The permit of one connection, until it is dropped.
+/// A connection's handshake permit, returned on drop.
 pub(crate) struct Admission {
     _counted: Counted,
-    // Behind the count, so that nobody sees more of them than there may be.
+    // Dropped after the gauge guard, so that the gauge never exceeds the quota.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -41,22 +40,22 @@ impl AdmissionQueue {
         Self {
             permits: Arc::new(Semaphore::new((quota as usize).min(Semaphore::MAX_PERMITS))),
             earned: USUAL_HANDSHAKE / quota.max(1),
-            patience: MAX_PATIENCE,
+            wait_budget: MAX_WAIT,
         }
     }
 
-    /// Waits for a permit; `None`: the connection is to be turned away.
+    /// Waits for a permit. Returns `None` if the connection must be rejected.
     pub(crate) async fn admit(&mut self, counters: &Arc<Counters>) -> Option<Admission> {
         let permits = Arc::clone(&self.permits);
-        let permit = if self.patience.is_zero() {
+        let permit = if self.wait_budget.is_zero() {
             permits.try_acquire_owned().ok()?
         } else {
             let start = Instant::now();
-            let permit = timeout(self.patience, permits.acquire_owned()).await;
-            self.patience = self.patience.saturating_sub(start.elapsed());
+            let permit = timeout(self.wait_budget, permits.acquire_owned()).await;
+            self.wait_budget = self.wait_budget.saturating_sub(start.elapsed());
             permit.ok()?.ok()?
         };
-        self.patience = (self.patience + self.earned).min(MAX_PATIENCE);
+        self.wait_budget = (self.wait_budget + self.earned).min(MAX_WAIT);
         let counted = counters.count(|counters| &counters.unauthenticated);
         Some(Admission { _counted: counted, _permit: permit })
     }
@@ -68,9 +67,9 @@ mod tests {
 
     use super::*;
 
-    /// So many connections, whose handshakes take so long each, at a quota of a hundred. How many
-    /// were admitted, and how long the last one has waited.
-    async fn crowd(queue: &mut AdmissionQueue, connections: u32, handshake: Duration) -> (u32, Duration) {
+    /// Offers `connections` with the given handshake time to a queue with a quota of 100. Returns
+    /// how many were admitted, and how long the last one waited.
+    async fn burst(queue: &mut AdmissionQueue, connections: u32, handshake: Duration) -> (u32, Duration) {
         let counters = Arc::default();
         let (start, mut admitted) = (Instant::now(), 0);
         for _ in 0..connections {
@@ -87,31 +86,31 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_crowd_that_authenticates_is_admitted_whole() {
-        for stay in [1, 30, 900] {
-            let stay = Duration::from_millis(stay);
-            let (admitted, took) = crowd(&mut AdmissionQueue::new(100), 6_000, stay).await;
-            assert_eq!(admitted, 6_000, "{stay:?}");
-            assert!(took <= 60 * (stay + Duration::from_millis(1)), "{took:?}");
+    async fn burst_of_real_clients_is_fully_admitted() {
+        for handshake in [1, 30, 900] {
+            let handshake = Duration::from_millis(handshake);
+            let (admitted, took) = burst(&mut AdmissionQueue::new(100), 6_000, handshake).await;
+            assert_eq!(admitted, 6_000, "{handshake:?}");
+            assert!(took <= 60 * (handshake + Duration::from_millis(1)), "{took:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn peers_that_stall_keep_nobody_waiting_for_long() {
+    async fn stalled_peers_delay_others_only_briefly() {
         let stall = Duration::from_millis(5_500);
-        let (admitted, took) = crowd(&mut AdmissionQueue::new(100), 3_000, stall).await;
+        let (admitted, took) = burst(&mut AdmissionQueue::new(100), 3_000, stall).await;
         assert_eq!(admitted, 100);
-        assert!(took <= MAX_PATIENCE + Duration::from_millis(2), "{took:?}");
-        // Nor do they when they come evenly, so that every now and then a permit becomes free.
+        assert!(took <= MAX_WAIT + Duration::from_millis(2), "{took:?}");
+        // The same holds if they arrive evenly, so that a permit is returned now and then.
         let mut queue = AdmissionQueue::new(100);
         for _ in 0..20 {
-            let _ = crowd(&mut queue, 5, stall).await;
+            let _ = burst(&mut queue, 5, stall).await;
             sleep(stall / 20).await;
         }
-        let (_, took) = crowd(&mut queue, 6_000, stall).await;
-        assert!(took <= 5 * MAX_PATIENCE, "{took:?}");
-        // When they have gone, it is as before.
+        let (_, took) = burst(&mut queue, 6_000, stall).await;
+        assert!(took <= 5 * MAX_WAIT, "{took:?}");
+        // The queue recovers once they are gone.
         sleep(stall).await;
-        assert_eq!(crowd(&mut queue, 6_000, Duration::from_millis(30)).await.0, 6_000);
+        assert_eq!(burst(&mut queue, 6_000, Duration::from_millis(30)).await.0, 6_000);
     }
 }

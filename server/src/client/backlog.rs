@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::client::requests::Owed;
+use crate::client::requests::Outstanding;
 use crate::client::scratch::READ_BYTES;
 use crate::config::Limits;
 use crate::counters::Counters;
@@ -40,8 +40,8 @@ impl Backlog {
     }
 
     /// Records what the session holds now, and returns whether it may read more requests.
-    pub(crate) fn update(&mut self, limits: &Limits, owed: Owed, output_bytes: usize) -> bool {
-        let requests = owed.acquires as usize + owed.others as usize;
+    pub(crate) fn update(&mut self, limits: &Limits, outstanding: Outstanding, output_bytes: usize) -> bool {
+        let requests = outstanding.acquires as usize + outstanding.others as usize;
         let pages = (requests * REQUEST_BYTES + output_bytes) / PAGE;
         let previous = self.pages;
         self.set(pages);
@@ -79,8 +79,8 @@ mod tests {
     use super::*;
     use crate::testing::config;
 
-    fn waiting(acquires: u32) -> Owed {
-        Owed { acquires, others: 0 }
+    fn waiting(acquires: u32) -> Outstanding {
+        Outstanding { acquires, others: 0 }
     }
 
     #[test]
@@ -101,7 +101,7 @@ mod tests {
         assert_eq!(other.read_bytes(), SMALL_READ_BYTES);
         assert!(!other.update(&limits, waiting(200), 0));
         assert!(other.update(&limits, waiting(0), 0));
-        assert!(!other.update(&limits, waiting(100), 0), "what it has returned is not its own any more");
+        assert!(!other.update(&limits, waiting(100), 0), "the ceiling does not rise again");
 
         drop(flooding);
         assert!(other.update(&limits, waiting(200), 0));

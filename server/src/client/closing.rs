@@ -1,4 +1,4 @@
-//! How a connection ends, and a close after which the client still reads what was written last.
+//! The ways to close a connection, including a lingering close that lets the client read the last frames.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,53 +12,52 @@ use tokio::time::timeout;
 
 use crate::client::scratch::SCRATCH;
 
-/// How long a connection that ends may take.
+/// The time limit for closing a connection.
 pub(crate) const LINGER: Duration = Duration::from_secs(2);
 
-/// The most bytes that are read and thrown away at the end of a connection.
+/// The maximum number of bytes to read and discard while closing.
 const DRAIN_BYTES: usize = 16 * 1024 * 1024;
 
-/// How a connection ends. The ways differ in which of these steps they take, in this order:
+/// The cause of a close, which determines the steps that run, in this order:
 ///
 /// | | `Quiet` | `Because` | `Unread` | `Broken` |
 /// |---|---|---|---|---|
-/// | 1. grants of which no byte has left are given back | | | yes | |
-/// | 2. answers that are ready are written | yes | yes | a frame that has begun | |
-/// | 3. the reason is written | | yes | `overloaded` | |
+/// | 1. release grants of which no byte was sent | | | yes | |
+/// | 2. write pending responses | yes | yes | only a partly sent frame | |
+/// | 3. write the error reason | | yes | `overloaded` | |
 /// | 4. lingering close | yes | yes | yes | |
-/// | 5. what the client did not take is given back | yes | yes | yes | yes |
+/// | 5. release grants that are still unsent | yes | yes | yes | yes |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The client has closed, or an answer must stay unsaid.
+    /// The client closed the connection, or the outcome of a request cannot be reported.
     Quiet,
-    /// The client broke the contract, or the server ends.
+    /// The client violated the protocol, or the server is shutting down.
     Because(Reason),
-    /// The client does not read.
+    /// The client does not read its responses.
     Unread,
-    /// The socket is of no more use.
+    /// The socket failed.
     Broken,
 }
 
-/// Tells why and closes.
-pub(crate) async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, reason: Reason) {
+/// Sends the error reason and closes the connection.
+pub(crate) async fn reject<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, reason: Reason) {
     let mut frame = Vec::new();
     ServerFrame::Error { reason: reason.as_str() }.encode(&mut frame);
     let closing = async {
         stream.write_all(&frame).await?;
         lingering_close(&mut stream).await
     };
-    // Who does not read in this time goes without.
+    // A client that does not read in time misses the reason.
     let _ = timeout(LINGER, closing).await;
 }
 
-/// Ends our direction, and reads on until the client ends its own: to close over
-/// bytes that were not read would reset the connection, and the reset would
-/// overtake what was written last.
+/// Shuts down the write half, then reads until EOF. Closing with unread input would send a TCP
+/// reset, which can discard the frames that were written last.
 pub(crate) async fn lingering_close<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> io::Result<()> {
     stream.shutdown().await?;
     let mut drained = 0;
     while drained < DRAIN_BYTES {
-        match read_and_forget(stream).await? {
+        match read_and_discard(stream).await? {
             0 => break,
             bytes => drained += bytes,
         }
@@ -66,7 +65,7 @@ pub(crate) async fn lingering_close<S: AsyncRead + AsyncWrite + Unpin>(stream: &
     Ok(())
 }
 
-async fn read_and_forget<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<usize> {
+async fn read_and_discard<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<usize> {
     poll_fn(|cx| {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut buffer = ReadBuf::new(scratch);

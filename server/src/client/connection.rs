@@ -1,5 +1,5 @@
-//! The life of a connection: TLS, handshake, session. Each has its own task, so
-//! that nothing that a client does or leaves undone holds the accept loop up.
+//! The lifecycle of a connection: TLS, handshake, session. Each connection has its own task, so no
+//! client can block the accept loop.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use tracing::{debug, warn};
 
 use crate::client::addresses::Client;
 use crate::client::admission::Admission;
-use crate::client::closing::refuse;
+use crate::client::closing::reject;
 use crate::client::handshake::{Authenticated, HandshakeError, authenticate};
 use crate::client::mailbox::Mailbox;
 use crate::client::output::Transport;
-use crate::client::refusals::RefusalKind;
+use crate::client::rejection_log::RejectionKind;
 use crate::client::session::Session;
 use crate::counters::Counted;
 use crate::credentials::Current;
@@ -31,23 +31,23 @@ use crate::status::Status;
 pub(crate) struct Accepted {
     pub(crate) peer: SocketAddr,
     pub(crate) at: Instant,
-    /// Counts it among all connections.
+    /// Counts this connection in the connection gauge.
     pub(crate) counted: Counted,
     /// Its permit for the handshake.
     pub(crate) admission: Admission,
 }
 
-/// Serves a connection until it ends.
+/// Serves a connection until it closes.
 pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared>) {
     if let Err(error) = tune(&tcp) {
-        debug!(peer = %accepted.peer, %error, "the connection ended before it began");
+        debug!(peer = %accepted.peer, %error, "connection closed during socket setup");
         return;
     }
     let Ok(local) = tcp.local_addr() else { return };
     let own_address = shared.advertise.clone().unwrap_or_else(|| local.to_string());
     let current = shared.credentials.current();
     let Some(tls) = current.tls.clone() else {
-        // In boxes, so that a plain connection does not pay for the memory of one under TLS.
+        // Boxed, so that a plain connection does not use the memory of a TLS connection.
         return Box::pin(serve_stream(tcp, accepted, shared, current, own_address)).await;
     };
     let handshake = Box::pin(TlsAcceptor::from(tls).accept(tcp));
@@ -56,20 +56,20 @@ pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared
             return Box::pin(serve_stream(stream, accepted, shared, current, own_address)).await;
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "it took too long".to_owned(),
+        Err(_) => "timed out".to_owned(),
     };
     shared.counters.tls_failures.add(1);
-    if shared.may_log(RefusalKind::Tls) {
-        warn!(peer = %accepted.peer, problem, "a TLS handshake failed (a client without TLS, or one that does not trust the certificate?)");
+    if shared.may_log(RejectionKind::Tls) {
+        warn!(peer = %accepted.peer, problem, "TLS handshake failed: check that the client uses TLS and trusts the certificate");
     }
 }
 
-/// Bytes that the system takes from us before it has sent them: what it has
-/// taken cannot be taken back, and a client that reads slowly shows that it reads.
+/// The limit of unsent bytes in the kernel. Bytes in the kernel cannot be withdrawn, and a small
+/// buffer also makes the progress of a slow reader visible.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const UNSENT_BYTES: u32 = 64 * 1024;
 
-/// A peer that vanished without a word is noticed within about 10 seconds.
+/// Sets the socket options. TCP keep-alive detects a vanished peer within about 10 seconds.
 fn tune(tcp: &TcpStream) -> std::io::Result<()> {
     use std::time::Duration;
 
@@ -88,17 +88,17 @@ fn tune(tcp: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Why a client is refused, and after what pause.
-enum Refusal {
-    AtOnce(Reason),
-    AfterAPause(Reason),
-    /// After a pause too; with what is worth a line in the log.
-    Unproved(RefusalKind, &'static str),
-    /// There is nobody to refuse.
-    Gone,
+/// The reason for rejecting a client, and whether the response is delayed.
+enum Rejection {
+    Immediate(Reason),
+    Delayed(Reason),
+    /// Delayed, and logged with this message.
+    AuthFailed(RejectionKind, &'static str),
+    /// The client has disconnected.
+    Disconnected,
 }
 
-/// Serves a client from its handshake to its end.
+/// Serves a client from handshake to close.
 pub(crate) async fn serve_stream<S: Transport>(
     mut stream: S,
     accepted: Accepted,
@@ -112,75 +112,75 @@ pub(crate) async fn serve_stream<S: Transport>(
             drop((admission, current));
             shared.counters.authenticated.add(1);
             let mailbox = Arc::new(Mailbox::new(shared.next_conn(), authenticated.extensions));
-            debug!(%peer, conn = mailbox.id.0, extensions = ?authenticated.extensions, "a session begins");
+            debug!(%peer, conn = mailbox.id.0, extensions = ?authenticated.extensions, "session opened");
             let client =
                 Client { address: peer, name: authenticated.name, owner_prefix: authenticated.owner_prefix };
-            // In a box, as nobody needs them before the end.
+            // Boxed, because they are not needed until the session closes.
             let guards = Box::new((shared.addresses.opened(mailbox.id, client), counted));
             let stopping = reached(&shared.phase, Phase::Ending);
             let session = Session::new(stream, mailbox, Arc::clone(&shared), own_address);
             session.run(authenticated.pipelined, stopping).await;
-            debug!(conn = guards.0.connection().0, "a session ended");
+            debug!(conn = guards.0.connection().0, "session closed");
             drop(guards);
             return;
         }
-        Err(Refusal::Gone) => return,
-        Err(Refusal::AtOnce(reason)) => (reason, false),
-        Err(Refusal::AfterAPause(reason)) => (reason, true),
-        Err(Refusal::Unproved(sort, what)) => {
-            if shared.may_log(sort) {
-                warn!(%peer, "{what} (more such lines are left out for a while)");
+        Err(Rejection::Disconnected) => return,
+        Err(Rejection::Immediate(reason)) => (reason, false),
+        Err(Rejection::Delayed(reason)) => (reason, true),
+        Err(Rejection::AuthFailed(kind, what)) => {
+            if shared.may_log(kind) {
+                warn!(%peer, "{what} (further occurrences are suppressed for 10 s)");
             }
             (Reason::AuthFailed, true)
         }
     };
     if pause {
-        // Published clients come back without a pause.
+        // Released clients reconnect without backoff.
         sleep(REFUSAL_DELAY).await;
     }
-    // What is left to do for it keeps nobody out who could authenticate.
+    // The rest of the close must not hold a permit that another client needs.
     drop(admission);
     shared.counters.errors(reason).add(1);
-    refuse(stream, reason).await;
+    reject(stream, reason).await;
 }
 
-/// The handshake, if the server takes clients at all.
+/// Runs the handshake, unless the server is rejecting all clients.
 async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     shared: &Shared,
     current: &Current,
     own_address: &str,
     accepted_at: Instant,
-) -> Result<Box<Authenticated>, Refusal> {
+) -> Result<Box<Authenticated>, Rejection> {
     if *shared.phase.borrow() >= Phase::Draining {
-        return Err(Refusal::AtOnce(Reason::ShuttingDown));
+        return Err(Rejection::Immediate(Reason::ShuttingDown));
     }
     let Status { domain, node, .. } = shared.status.borrow().clone();
     let deadline = accepted_at + HANDSHAKE_TIMEOUT;
     let outcome = tokio::select! {
         biased;
         outcome = authenticate(stream, (domain, node, shared.run), own_address, shared.offered, &current.secrets, deadline) => outcome,
-        () = reached(&shared.phase, Phase::Ending) => return Err(Refusal::AtOnce(Reason::ShuttingDown)),
+        () = reached(&shared.phase, Phase::Ending) => return Err(Rejection::Immediate(Reason::ShuttingDown)),
     };
     match outcome {
-        Ok(_) if *shared.phase.borrow() == Phase::Grace => Err(Refusal::AfterAPause(Reason::NotActive)),
-        // It takes part in nothing, or in something else than a moment ago.
+        Ok(_) if *shared.phase.borrow() == Phase::Grace => Err(Rejection::Delayed(Reason::NotActive)),
+        // This node is not an active member, or its cluster changed during the handshake.
         Ok(_) if domain.is_none() || shared.status.borrow().domain != domain => {
-            Err(Refusal::AfterAPause(Reason::NotActive))
+            Err(Rejection::Delayed(Reason::NotActive))
         }
         Ok(authenticated) => Ok(authenticated),
-        Err(HandshakeError::Wrong) if current.secrets.are_needed() => Err(Refusal::Unproved(
-            RefusalKind::Unproved,
-            "a client did not prove that it knows the client secret",
+        Err(HandshakeError::Invalid) if current.secrets.are_needed() => Err(Rejection::AuthFailed(
+            RejectionKind::AuthFailed,
+            "client authentication failed: wrong client secret",
         )),
-        Err(HandshakeError::Wrong) => Err(Refusal::Unproved(
-            RefusalKind::Unproved,
-            "the handshake of a client was wrong (has it a client secret? this server asks for none)",
+        Err(HandshakeError::Invalid) => Err(Rejection::AuthFailed(
+            RejectionKind::AuthFailed,
+            "client authentication failed: this server has no client secret; check that the client sets none",
         )),
-        Err(HandshakeError::Late) => {
-            Err(Refusal::Unproved(RefusalKind::Silent, "a client did not answer the greeting in time"))
+        Err(HandshakeError::Timeout) => {
+            Err(Rejection::AuthFailed(RejectionKind::HandshakeTimeout, "client handshake timed out"))
         }
-        Err(HandshakeError::Gone) => Err(Refusal::Gone),
+        Err(HandshakeError::Disconnected) => Err(Rejection::Disconnected),
     }
 }
 
@@ -203,10 +203,10 @@ mod tests {
         }
     }
 
-    /// A client of a server in this phase.
+    /// Connects a client to a server in the given phase.
     async fn client(phase: Phase) -> (DuplexStream, Arc<Shared>) {
         let (shared, inbox) = shared();
-        // The driver of these tests listens and does nothing.
+        // A driver that discards all messages.
         tokio::spawn(async move {
             let mut inbox = inbox;
             while inbox.recv().await.is_some() {}
@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    async fn answer(client: &mut DuplexStream, secret: &[u8]) {
+    async fn authenticate_with(client: &mut DuplexStream, secret: &[u8]) {
         let greeting = line(client).await;
         let (_, nonce) = greeting.split_once(' ').unwrap();
         let mut line = Vec::new();
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(rest, text);
     }
 
-    /// Ten thousand idle connections are ten thousand of these.
+    /// Every idle connection holds one of these futures.
     #[tokio::test]
     async fn a_connection_takes_little_memory() {
         let (shared, _inbox) = shared();
@@ -254,10 +254,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_frame_says_that_the_session_is_open() {
+    async fn first_frame_confirms_the_session() {
         let (mut client, shared) = client(Phase::Serving).await;
         assert_eq!(shared.counters.unauthenticated.get(), 1);
-        answer(&mut client, b"").await;
+        authenticate_with(&mut client, b"").await;
         assert_eq!(line(&mut client).await, "Lme:1");
         assert_eq!((shared.counters.unauthenticated.get(), shared.counters.connections.get()), (0, 1));
         client.shutdown().await.unwrap();
@@ -268,10 +268,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_refused_client_is_told_after_a_pause() {
+    async fn rejection_is_delayed() {
         let (mut client, shared) = client(Phase::Serving).await;
         let start = Instant::now();
-        answer(&mut client, b"wrong").await;
+        authenticate_with(&mut client, b"wrong").await;
         expect_end(&mut client, "Eauth_failed\n").await;
         assert_eq!(start.elapsed(), REFUSAL_DELAY);
         assert_eq!(shared.counters.errors(Reason::AuthFailed).get(), 1);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_is_silent_to_the_end_takes_no_place_of_others_for_longer() {
+    async fn silent_client_returns_its_permit_after_the_handshake_timeout() {
         let (_client, shared) = client(Phase::Serving).await;
         let start = Instant::now();
         while shared.counters.unauthenticated.get() > 0 {
@@ -288,35 +288,35 @@ mod tests {
         let took = start.elapsed();
         let most = HANDSHAKE_TIMEOUT + REFUSAL_DELAY;
         assert!(took >= most && took <= most + Duration::from_millis(100), "{took:?}");
-        // It still is a connection, which does not read what it is told.
+        // The connection remains open during the lingering close.
         assert_eq!(shared.counters.connections.get(), 1);
         sleep(crate::client::closing::LINGER).await;
         assert_eq!(shared.counters.connections.get(), 0);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_served_before_old_leases_have_run_out() {
-        let (mut client, _hub) = client(Phase::Grace).await;
+    async fn clients_are_rejected_during_the_restart_grace_period() {
+        let (mut client, _shared) = client(Phase::Grace).await;
         let start = Instant::now();
-        answer(&mut client, b"").await;
+        authenticate_with(&mut client, b"").await;
         expect_end(&mut client, "Enot_active\n").await;
         assert_eq!(start.elapsed(), REFUSAL_DELAY);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_takes_part_in_nothing_says_so_after_the_handshake() {
+    async fn inactive_node_rejects_after_the_handshake() {
         let (mut client, shared) = client(Phase::Serving).await;
         shared.status.send_modify(|status| status.domain = None);
         let start = Instant::now();
-        answer(&mut client, b"").await;
+        authenticate_with(&mut client, b"").await;
         expect_end(&mut client, "Enot_active\n").await;
         assert_eq!(start.elapsed(), REFUSAL_DELAY);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_draining_server_does_not_even_greet() {
-        let (mut newcomer, _hub) = client(Phase::Draining).await;
-        expect_end(&mut newcomer, "Eshutting_down\n").await;
+    async fn draining_server_sends_no_greeting() {
+        let (mut connecting, _shared) = client(Phase::Draining).await;
+        expect_end(&mut connecting, "Eshutting_down\n").await;
 
         let (mut unauthenticated, shared) = client(Phase::Serving).await;
         line(&mut unauthenticated).await;

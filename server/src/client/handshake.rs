@@ -1,4 +1,4 @@
-//! Greeting and challenge, from the server's side.
+//! The server side of the challenge-response handshake.
 
 use ticketing_cluster::NodeId;
 use ticketing_protocol::Extensions;
@@ -10,31 +10,31 @@ use tracing::error;
 
 use crate::config::ClientSecrets;
 
-/// A client that knows the secret.
+/// The result of a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Authenticated {
     pub(crate) extensions: Extensions,
-    /// How it calls itself.
+    /// The client's self-reported name.
     pub(crate) name: Option<Box<str>>,
-    /// With what the owners of its acquires begin.
+    /// The prefix of the client's owner IDs.
     pub(crate) owner_prefix: Option<u32>,
-    /// What came behind its answer.
+    /// Bytes that followed the response line.
     pub(crate) pipelined: Vec<u8>,
 }
 
-/// Why there is no session.
+/// The reason why a handshake failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HandshakeError {
-    /// Its answer was wrong or too long.
-    Wrong,
-    /// It did not answer in time.
-    Late,
-    /// The connection is gone.
-    Gone,
+    /// The response was wrong or too long.
+    Invalid,
+    /// The response did not arrive in time.
+    Timeout,
+    /// The connection closed.
+    Disconnected,
 }
 
-/// Greets the client and checks its answer, which must be complete by `deadline`. What it says is in a box: each
-/// connection has room for it for as long as it lives.
+/// Sends the greeting and verifies the response, which must arrive by `deadline`. The result is
+/// boxed, because it would otherwise enlarge the future of every connection for its whole lifetime.
 pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     (domain, node, run): (Option<Domain>, Option<NodeId>, Option<u32>),
@@ -45,30 +45,30 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<Box<Authenticated>, HandshakeError> {
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(|error| {
-        error!(%error, "no random bytes for a challenge: nobody can authenticate");
-        HandshakeError::Gone
+        error!(%error, "cannot generate a random challenge: clients cannot authenticate");
+        HandshakeError::Disconnected
     })?;
     let nonce = nonce(random);
     let mut greeting = Vec::new();
     Greeting { domain, node, own_address: Some(own_address), extension: true, nonce: &nonce }
         .encode_offering(offered, run, true, &mut greeting);
 
-    let mut answer = Line::default();
+    let mut reply = Line::default();
     let exchange = async {
         stream.write_all(&greeting).await?;
         stream.flush().await?;
-        answer.read_from(stream).await
+        reply.read_from(stream).await
     };
     let end = match timeout_at(deadline, exchange).await {
         Ok(Ok(Some(end))) => end,
-        Ok(Ok(None)) => return Err(HandshakeError::Wrong),
-        Ok(Err(_)) => return Err(HandshakeError::Gone),
-        Err(_) => return Err(HandshakeError::Late),
+        Ok(Ok(None)) => return Err(HandshakeError::Invalid),
+        Ok(Err(_)) => return Err(HandshakeError::Disconnected),
+        Err(_) => return Err(HandshakeError::Timeout),
     };
-    let (line, pipelined) = answer.split(end);
-    let response = Response::parse(line).map_err(|_| HandshakeError::Wrong)?;
+    let (line, pipelined) = reply.split(end);
+    let response = Response::parse(line).map_err(|_| HandshakeError::Invalid)?;
     if !secrets.accept(&response, &nonce) {
-        return Err(HandshakeError::Wrong);
+        return Err(HandshakeError::Invalid);
     }
     let extensions = response.extensions.common(offered);
     let Introduction { name, owner_prefix } = response.introduction;
@@ -76,7 +76,7 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(Box::new(Authenticated { extensions, name, owner_prefix, pipelined }))
 }
 
-/// A line that is being read, and perhaps something behind it.
+/// A buffer for the response line and any bytes after it.
 struct Line {
     bytes: [u8; MAX_RESPONSE_BYTES + 128],
     len: usize,
@@ -89,7 +89,7 @@ impl Default for Line {
 }
 
 impl Line {
-    /// Reads until there is an LF, and returns its place; `None`: the line is too long.
+    /// Reads up to an LF and returns its index, or `None` if the line is too long.
     async fn read_from<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> std::io::Result<Option<usize>> {
         loop {
             let read = stream.read(self.bytes.get_mut(self.len..).unwrap_or_default()).await?;
@@ -124,7 +124,7 @@ mod tests {
 
     const SECRET: &[u8] = b"sixteen bytes or more";
 
-    /// A client whose greeting has been read, and its nonce.
+    /// Returns a client that has read the greeting, its nonce, and the server's handshake task.
     async fn greeted() -> (DuplexStream, String, JoinHandle<Result<Box<Authenticated>, HandshakeError>>) {
         let (mut client, mut server) = duplex(1024);
         let handshake = tokio::spawn(async move {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_right_answer_opens_however_it_is_cut_and_keeps_what_follows() {
+    async fn valid_response_is_accepted_in_fragments_and_keeps_pipelined_bytes() {
         for extension in [false, true] {
             let (mut client, nonce, handshake) = greeted().await;
             for byte in response(SECRET, &nonce, extension) {
@@ -171,38 +171,38 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn wrong_answers_are_refused() {
-        let answers: [fn(&str) -> Vec<u8>; 6] = [
+    async fn invalid_responses_are_rejected() {
+        let replies: [fn(&str) -> Vec<u8>; 6] = [
             |nonce| response(b"another secret of many bytes", nonce, true),
             |nonce| response(b"", nonce, true),
             |_| response(SECRET, "another nonce", true),
             |_| b"\n".to_vec(),
-            // As long as an answer may be, and one byte longer.
+            // The maximum length, and one byte more.
             |_| [vec![b'x'; 128], b"\n".to_vec()].concat(),
             |_| vec![b'x'; 129],
         ];
-        for answer in answers {
+        for reply in replies {
             let (mut client, nonce, handshake) = greeted().await;
-            client.write_all(&answer(&nonce)).await.unwrap();
-            assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Wrong);
+            client.write_all(&reply(&nonce)).await.unwrap();
+            assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Invalid);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_late_answer_is_refused_and_a_closed_connection_is_gone() {
+    async fn timeout_and_disconnect_are_distinguished() {
         let (mut client, _, handshake) = greeted().await;
         let start = Instant::now();
-        client.write_all(b"half of an answer").await.unwrap();
-        assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Late);
+        client.write_all(b"partial response").await.unwrap();
+        assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Timeout);
         assert_eq!(start.elapsed(), Duration::from_secs(5));
 
         let (client, _, handshake) = greeted().await;
         drop(client);
-        assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Gone);
+        assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Disconnected);
     }
 
     #[tokio::test]
-    async fn every_connection_has_a_nonce_of_its_own() {
+    async fn nonces_are_unique() {
         let mut nonces = std::collections::HashSet::new();
         for _ in 0..200 {
             assert!(nonces.insert(greeted().await.1));

@@ -1,4 +1,4 @@
-//! What a client sends, on its way to the driver, and how long it may take for that.
+//! Decodes a client's requests and enforces the frame timeout.
 
 use ticketing_engine::Nanos;
 use ticketing_protocol::limits::FRAME_TIMEOUT;
@@ -7,33 +7,33 @@ use tokio::time::{Duration, Instant};
 
 use crate::client::requests::Requests;
 
-/// A read of so many bytes without a request holds nothing but keep-alives...
+/// A read of this many bytes without a complete request contains only keep-alives.
 const FLOOD_BYTES: usize = 1024;
 
-/// ...and then the client is not read for this long: it may send them at any
-/// rate, but what they cost is bounded.
+/// Reading pauses this long after such a read. A client may send keep-alives at any rate, but their
+/// cost is bounded.
 pub(crate) const FLOOD_PAUSE: Duration = Duration::from_millis(1);
 
-/// What a client sends.
+/// The input state of a session.
 #[derive(Debug)]
 pub(crate) struct Input {
     decoder: Decoder<ToServer>,
-    /// What was read and is not with the driver yet.
+    /// Decoded requests that have not been submitted to the driver yet.
     pub(crate) requests: Requests,
-    /// When the frame that has begun must be complete.
+    /// The deadline for completing the current frame.
     frame_deadline: Option<Instant>,
-    /// Since when that frame could not become complete, because nothing was read.
+    /// When reading was paused in the middle of that frame.
     frame_held_since: Option<Instant>,
-    /// Not reading until then, because of a flood of keep-alives.
+    /// The end of the pause after a keep-alive flood.
     muted_until: Option<Instant>,
 }
 
-/// Where there were empty frames in what was read.
+/// The positions of keep-alives (empty frames) in one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Signs {
-    /// In front of all requests.
+pub(crate) struct KeepAlives {
+    /// Before the first request.
     pub(crate) in_front: bool,
-    /// Behind one of them.
+    /// After a request.
     pub(crate) behind: bool,
 }
 
@@ -48,8 +48,13 @@ impl Input {
         }
     }
 
-    /// Takes bytes that were read; `received` is `now` on the clock of leases.
-    pub(crate) fn take(&mut self, bytes: &[u8], received: Nanos, now: Instant) -> Result<Signs, Malformed> {
+    /// Decodes `bytes`. `received` is `now` on the lease clock.
+    pub(crate) fn take(
+        &mut self,
+        bytes: &[u8],
+        received: Nanos,
+        now: Instant,
+    ) -> Result<KeepAlives, Malformed> {
         let was_open = self.decoder.is_mid_frame();
         let had_empty = self.decoder.empty_frames();
         let (requests, mut completed) = (&mut self.requests, false);
@@ -59,7 +64,7 @@ impl Input {
         })?;
         let is_open = self.decoder.is_mid_frame();
 
-        // The clock of a frame runs from its first byte, whatever comes after.
+        // The frame timeout starts at the frame's first byte, and later bytes do not extend it.
         if !is_open {
             self.frame_deadline = None;
         } else if completed || !was_open {
@@ -70,15 +75,15 @@ impl Input {
         let empty = self.decoder.empty_frames() - had_empty;
         let in_front =
             if was_open { 0 } else { bytes.iter().take_while(|byte| **byte == b'\n').count() as u64 };
-        Ok(Signs { in_front: in_front > 0, behind: empty > in_front })
+        Ok(KeepAlives { in_front: in_front > 0, behind: empty > in_front })
     }
 
-    /// Nothing more is read.
+    /// Clears the deadlines when reading stops permanently.
     pub(crate) fn end(&mut self) {
         (self.frame_deadline, self.muted_until) = (None, None);
     }
 
-    /// The client is read from now on, or is not: meanwhile the clock of its frame stands still.
+    /// Pauses or resumes the frame timeout together with reading.
     pub(crate) fn set_reading(&mut self, reading: bool, now: Instant) {
         let Some(deadline) = &mut self.frame_deadline else { return };
         if !reading {

@@ -13,26 +13,26 @@ use tracing::{info, warn};
 
 use crate::client::admission::AdmissionQueue;
 use crate::client::connection::{Accepted, serve};
-use crate::client::refusals::RefusalKind;
+use crate::client::rejection_log::RejectionKind;
 use crate::config::Options;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
-/// Connections that the system may hold for us between two turns of the loop.
+/// The kernel's queue of connections that have not been accepted yet.
 const BACKLOG: u32 = 4096;
 
-/// Pause after an accept that failed: as a rule descriptors have run out, and
-/// the connection is still there to be accepted when one is free.
+/// The pause after a failed accept. The usual cause is a lack of descriptors, and the connection
+/// stays queued until one is free.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Listens on the address of a setting; returns which one that is.
+/// Binds the address of a setting. Returns the listener and the bound address.
 pub(crate) fn bind(
     setting: &'static str,
     address: SocketAddr,
 ) -> Result<(TcpListener, SocketAddr), StartError> {
     let listen = || -> io::Result<_> {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        // A restart does not wait for the connections of the last run to fade away.
+        // A restart must not wait for the previous run's connections to leave TIME_WAIT.
         #[cfg(unix)]
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
@@ -55,7 +55,7 @@ fn cap_receive_buffers(listener: &TcpListener, unread_output: usize) {
     }
 }
 
-/// Accepts connections for ever.
+/// Accepts connections until the task is dropped.
 pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
     cap_receive_buffers(&listener, shared.limits.unread_output);
     let mut queue = AdmissionQueue::new(shared.limits.unauthenticated);
@@ -64,17 +64,17 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
         match listener.accept().await {
             Ok((tcp, peer)) => {
                 if failing {
-                    info!("connections can be accepted again");
+                    info!("accepting connections again");
                     failing = false;
                 }
-                take(tcp, peer, &mut queue, &shared).await;
+                admit(tcp, peer, &mut queue, &shared).await;
             }
-            // The client gave up before its turn came.
+            // The client disconnected before it was accepted.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 shared.counters.accept_failures.add(1);
                 if !failing {
-                    warn!(%error, "no connection can be accepted; those that are open go on (is the limit of open files too low?)");
+                    warn!(%error, "cannot accept connections: check the open file limit (open connections are not affected)");
                     failing = true;
                 }
                 sleep(RETRY).await;
@@ -83,9 +83,9 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// Serves the connection, or turns it away. While it waits to be admitted, the
-/// system keeps those behind it, in their order.
-async fn take(tcp: TcpStream, peer: SocketAddr, queue: &mut AdmissionQueue, shared: &Arc<Shared>) {
+/// Serves or rejects the connection. While it waits for admission, later connections stay in the
+/// kernel's queue, in order.
+async fn admit(tcp: TcpStream, peer: SocketAddr, queue: &mut AdmissionQueue, shared: &Arc<Shared>) {
     let (counters, limits) = (&shared.counters, &shared.limits);
     counters.accepted.add(1);
     let has_room = counters.connections.get() < limits.connections.into();
@@ -93,25 +93,27 @@ async fn take(tcp: TcpStream, peer: SocketAddr, queue: &mut AdmissionQueue, shar
     let admission = if has_room { queue.admit(counters).await } else { None };
     let Some((counted, admission)) = counted.zip(admission) else {
         counters.errors(Reason::TooManyConnections).add(1);
-        if shared.may_log(RefusalKind::TooMany) {
-            warn!(%peer, "a connection more than the limits allow was turned away");
+        if shared.may_log(RejectionKind::TooMany) {
+            let setting = if has_room { "max-unauthenticated" } else { "max-connections" };
+            warn!(%peer, setting, "connection rejected: limit reached");
         }
-        turn_away(tcp, shared);
+        reject(tcp, shared);
         return;
     };
     let accepted = Accepted { peer, at: Instant::now(), counted, admission };
     tokio::spawn(serve(tcp, accepted, Arc::clone(shared)));
 }
 
-/// Costs no task and no memory. A client under TLS could not read the reason.
-fn turn_away(tcp: TcpStream, shared: &Shared) {
+/// Rejects without a task or an allocation that lasts. A TLS client could not read the reason, so
+/// it gets none.
+fn reject(tcp: TcpStream, shared: &Shared) {
     if shared.credentials.current().tls.is_some() {
         return;
     }
     let mut frame = Vec::new();
     ServerFrame::Error { reason: Reason::TooManyConnections.as_str() }.encode(&mut frame);
     if let Ok(tcp) = tcp.into_std() {
-        // There is room in the buffer of a new socket; and if not, it is closed all the same.
+        // A new socket's buffer has room, and the socket is closed even if the write fails.
         let _ = io::Write::write(&mut &tcp, &frame);
     }
 }

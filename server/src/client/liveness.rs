@@ -1,53 +1,54 @@
-//! Whether a client that waits still lives.
+//! Detects waiting clients that have died.
 //!
-//! The system reports the end of a process by closing its sockets. But a child that the
-//! process has forked can hold them open, and then the queue would go on to grant locks to
-//! nobody. So clients send empty frames while they wait. A client that has sent one and then is
-//! silent for 10 s is given up. A client that never sends any is left alone.
+//! When a process exits, the system closes its sockets. However, a forked child can keep them open,
+//! and locks would then be granted to a dead client. Clients therefore send keep-alives (empty
+//! frames) while they wait. A client that has sent one is disconnected after 10 s of silence. A
+//! client that never sends any is not monitored.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long such a client may be silent while requests of it are pending.
-const SILENCE: Duration = Duration::from_secs(10);
+/// How long a monitored client may be silent while it has pending requests.
+const MAX_SILENCE: Duration = Duration::from_secs(10);
 
-/// The most that one look adds to a silence. Who looks late was held up itself, and has not
-/// read yet what came meanwhile.
-const LOOK: Duration = Duration::from_secs(2);
+/// The most that one check adds to the silence. A late check means that the server stalled, and has
+/// not yet read what arrived in the meantime.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    /// The client has sent an empty frame while a request of it was pending.
-    gives_signs: bool,
+    /// Whether the client has sent a keep-alive while a request was pending.
+    sends_keep_alives: bool,
     silent: Duration,
-    /// The last look, if it has been listened to the client since.
-    looked_at: Option<Instant>,
+    /// The last check, if the client has been read continuously since then.
+    checked_at: Option<Instant>,
 }
 
 impl Liveness {
-    /// Bytes came; `sign`: among them an empty frame, while a request was pending.
-    pub(super) fn heard(&mut self, sign: bool) {
-        *self = Self { gives_signs: self.gives_signs || sign, ..Self::default() };
+    /// Records input. `keep_alive` is whether it included a keep-alive while a request was pending.
+    pub(super) fn record_input(&mut self, keep_alive: bool) {
+        *self = Self { sends_keep_alives: self.sends_keep_alives || keep_alive, ..Self::default() };
     }
 
-    /// Counts the time since the last look, if the client has been `expected` to say something
-    /// all the while: it waits, and is read. Returns when to look again.
-    pub(super) fn look(&mut self, now: Instant, expected: bool) -> Option<Instant> {
-        if !(expected && self.gives_signs) {
-            self.heard(false);
+    /// Adds the time since the last check to the silence, if a keep-alive was `expected`
+    /// throughout: the client is waiting and reading is not paused. Returns the time of the next
+    /// check.
+    pub(super) fn check(&mut self, now: Instant, expected: bool) -> Option<Instant> {
+        if !(expected && self.sends_keep_alives) {
+            self.record_input(false);
             return None;
         }
-        if let Some(since) = self.looked_at {
-            self.silent += now.saturating_duration_since(since).min(LOOK);
+        if let Some(since) = self.checked_at {
+            self.silent += now.saturating_duration_since(since).min(CHECK_INTERVAL);
         }
-        self.looked_at = Some(now);
-        Some(now + LOOK.min(SILENCE.saturating_sub(self.silent)))
+        self.checked_at = Some(now);
+        Some(now + CHECK_INTERVAL.min(MAX_SILENCE.saturating_sub(self.silent)))
     }
 
     /// The client has been silent for too long.
-    pub(super) fn is_gone(&self) -> bool {
-        self.silent >= SILENCE
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.silent >= MAX_SILENCE
     }
 }
 
@@ -55,51 +56,51 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    /// Looks at a client that was heard just now, each time `late`, until it is gone; how often,
-    /// and how long that took.
-    fn outlive(liveness: &mut Liveness, late: Duration) -> (u32, Duration) {
+    /// Checks a silent client, each time `late`, until it times out. Returns the number of checks
+    /// and the elapsed time.
+    fn run_until_timeout(liveness: &mut Liveness, late: Duration) -> (u32, Duration) {
         let start = Instant::now();
-        let (mut now, mut looks) = (start, 0);
-        while let Some(next) = liveness.look(now, true).filter(|_| !liveness.is_gone()) {
+        let (mut now, mut checks) = (start, 0);
+        while let Some(next) = liveness.check(now, true).filter(|_| !liveness.has_timed_out()) {
             now = next + late;
-            looks += 1;
+            checks += 1;
         }
-        (looks, now - start)
+        (checks, now - start)
     }
 
     #[test]
-    fn a_client_that_gave_signs_of_life_is_gone_after_ten_seconds_without() {
+    fn client_with_keep_alives_times_out_after_ten_seconds() {
         let mut liveness = Liveness::default();
-        liveness.heard(true);
-        assert_eq!(outlive(&mut liveness, Duration::ZERO), (5, SILENCE));
-        // Whatever it says, it is back.
-        liveness.heard(false);
-        assert_eq!(outlive(&mut liveness, Duration::ZERO), (5, SILENCE));
+        liveness.record_input(true);
+        assert_eq!(run_until_timeout(&mut liveness, Duration::ZERO), (5, MAX_SILENCE));
+        // Any input resets the timer.
+        liveness.record_input(false);
+        assert_eq!(run_until_timeout(&mut liveness, Duration::ZERO), (5, MAX_SILENCE));
     }
 
     #[test]
-    fn a_client_that_never_gave_any_is_left_alone() {
+    fn client_without_keep_alives_never_times_out() {
         let mut liveness = Liveness::default();
-        liveness.heard(false);
-        assert_eq!(outlive(&mut liveness, Duration::ZERO), (0, Duration::ZERO));
-        assert!(!liveness.is_gone());
+        liveness.record_input(false);
+        assert_eq!(run_until_timeout(&mut liveness, Duration::ZERO), (0, Duration::ZERO));
+        assert!(!liveness.has_timed_out());
     }
 
     #[test]
-    fn a_server_that_was_stopped_does_not_blame_its_clients() {
+    fn server_stalls_do_not_count_as_silence() {
         let (mut liveness, stopped) = (Liveness::default(), Duration::from_secs(60));
-        liveness.heard(true);
-        assert_eq!(outlive(&mut liveness, stopped), (5, SILENCE + 5 * stopped));
+        liveness.record_input(true);
+        assert_eq!(run_until_timeout(&mut liveness, stopped), (5, MAX_SILENCE + 5 * stopped));
     }
 
     #[test]
-    fn silence_begins_anew_when_nobody_listened() {
+    fn silence_resets_while_reading_is_paused() {
         let (mut liveness, start) = (Liveness::default(), Instant::now());
-        liveness.heard(true);
+        liveness.record_input(true);
         for secs in 0..100 {
             let listening = secs % 9 != 0;
-            assert_eq!(liveness.look(start + Duration::from_secs(secs), listening).is_some(), listening);
-            assert!(!liveness.is_gone());
+            assert_eq!(liveness.check(start + Duration::from_secs(secs), listening).is_some(), listening);
+            assert!(!liveness.has_timed_out());
         }
     }
 }

@@ -1,8 +1,7 @@
-//! What the session of a connection and the driver share: the answers on their
-//! way out, and how much is on its way in.
+//! The state that a session shares with the driver: outgoing responses and the count of pending requests.
 //!
-//! A connection has at most one batch of requests with the driver. That bounds
-//! every queue between them, and makes the driver go round the connections.
+//! A connection has at most one batch of requests at the driver. This bounds every queue between
+//! them, and makes the driver serve connections round-robin.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,9 +11,9 @@ use ticketing_engine::{Answer, ConnId, Engine, Input, Nanos};
 use ticketing_protocol::{Extensions, Key, Reason, ServerFrame, ServerMessage};
 
 use crate::client::closing::Ending;
-use crate::client::requests::{Owed, Requests};
+use crate::client::requests::{Outstanding, Requests};
 
-/// A grant of which no byte was handed to the socket.
+/// A grant of which no byte was written to the socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UndeliveredGrant {
     pub(crate) token: u64,
@@ -22,7 +21,7 @@ pub(crate) struct UndeliveredGrant {
 }
 
 impl UndeliveredGrant {
-    /// What the engine is told. `keeper`: the connection, if its places outlive it.
+    /// The engine input for this grant. `keeper` is the connection, if its queue positions outlive it.
     pub(crate) fn input(&self, keeper: Option<ConnId>) -> Input<'_> {
         let Self { token, key } = self;
         match keeper {
@@ -32,40 +31,40 @@ impl UndeliveredGrant {
     }
 }
 
-/// What goes from a session to the driver.
+/// A message to the driver.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// Requests that arrived.
+    /// A batch of requests.
     Requests(Arc<Mailbox>, Requests),
-    /// The client sends nothing more: it is told what was decided, and then it is
-    /// [`settled`](State::settled).
+    /// The client sends nothing more. It receives the responses that are already decided, and is
+    /// then [`settled`](State::settled).
     HalfClosed(Arc<Mailbox>),
-    /// The connection ended.
+    /// The connection closed.
     Closed(ConnId),
-    /// These grants never left.
+    /// These grants were never sent.
     Undelivered(Vec<UndeliveredGrant>),
-    /// These never left either, and wait for their client.
+    /// These grants were never sent, and are reserved for the client to reattach.
     Unclaimed(ConnId, Vec<UndeliveredGrant>),
-    /// The same, and the connection has ended: all that it has waits for its client.
+    /// Like `Unclaimed`, and the connection closed: its queue positions are reserved too.
     Parted(ConnId, Vec<UndeliveredGrant>),
-    /// Not from a session: the server is draining.
+    /// From the server: start draining.
     Drain,
-    /// Not from a session either: an operator looks at the locks.
-    Look(Look),
+    /// From the admin API: read the engine.
+    Inspect(Inspect),
 }
 
-/// Looks at the engine that decides, if this server does; everybody else waits meanwhile.
-pub(crate) struct Look(pub(crate) Box<See>);
+/// A callback that reads the leader's engine, or gets `None` on other nodes. It blocks the driver.
+pub(crate) struct Inspect(pub(crate) Box<InspectFn>);
 
-type See = dyn FnOnce(Nanos, Option<&Engine>) + Send;
+type InspectFn = dyn FnOnce(Nanos, Option<&Engine>) + Send;
 
-impl fmt::Debug for Look {
+impl fmt::Debug for Inspect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Look").finish_non_exhaustive()
+        f.debug_struct("Inspect").finish_non_exhaustive()
     }
 }
 
-/// One connection, as its session and the driver see it.
+/// The shared state of one connection.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     pub(crate) id: ConnId,
@@ -75,35 +74,35 @@ pub(crate) struct Mailbox {
 
 #[derive(Debug, Default)]
 struct Contents {
-    /// Encoded answers, whole frames.
+    /// Encoded responses, as complete frames.
     frames: Vec<u8>,
-    owed: Owed,
-    /// A batch of requests is with the driver.
+    outstanding: Outstanding,
+    /// The driver has not finished the last batch of requests.
     busy: bool,
-    /// Nothing more will be decided for it, and all that was is in `frames`.
+    /// Nothing more will be decided for this connection, and all its responses are in `frames`.
     settled: bool,
-    /// Nothing that is put into `frames` any more will be sent.
+    /// The session no longer sends what is added to `frames`.
     closed: bool,
-    /// The driver wants the connection to end.
+    /// Set when the driver wants the connection closed.
     ending: Option<Ending>,
-    /// The session, if it waits for something of the above.
+    /// Wakes the session when one of these fields changes.
     session: Option<Waker>,
 }
 
-/// What a session needs to know to go on.
+/// A snapshot of the mailbox for the session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
-    pub(crate) owed: Owed,
+    pub(crate) outstanding: Outstanding,
     pub(crate) busy: bool,
-    /// A connection that is leaving has its last answers.
+    /// A closing connection has received its last responses.
     pub(crate) settled: bool,
     pub(crate) ending: Option<Ending>,
-    /// Bytes of answers that it has not taken.
+    /// Response bytes that the session has not taken yet.
     pub(crate) queued: usize,
 }
 
-/// Most bytes that the buffers of an idle connection keep.
-pub(crate) const KEPT_BYTES: usize = 4096;
+/// The buffer capacity that an idle connection retains.
+pub(crate) const IDLE_CAPACITY: usize = 4096;
 
 impl Mailbox {
     pub(crate) fn new(id: ConnId, extensions: impl Into<Extensions>) -> Self {
@@ -114,28 +113,28 @@ impl Mailbox {
         self.extensions
     }
 
-    /// This connection, if its places outlive it.
+    /// This connection's ID, if its queue positions outlive it.
     pub(crate) fn keeper(&self) -> Option<ConnId> {
         self.extensions.has(Extensions::PLACES).then_some(self.id)
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {
-        // What is behind it is whole at every moment.
+        // The data is consistent at all times, so poisoning is harmless.
         self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The session hands requests over. Returns how many answers were owed before.
-    pub(crate) fn hand_over(&self, owed: Owed) -> Owed {
+    /// Records that the session submits a batch. Returns the previous count of pending requests.
+    pub(crate) fn submit(&self, outstanding: Outstanding) -> Outstanding {
         let mut contents = self.lock();
-        let before = contents.owed;
-        contents.owed.acquires += owed.acquires;
-        contents.owed.others += owed.others;
+        let before = contents.outstanding;
+        contents.outstanding.acquires += outstanding.acquires;
+        contents.outstanding.others += outstanding.others;
         contents.busy = true;
         before
     }
 
-    /// The session takes the answers, if `output` is empty, and waits for more:
-    /// `session` is woken when something changes.
+    /// Moves the responses to `output` if it is empty, and registers `session` to be woken on the
+    /// next change.
     pub(crate) fn take(&self, output: &mut Vec<u8>, session: &Waker) -> State {
         let mut contents = self.lock();
         if output.is_empty() {
@@ -144,12 +143,11 @@ impl Mailbox {
         if !contents.session.as_ref().is_some_and(|waker| waker.will_wake(session)) {
             contents.session = Some(session.clone());
         }
-        let Contents { owed, busy, settled, ending, .. } = *contents;
-        State { owed, busy, settled, ending, queued: contents.frames.len() }
+        let Contents { outstanding, busy, settled, ending, .. } = *contents;
+        State { outstanding, busy, settled, ending, queued: contents.frames.len() }
     }
 
-    /// The session takes the last answers: of a grant that is decided from now
-    /// on, the driver itself knows that it never left.
+    /// Takes the last responses. From now on, the driver itself treats new grants as undelivered.
     pub(crate) fn close(&self, output: &mut Vec<u8>) {
         let mut contents = self.lock();
         contents.closed = true;
@@ -158,20 +156,20 @@ impl Mailbox {
         contents.frames = Vec::new();
     }
 
-    /// The driver gives answers. If this node does not lead, `leader_hint` is where
-    /// the leader is, or empty.
-    pub(crate) fn answers<'a>(&'a self, leader_hint: Option<&'a str>) -> Answers<'a> {
-        Answers { contents: self.lock(), extensions: self.extensions, leader_hint }
+    /// Locks the mailbox for the driver to add responses. On a node that is not the leader,
+    /// `leader_hint` is the leader's address, or empty if it is unknown.
+    pub(crate) fn writer<'a>(&'a self, leader_hint: Option<&'a str>) -> ResponseWriter<'a> {
+        ResponseWriter { contents: self.lock(), extensions: self.extensions, leader_hint }
     }
 
-    /// The driver is through with the batch. Returns whom to wake.
+    /// Marks the batch as finished. Returns the waker to call.
     pub(crate) fn served(&self) -> Option<Waker> {
         let mut contents = self.lock();
         contents.busy = false;
         contents.session.take()
     }
 
-    /// The client that is leaving has its last answers. Returns whom to wake.
+    /// Marks that a closing connection has its last responses. Returns the waker to call.
     pub(crate) fn settled(&self) -> Option<Waker> {
         let mut contents = self.lock();
         contents.settled = true;
@@ -179,17 +177,17 @@ impl Mailbox {
     }
 }
 
-/// Gives answers to a connection.
+/// Adds responses to a locked mailbox.
 #[derive(Debug)]
-pub(crate) struct Answers<'a> {
+pub(crate) struct ResponseWriter<'a> {
     contents: MutexGuard<'a, Contents>,
     extensions: Extensions,
     leader_hint: Option<&'a str>,
 }
 
-impl Answers<'_> {
+impl ResponseWriter<'_> {
     /// # Errors
-    /// The grant, if the answer was one and the connection has ended.
+    /// Returns the grant, if the response is one and the connection has closed.
     pub(crate) fn push(&mut self, answer: Answer<'_>) -> Result<(), UndeliveredGrant> {
         let contents = &mut *self.contents;
         if contents.closed {
@@ -212,13 +210,13 @@ impl Answers<'_> {
                 | Answer::CloseOverloaded => Ok(()),
             };
         }
-        let owed = match answer {
+        let outstanding = match answer {
             Answer::Granted { .. }
             | Answer::TimedOut { .. }
             | Answer::Busy { .. }
             | Answer::Claimed { .. }
             | Answer::Elsewhere { .. }
-            | Answer::Unknown { .. } => &mut contents.owed.acquires,
+            | Answer::Unknown { .. } => &mut contents.outstanding.acquires,
             Answer::Released { .. }
             | Answer::Renewed { .. }
             | Answer::NotHeld { .. }
@@ -227,58 +225,60 @@ impl Answers<'_> {
             | Answer::VerifiedBusy { .. }
             | Answer::NotLeader
             | Answer::CloseUnknown
-            | Answer::CloseOverloaded => &mut contents.owed.others,
+            | Answer::CloseOverloaded => &mut contents.outstanding.others,
         };
-        *owed = owed.saturating_sub(1);
+        *outstanding = outstanding.saturating_sub(1);
         match message(answer, self.extensions, self.leader_hint.unwrap_or_default()) {
             Ok(message) => message.encode(&mut contents.frames),
             Err(ending) => contents.ending = contents.ending.or(Some(ending)),
         }
-        // An acquire is first told that it got nothing, then where to ask.
+        // An acquire gets `Busy` first, then the redirect.
         if let (Answer::Busy { .. }, Some(address)) = (answer, self.leader_hint) {
             ServerFrame::Moved { address }.encode(&mut contents.frames);
         }
         Ok(())
     }
 
-    /// The connection is done with for now. Returns whom to wake.
+    /// Unlocks the mailbox. Returns the waker to call.
     pub(crate) fn done(mut self) -> Option<Waker> {
         self.contents.session.take()
     }
 }
 
-/// The message that says this, or the end of the connection that says it.
+/// Converts an answer to its wire message, or to the close that reports it.
 fn message<'a>(
     answer: Answer<'a>,
     extensions: Extensions,
     leader: &'a str,
 ) -> Result<ServerMessage<'a>, Ending> {
-    // Every key of the engine came in through a `Key`. Were one broken all the
-    // same, the outcome would stay unsaid, which is what an end without a word means.
-    let legal = |key| Key::from_bytes(key).map_err(|_| Ending::Quiet);
+    // Every key entered the engine through `Key`. If one were invalid anyway, a close without a
+    // reason would tell the client that the outcome is unknown.
+    let parse_key = |key| Key::from_bytes(key).map_err(|_| Ending::Quiet);
     let frame = match answer {
-        Answer::Elsewhere { owner, key } => return Ok(ServerMessage::Elsewhere { owner, key: legal(key)? }),
-        Answer::Unknown { owner, key } => return Ok(ServerMessage::Unknown { owner, key: legal(key)? }),
+        Answer::Elsewhere { owner, key } => {
+            return Ok(ServerMessage::Elsewhere { owner, key: parse_key(key)? });
+        }
+        Answer::Unknown { owner, key } => return Ok(ServerMessage::Unknown { owner, key: parse_key(key)? }),
         Answer::Renewed { token, ends_ms, key } => {
-            return Ok(ServerMessage::Renewed { token, ends_ms, key: legal(key)? });
+            return Ok(ServerMessage::Renewed { token, ends_ms, key: parse_key(key)? });
         }
         Answer::Granted { token, owner, key, .. } if !extensions.has(Extensions::FIRST) => {
-            ServerFrame::Granted { token, owner, key: legal(key)? }
+            ServerFrame::Granted { token, owner, key: parse_key(key)? }
         }
         Answer::Granted { token, owner, ends_ms, key } | Answer::Claimed { token, owner, ends_ms, key } => {
-            ServerFrame::GrantedUntil { token, owner, ends_ms, key: legal(key)? }
+            ServerFrame::GrantedUntil { token, owner, ends_ms, key: parse_key(key)? }
         }
-        Answer::TimedOut { owner, key } => ServerFrame::TimedOut { owner, key: legal(key)? },
+        Answer::TimedOut { owner, key } => ServerFrame::TimedOut { owner, key: parse_key(key)? },
         Answer::Busy { owner, key } | Answer::VerifiedBusy { owner, key } => {
-            ServerFrame::Busy { owner, key: legal(key)? }
+            ServerFrame::Busy { owner, key: parse_key(key)? }
         }
-        Answer::Released { token, key } => ServerFrame::Released { token, key: legal(key)? },
-        Answer::NotHeld { token, key } => ServerFrame::NotHeld { token, key: legal(key)? },
+        Answer::Released { token, key } => ServerFrame::Released { token, key: parse_key(key)? },
+        Answer::NotHeld { token, key } => ServerFrame::NotHeld { token, key: parse_key(key)? },
         Answer::Place { owner, place, waiters, key } => {
-            ServerFrame::Place { owner, place, waiters, key: legal(key)? }
+            ServerFrame::Place { owner, place, waiters, key: parse_key(key)? }
         }
         Answer::Verified { token, owner, key } => {
-            ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key: legal(key)? }
+            ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key: parse_key(key)? }
         }
         Answer::NotLeader => ServerFrame::Moved { address: leader },
         Answer::CloseUnknown => return Err(Ending::Quiet),

@@ -1,8 +1,9 @@
 //! The leader notices (`L` frames) of one session, and their part in a leadership transfer.
 //!
-//! A client with extension 2 is told the successor before the transfer begins, and holds new requests
-//! unsent. Its acknowledgement follows every request that it sent earlier, so once that arrives, no acquire
-//! can reach this server too late. Other clients are told only after the transfer.
+//! A client with extension 2 is notified of the successor before the transfer starts, and holds
+//! back new requests. Its acknowledgement follows every request that it sent earlier, so once that
+//! arrives, no acquire can reach this server too late. Other clients are notified only after the
+//! transfer.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ const ACK_TIMEOUT: Duration = Duration::from_millis(600);
 /// How long a transfer waits for requests in flight from a client that does not acknowledge.
 const SILENT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What a client has been told about this server.
+/// The leader notices that a client has received.
 pub(super) struct Notices {
     pub(super) changes: watch::Receiver<Status>,
     /// The fencing domain of the greeting.
@@ -38,7 +39,7 @@ pub(super) struct Notices {
     unacknowledged: u32,
     /// Held from naming this server as the leader until the client has stopped sending to it.
     sender: Option<Sender>,
-    /// When the client counts as having stopped, if it has been told to.
+    /// When the client counts as having stopped, if it has been notified of a successor.
     deadline: Option<Instant>,
 }
 
@@ -78,7 +79,7 @@ impl Notices {
         let leader = visible(leader, self.has_places);
         let acknowledges = self.acknowledges == Some(true);
         // Clients that do not acknowledge send acquires to any node that names no leader, only to get
-        // `Busy`. While the last leader stands, they wait for the election instead.
+        // `Busy`. While they still know the previous leader, they wait for the election instead.
         let hides_election = self.has_places
             && !acknowledges
             && matches!((&self.leader, &leader), (Leader::Remote(_), Leader::Unknown));

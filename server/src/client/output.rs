@@ -1,4 +1,4 @@
-//! Answers that a session has taken and not handed to its socket yet.
+//! The output buffer of a session.
 
 use std::io;
 use std::pin::Pin;
@@ -9,36 +9,36 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-use crate::client::mailbox::{KEPT_BYTES, UndeliveredGrant};
+use crate::client::mailbox::{IDLE_CAPACITY, UndeliveredGrant};
 
-/// What a session runs over.
+/// The byte stream of a session.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin {
-    /// Whether some of the bytes may have left when a write of them fails.
+    /// Whether a failed write may have sent some of its bytes.
     const FAILED_WRITE_MAY_SEND: bool;
 }
 
 impl Transport for TcpStream {
-    /// The system reports what it took, and the failure with the next write.
+    /// The kernel reports a partial write as a success, and the failure on the next write.
     const FAILED_WRITE_MAY_SEND: bool = false;
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Transport for TlsStream<S> {
-    /// It takes all bytes, sends them record by record, and reports a failure of the third
-    /// one as that of the whole write.
+    /// The stream sends the bytes record by record, and reports the failure of a later record as
+    /// the failure of the whole write.
     const FAILED_WRITE_MAY_SEND: bool = true;
 }
 
-/// Encoded frames, from a frame boundary on, and how much of them has left.
+/// Encoded frames, starting at a frame boundary, and the number of bytes already sent.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     frames: Vec<u8>,
     sent: usize,
-    /// The stream may hold bytes back until it is flushed.
+    /// The stream may buffer bytes until it is flushed.
     unflushed: bool,
 }
 
 impl Output {
-    /// The bytes that have not left.
+    /// The unsent bytes.
     pub(crate) fn rest(&self) -> &[u8] {
         self.frames.get(self.sent..).unwrap_or_default()
     }
@@ -47,12 +47,12 @@ impl Output {
         self.frames.is_empty()
     }
 
-    /// Where whole frames can be put; empty if everything has left.
+    /// The buffer for appending complete frames. It is empty once everything has been sent.
     pub(crate) fn frames(&mut self) -> &mut Vec<u8> {
         &mut self.frames
     }
 
-    /// Hands bytes to the stream, as many as it takes in one write.
+    /// Writes as many bytes as the stream accepts in one call.
     pub(crate) fn poll_write<S: Transport>(
         &mut self,
         stream: &mut S,
@@ -76,7 +76,7 @@ impl Output {
         Poll::Ready(outcome)
     }
 
-    /// Lets the stream send what it holds back.
+    /// Flushes the stream if it may have buffered bytes.
     pub(crate) fn flush<S: Transport>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> io::Result<()> {
         if self.unflushed && Pin::new(stream).poll_flush(cx)?.is_ready() {
             self.unflushed = false;
@@ -84,7 +84,7 @@ impl Output {
         Ok(())
     }
 
-    /// Sends an empty frame, if the stream takes it at once: if not, there is enough on its way already.
+    /// Sends an empty frame, unless the stream is blocked, in which case other data is already in flight.
     pub(crate) fn keep_alive<S: Transport>(
         &mut self,
         stream: &mut S,
@@ -95,29 +95,29 @@ impl Output {
         self.flush(stream, cx)
     }
 
-    /// So many bytes were handed to the socket.
+    /// Marks `bytes` as written to the socket.
     fn advance(&mut self, bytes: usize) {
         self.sent += bytes;
         if self.sent >= self.frames.len() {
             self.sent = 0;
             self.frames.clear();
-            self.frames.shrink_to(KEPT_BYTES);
+            self.frames.shrink_to(IDLE_CAPACITY);
         }
     }
 
-    pub(crate) fn say(&mut self, frame: ServerFrame<'_>) {
+    pub(crate) fn push(&mut self, frame: ServerFrame<'_>) {
         frame.encode(&mut self.frames);
     }
 
-    pub(crate) fn say_why(&mut self, reason: Reason) {
-        self.say(ServerFrame::Error { reason: reason.as_str() });
+    pub(crate) fn push_error(&mut self, reason: Reason) {
+        self.push(ServerFrame::Error { reason: reason.as_str() });
     }
 
-    /// Throws away the frames of which no byte has left, and returns the grants among them.
-    pub(crate) fn cut(&mut self, extensions: Extensions) -> Vec<UndeliveredGrant> {
+    /// Discards the frames of which no byte was sent, and returns the grants among them.
+    pub(crate) fn discard_unsent(&mut self, extensions: Extensions) -> Vec<UndeliveredGrant> {
         let (mut lost, mut end, mut kept, mut frame_bytes) = (Vec::new(), 0, 0, Vec::new());
         let sent = self.sent;
-        // The frames are our own, so they are well formed.
+        // The server encoded these frames, so decoding cannot fail.
         let _ = Decoder::<ToClient>::with(extensions).feed(&self.frames, |message| {
             frame_bytes.clear();
             message.encode(&mut frame_bytes);
@@ -134,8 +134,8 @@ impl Output {
     }
 }
 
-/// The grant, if the frame brings one. The answer to a verify tells of a grant
-/// that was given before, with an end that is unknown.
+/// The new grant in this frame, if any. A response to a verify reports an earlier grant, and is
+/// marked by `ends_ms == 0`.
 fn grant(message: ServerMessage<'_>) -> Option<UndeliveredGrant> {
     let ServerMessage::Frame(frame) = message else { return None };
     match frame {
@@ -158,12 +158,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{answer, key};
+    use crate::testing::{key, response};
 
     proptest! {
-        /// Against a count that knows the frames one by one.
+        /// Compares against a frame-by-frame model.
         #[test]
-        fn exactly_the_frames_of_which_no_byte_left_are_cut(
+        fn only_entirely_unsent_frames_are_discarded(
             frames in prop::collection::vec((0u8..5, 1u64..1000, "[a-z\\x00]{1,40}"), 0..30),
             part in 0.0..1.0f64,
         ) {
@@ -178,7 +178,7 @@ mod tests {
                 }
             }).collect::<Vec<_>>();
             let mut output = Output::default();
-            frames.iter().for_each(|frame| output.say(*frame));
+            frames.iter().for_each(|frame| output.push(*frame));
             let total = output.rest().len();
             #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
             let sent = (part * total as f64) as usize;
@@ -186,7 +186,7 @@ mod tests {
 
             let (mut start, mut kept, mut expected) = (0, Vec::new(), Vec::new());
             for frame in &frames {
-                let bytes = answer(*frame);
+                let bytes = response(*frame);
                 if start < sent {
                     kept.extend_from_slice(&bytes);
                 } else if let ServerFrame::GrantedUntil { token, ends_ms: 1000, key, .. }
@@ -196,7 +196,7 @@ mod tests {
                 }
                 start += bytes.len();
             }
-            prop_assert_eq!(output.cut(Extensions::ALL), expected);
+            prop_assert_eq!(output.discard_unsent(Extensions::ALL), expected);
             prop_assert_eq!(output.rest(), &kept[sent.min(kept.len())..]);
         }
     }
@@ -206,6 +206,6 @@ mod tests {
         let mut output = Output::default();
         output.frames().resize(1 << 20, 0);
         output.advance(1 << 20);
-        assert!(output.is_empty() && output.frames.capacity() <= KEPT_BYTES);
+        assert!(output.is_empty() && output.frames.capacity() <= IDLE_CAPACITY);
     }
 }

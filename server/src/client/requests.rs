@@ -1,22 +1,22 @@
-//! Requests on their way from a session to the driver.
+//! Batches of requests from a session to the driver.
 //!
-//! Acquires are counted apart from all others: a connection that is full of waiting acquires must
-//! still be able to send the release that one of them waits for.
+//! Acquires are counted separately from other requests, because a connection at its limit of
+//! waiting acquires must still be able to send the release that unblocks them.
 
 use ticketing_engine::{Nanos, Request};
 use ticketing_protocol::{ClientFrame, ClientMessage};
 
-/// Requests of one connection that arrived together. All keys lie in one
-/// buffer, so that a request costs no allocation.
+/// Requests that arrived together on one connection. All keys share one buffer, so a request needs
+/// no allocation.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     received: Nanos,
-    items: Vec<(What, u8)>,
+    items: Vec<(Op, u8)>,
     keys: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum Op {
     Acquire { wait_secs: u8, lease_secs: u8, owner: u64 },
     Release { token: u64 },
     Cancel { owner: u64 },
@@ -26,9 +26,9 @@ enum What {
     Renew { lease_secs: u8, token: u64 },
 }
 
-/// How many answers requests are waiting for.
+/// The number of requests that await a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Owed {
+pub(crate) struct Outstanding {
     pub(crate) acquires: u32,
     pub(crate) others: u32,
 }
@@ -36,21 +36,21 @@ pub(crate) struct Owed {
 impl Requests {
     /// Adds a request; `received` is when its frame arrived.
     pub(crate) fn push(&mut self, message: ClientMessage<'_>, received: Nanos) {
-        let (what, key) = match message {
+        let (op, key) = match message {
             ClientMessage::Frame(ClientFrame::Acquire { wait, lease, owner, key }) => {
-                (What::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
+                (Op::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
             }
-            ClientMessage::Frame(ClientFrame::Release { token, key }) => (What::Release { token }, key),
-            ClientMessage::Frame(ClientFrame::Cancel { owner, key }) => (What::Cancel { owner }, key),
-            ClientMessage::Frame(ClientFrame::Place { owner, key }) => (What::Place { owner }, key),
-            ClientMessage::Frame(ClientFrame::Verify { owner, key }) => (What::Verify { owner }, key),
-            ClientMessage::Attach { lease, owner, key } => (What::Attach { lease_secs: lease, owner }, key),
-            ClientMessage::Renew { lease, token, key } => (What::Renew { lease_secs: lease, token }, key),
+            ClientMessage::Frame(ClientFrame::Release { token, key }) => (Op::Release { token }, key),
+            ClientMessage::Frame(ClientFrame::Cancel { owner, key }) => (Op::Cancel { owner }, key),
+            ClientMessage::Frame(ClientFrame::Place { owner, key }) => (Op::Place { owner }, key),
+            ClientMessage::Frame(ClientFrame::Verify { owner, key }) => (Op::Verify { owner }, key),
+            ClientMessage::Attach { lease, owner, key } => (Op::Attach { lease_secs: lease, owner }, key),
+            ClientMessage::Renew { lease, token, key } => (Op::Renew { lease_secs: lease, token }, key),
         };
-        // Read together, arrived together.
+        // Requests from one read share an arrival time.
         self.received = received;
         // A key has at most 128 bytes.
-        self.items.push((what, u8::try_from(key.as_bytes().len()).unwrap_or(u8::MAX)));
+        self.items.push((op, u8::try_from(key.as_bytes().len()).unwrap_or(u8::MAX)));
         self.keys.extend_from_slice(key.as_bytes());
     }
 
@@ -62,19 +62,19 @@ impl Requests {
         self.items.is_empty()
     }
 
-    /// How many answers they will get. A cancel has none.
-    pub(crate) fn owed(&self) -> Owed {
-        let mut owed = Owed::default();
-        for (what, _) in &self.items {
-            match what {
-                What::Acquire { .. } | What::Attach { .. } => owed.acquires += 1,
-                What::Release { .. } | What::Place { .. } | What::Verify { .. } | What::Renew { .. } => {
-                    owed.others += 1;
+    /// The number of responses that these requests will get. A cancel gets none.
+    pub(crate) fn outstanding(&self) -> Outstanding {
+        let mut outstanding = Outstanding::default();
+        for (op, _) in &self.items {
+            match op {
+                Op::Acquire { .. } | Op::Attach { .. } => outstanding.acquires += 1,
+                Op::Release { .. } | Op::Place { .. } | Op::Verify { .. } | Op::Renew { .. } => {
+                    outstanding.others += 1;
                 }
-                What::Cancel { .. } => {}
+                Op::Cancel { .. } => {}
             }
         }
-        owed
+        outstanding
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
@@ -86,20 +86,20 @@ impl Requests {
         })
     }
 
-    /// In their order; `keeps_place`: their client can come back on another connection.
+    /// Iterates in arrival order. `keeps_place` is whether the client can reattach on another connection.
     pub(crate) fn iter(&self, keeps_place: bool) -> impl Iterator<Item = Request<'_>> {
-        self.items.iter().zip(self.keys()).map(move |(&(what, _), key)| match what {
-            What::Acquire { wait_secs, lease_secs, owner } => {
+        self.items.iter().zip(self.keys()).map(move |(&(op, _), key)| match op {
+            Op::Acquire { wait_secs, lease_secs, owner } => {
                 Request::Acquire { wait_secs, lease_secs, owner, key, received: self.received, keeps_place }
             }
-            What::Release { token } => Request::Release { token, key },
-            What::Cancel { owner } => Request::Cancel { owner, key },
-            What::Place { owner } => Request::Place { owner, key },
-            What::Verify { owner } => Request::Verify { owner, key },
-            What::Attach { lease_secs, owner } => {
+            Op::Release { token } => Request::Release { token, key },
+            Op::Cancel { owner } => Request::Cancel { owner, key },
+            Op::Place { owner } => Request::Place { owner, key },
+            Op::Verify { owner } => Request::Verify { owner, key },
+            Op::Attach { lease_secs, owner } => {
                 Request::Attach { lease_secs, owner, key, received: self.received }
             }
-            What::Renew { lease_secs, token } => {
+            Op::Renew { lease_secs, token } => {
                 Request::Renew { lease_secs, token, key, received: self.received }
             }
         })
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_in_comes_out() {
+    fn requests_round_trip() {
         let (long, short) = ("k".repeat(128), "s");
         let key = |text| Key::new(text).unwrap();
         let mut requests = Requests::default();
@@ -128,7 +128,7 @@ mod tests {
         }
         requests.push(ClientMessage::Attach { lease: 8, owner: 6, key: key(&long) }, 77);
         requests.push(ClientMessage::Renew { lease: 7, token: 7, key: key(short) }, 77);
-        assert_eq!(requests.owed(), Owed { acquires: 2, others: 4 });
+        assert_eq!(requests.outstanding(), Outstanding { acquires: 2, others: 4 });
         let (long, short) = (long.as_bytes(), short.as_bytes());
         assert_eq!(
             requests.iter(false).collect::<Vec<_>>(),

@@ -1,11 +1,11 @@
-//! The buffer that all reads of a thread share: an idle connection holds none.
+//! A per-thread read buffer, so that an idle connection needs none.
 
 use std::cell::RefCell;
 
-/// One read of a socket.
+/// The size of one socket read.
 pub(crate) const READ_BYTES: usize = 16 * 1024;
 
 thread_local! {
-    /// Reading is done on the spot, so the connections of a thread share one buffer.
+    /// The data is decoded before the read returns, so all connections of a thread can share this.
     pub(crate) static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES].into());
 }

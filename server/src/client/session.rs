@@ -1,10 +1,9 @@
-//! One client connection, from its first frame to its end.
+//! An authenticated client connection, from its first frame to its close.
 //!
-//! A session owns the socket. It reads frames and hands them to the driver,
-//! batch by batch, and writes what the driver puts into the connection's
-//! [`Mailbox`]: everything of a turn in one write. It is one future that is polled
-//! when bytes come, when the socket takes more, when the driver has something,
-//! or when a deadline is over; an idle session holds no buffer.
+//! A session owns the socket. It submits requests to the driver in batches, and writes the
+//! responses from its [`Mailbox`] with one write per driver iteration. It is a single future that
+//! is polled when the socket is readable or writable, when the driver has responses, or when a
+//! deadline passes. An idle session holds no buffer.
 
 use std::future::poll_fn;
 use std::mem;
@@ -25,16 +24,16 @@ use crate::client::liveness::Liveness;
 use crate::client::mailbox::{Mailbox, Message, State};
 use crate::client::notices::{Change, Notices};
 use crate::client::output::{Output, Transport};
-use crate::client::requests::Owed;
+use crate::client::requests::Outstanding;
 use crate::client::scratch::SCRATCH;
 use crate::shared::Shared;
 
-/// How long a client may leave too much output unread before it is given up.
+/// How long a client may exceed the unread output limit without progress before it is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a connection that ends waits for what was decided to be committed: most of
-/// [`LINGER`], of which the rest is for the reason.
-const SETTLING: Duration = Duration::from_millis(1_500);
+/// How long a closing connection waits for decided requests to commit. The rest of [`LINGER`] is
+/// for sending the error reason.
+const SETTLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// One client connection.
 pub(crate) struct Session<S> {
@@ -46,36 +45,36 @@ pub(crate) struct Session<S> {
     output: Output,
     backlog: Backlog,
     paused: Paused,
-    /// When a byte last left, or the first request in flight came.
+    /// The time of the last write, or of the first pending request if that is later.
     quiet_since: Instant,
-    /// Whether the client lives, while it waits.
+    /// Monitors the client's keep-alives while it waits.
     liveness: Liveness,
     stage: Stage,
-    alarm: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// Why the client is not read on for now.
+/// The reasons why reading is paused.
 #[derive(Default)]
 struct Paused {
-    /// Since when it has left too much output unread.
+    /// When the client exceeded the unread output limit.
     output_since: Option<Instant>,
-    /// It has too many requests in flight.
+    /// The client has too many requests in flight.
     in_flight: bool,
 }
 
-/// How far a session is. It only goes forward, each time from what it knows to be done:
+/// The stage of a session. It only moves forward:
 ///
 /// ```text
 /// Open ─▶ Draining ─▶ HalfClosed ─▶ finish()
-///   └────────┴── nothing is left to wait for, or the time for it is over
+///   └────────┴── nothing is pending, or the wait timed out
 /// ```
 #[derive(Clone, Copy)]
 enum Stage {
-    /// The client is read and answered.
+    /// Normal operation.
     Open,
-    /// Nothing more is read since then. The driver has what came before.
+    /// Reading stopped at this time. Earlier requests are at the driver.
     Draining(Ending, Instant),
-    /// The driver knows that nothing more comes, and tells when all that it has decided is committed.
+    /// The driver knows that no more requests follow, and signals when its decisions have committed.
     HalfClosed(Ending, Instant),
 }
 
@@ -88,22 +87,22 @@ impl Stage {
     }
 }
 
-/// What a session cannot do while it is polled.
+/// An action that the session must perform outside of `poll`.
 enum Step {
-    HandOver,
+    Submit,
     HalfClose,
-    /// Tell the client what this server is now.
+    /// Notify the client of a status change.
     Announce,
     Finish(Ending),
 }
 
 impl<S: Transport> Session<S> {
-    /// A session that begins now, of a client that knows this server as
-    /// `own_address`: its first frame tells who leads.
+    /// Creates a session for a client that knows this server as `own_address`. Its first frame
+    /// names the leader.
     pub(crate) fn new(stream: S, mailbox: Arc<Mailbox>, shared: Arc<Shared>, own_address: String) -> Self {
         let notices = Notices::new(&shared, mailbox.extensions(), own_address);
         let mut output = Output::default();
-        output.say(notices.frame());
+        output.push(notices.frame());
         Self {
             stream,
             input: Input::new(mailbox.extensions()),
@@ -116,12 +115,12 @@ impl<S: Transport> Session<S> {
             quiet_since: Instant::now(),
             liveness: Liveness::default(),
             stage: Stage::Open,
-            alarm: None,
+            timer: None,
         }
     }
 
-    /// Serves the connection until it ends. `pipelined` was read before;
-    /// `stopping` completes when the server ends all connections.
+    /// Serves the connection until it closes. `pipelined` holds bytes that were read during the
+    /// handshake. `stopping` completes when the server closes all connections.
     #[allow(clippy::manual_async_fn, reason = "an async fn would store the session twice")]
     pub(crate) fn run(
         mut self,
@@ -129,7 +128,7 @@ impl<S: Transport> Session<S> {
         stopping: impl Future<Output = ()>,
     ) -> impl Future<Output = ()> {
         async move {
-            self.take_in(&pipelined, false, Instant::now());
+            self.decode(&pipelined, false, Instant::now());
             drop(pipelined);
             let mut stopping = pin!(stopping);
             let ending = loop {
@@ -144,9 +143,9 @@ impl<S: Transport> Session<S> {
                 };
                 match step {
                     Step::Announce => self.announce(),
-                    Step::HandOver if self.hand_over().await => {}
+                    Step::Submit if self.submit().await => {}
                     Step::HalfClose if self.half_close().await => {}
-                    Step::HandOver | Step::HalfClose => break Ending::Broken,
+                    Step::Submit | Step::HalfClose => break Ending::Broken,
                     Step::Finish(ending) => break ending,
                 }
             };
@@ -154,30 +153,30 @@ impl<S: Transport> Session<S> {
         }
     }
 
-    /// Tells the client what has changed.
+    /// Notifies the client of a status change.
     fn announce(&mut self) {
         match self.notices.update(&self.shared, Instant::now()) {
             Change::None => {}
-            Change::Leader => self.output.say(self.notices.frame()),
+            Change::Leader => self.output.push(self.notices.frame()),
             Change::Domain => self.drain(Ending::Because(Reason::NotActive)),
         }
     }
 
-    /// Gives what was read to the driver; false: there is no driver any more.
-    async fn hand_over(&mut self) -> bool {
+    /// Submits the decoded requests to the driver. Returns `false` if the driver has exited.
+    async fn submit(&mut self) -> bool {
         let requests = mem::take(&mut self.input.requests);
         if self.notices.take_acks(&requests) {
             return true;
         }
         self.shared.counters.requests.add(requests.len() as u64);
-        let before = self.mailbox.hand_over(requests.owed());
-        if before == Owed::default() {
+        let before = self.mailbox.submit(requests.outstanding());
+        if before == Outstanding::default() {
             self.quiet_since = Instant::now();
         }
         self.shared.driver.send(Message::Requests(Arc::clone(&self.mailbox), requests)).await.is_ok()
     }
 
-    /// From now on nothing is read.
+    /// Stops reading permanently.
     fn drain(&mut self, ending: Ending) {
         self.input.end();
         if matches!(self.stage, Stage::Open) {
@@ -185,7 +184,7 @@ impl<S: Transport> Session<S> {
         }
     }
 
-    /// Lets the driver know that nothing more will come; false: there is no driver any more.
+    /// Notifies the driver that no more requests follow. Returns `false` if the driver has exited.
     async fn half_close(&mut self) -> bool {
         if let Some((ending, since)) = self.stage.ending() {
             self.stage = Stage::HalfClosed(ending, since);
@@ -198,7 +197,7 @@ impl<S: Transport> Session<S> {
             self.drain(Ending::Because(Reason::ShuttingDown));
         }
         if !self.input.requests.is_empty() {
-            return Poll::Ready(Step::HandOver);
+            return Poll::Ready(Step::Submit);
         }
 
         let Ok(state) = self.write(cx) else {
@@ -208,7 +207,7 @@ impl<S: Transport> Session<S> {
             return Poll::Ready(Step::Finish(ending));
         }
         if let (Some((ending, _)), false) = (self.stage.ending(), state.busy) {
-            if state.settled || state.owed == Owed::default() || ending == Ending::Broken {
+            if state.settled || state.outstanding == Outstanding::default() || ending == Ending::Broken {
                 return Poll::Ready(Step::Finish(ending));
             }
             if matches!(self.stage, Stage::Draining(..)) {
@@ -218,18 +217,18 @@ impl<S: Transport> Session<S> {
 
         let now = Instant::now();
         let reading = self.may_read(&state, now);
-        if reading && self.read(cx, state.owed != Owed::default(), now).is_ready() {
+        if reading && self.read(cx, state.outstanding != Outstanding::default(), now).is_ready() {
             if !self.input.requests.is_empty() {
-                return Poll::Ready(Step::HandOver);
+                return Poll::Ready(Step::Submit);
             }
-            // There may be more, after the others have had their turn.
+            // More input may be ready, but other tasks run first.
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         self.poll_deadlines(cx, &state, reading, now)
     }
 
-    /// Takes answers and writes them, as much as the socket takes.
+    /// Writes responses from the mailbox until the socket blocks.
     fn write(&mut self, cx: &mut Context<'_>) -> std::io::Result<State> {
         loop {
             let state = self.mailbox.take(self.output.frames(), cx.waker());
@@ -246,10 +245,11 @@ impl<S: Transport> Session<S> {
         }
     }
 
-    /// Whether more may be read now; keeps count of why not.
+    /// Whether reading may continue. Also counts the pauses by cause.
     fn may_read(&mut self, state: &State, now: Instant) -> bool {
         let (limits, counters) = (&self.shared.limits, &self.shared.counters);
-        let has_room = self.backlog.update(limits, state.owed, self.output.frames().len() + state.queued);
+        let has_room =
+            self.backlog.update(limits, state.outstanding, self.output.frames().len() + state.queued);
         let unread = self.output.rest().len() + state.queued;
         let full = unread > if has_room { limits.unread_output } else { 0 };
         if !full {
@@ -258,42 +258,43 @@ impl<S: Transport> Session<S> {
             self.paused.output_since = Some(now);
             counters.output_pauses.add(1);
         }
-        let crowded = !has_room || state.owed.others >= limits.engine.in_flight_per_connection;
-        if crowded && !self.paused.in_flight {
+        let is_saturated = !has_room || state.outstanding.others >= limits.engine.in_flight_per_connection;
+        if is_saturated && !self.paused.in_flight {
             counters.in_flight_pauses.add(1);
         }
-        self.paused.in_flight = crowded;
+        self.paused.in_flight = is_saturated;
 
         let muted = self.input.muted_until().is_some_and(|until| now < until);
-        let reading = matches!(self.stage, Stage::Open) && !state.busy && !full && !crowded && !muted;
+        let reading = matches!(self.stage, Stage::Open) && !state.busy && !full && !is_saturated && !muted;
         self.input.set_reading(reading, now);
         reading
     }
 
-    /// `pending`: an answer is owed to the client.
+    /// `pending` is whether the client awaits a response.
     fn read(&mut self, cx: &mut Context<'_>, pending: bool, now: Instant) -> Poll<()> {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut buffer = ReadBuf::new(&mut scratch[..self.backlog.read_bytes()]);
             match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer)) {
                 Ok(()) if buffer.filled().is_empty() => self.drain(Ending::Quiet),
-                Ok(()) => self.take_in(buffer.filled(), pending, now),
+                Ok(()) => self.decode(buffer.filled(), pending, now),
                 Err(_) => self.drain(Ending::Broken),
             }
             Poll::Ready(())
         })
     }
 
-    fn take_in(&mut self, bytes: &[u8], pending: bool, now: Instant) {
+    fn decode(&mut self, bytes: &[u8], pending: bool, now: Instant) {
         match self.input.take(bytes, self.shared.clock.now(), now) {
-            Ok(signs) => {
-                let is_asked = pending || self.input.requests.owed() != Owed::default();
-                self.liveness.heard(signs.in_front && pending || signs.behind && is_asked);
+            Ok(keep_alives) => {
+                let has_requests = pending || self.input.requests.outstanding() != Outstanding::default();
+                self.liveness
+                    .record_input(keep_alives.in_front && pending || keep_alives.behind && has_requests);
             }
             Err(malformed) => self.drain(Ending::Because(malformed.reason())),
         }
     }
 
-    /// Does what is due, and sees to it that the session is polled when the next thing is.
+    /// Handles expired deadlines and sets the timer for the next one.
     fn poll_deadlines(
         &mut self,
         cx: &mut Context<'_>,
@@ -301,7 +302,7 @@ impl<S: Transport> Session<S> {
         reading: bool,
         mut now: Instant,
     ) -> Poll<Step> {
-        let pending = state.owed != Owed::default();
+        let pending = state.outstanding != Outstanding::default();
         loop {
             let mut next: Option<Instant> = None;
             let mut due = |deadline: Instant| {
@@ -309,9 +310,9 @@ impl<S: Transport> Session<S> {
                 deadline <= now
             };
 
-            // The driver and the log have had their time.
+            // Stop waiting for the driver and the log.
             if let Some((ending, since)) = self.stage.ending()
-                && due(since + SETTLING)
+                && due(since + SETTLE_TIMEOUT)
             {
                 return Poll::Ready(Step::Finish(ending));
             }
@@ -338,12 +339,12 @@ impl<S: Transport> Session<S> {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            if let Some(next_look) = self.liveness.look(now, pending && reading) {
-                if self.liveness.is_gone() {
+            if let Some(next_check) = self.liveness.check(now, pending && reading) {
+                if self.liveness.has_timed_out() {
                     self.shared.counters.silent.add(1);
                     return Poll::Ready(Step::Finish(Ending::Broken));
                 }
-                due(next_look);
+                due(next_check);
             }
             if pending && self.output.is_empty() && due(self.quiet_since + PENDING_KEEP_ALIVE) {
                 self.quiet_since = now;
@@ -354,22 +355,22 @@ impl<S: Transport> Session<S> {
             }
 
             let Some(next) = next else { return Poll::Pending };
-            let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep_until(next)));
-            // An alarm that is set too early costs one look; setting it anew each time costs more.
-            if next < alarm.deadline() || alarm.is_elapsed() {
-                alarm.as_mut().reset(next);
+            let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(next)));
+            // A timer that fires early costs one extra poll, which is cheaper than resetting it every time.
+            if next < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(next);
             }
-            ready!(alarm.as_mut().poll(cx));
+            ready!(timer.as_mut().poll(cx));
             now = Instant::now();
         }
     }
 
-    /// Tells the driver, lets the last bytes leave, and gives back what never left.
+    /// Notifies the driver, flushes the output, and releases the grants that were never sent.
     async fn finish(&mut self, ending: Ending) {
         self.notices.stop_sending();
         self.mailbox.close(self.output.frames());
         if self.mailbox.keeper().is_none() {
-            // Without a driver the server itself is ending.
+            // Sending fails only if the server is stopping.
             let _ = self.shared.driver.send(Message::Closed(self.mailbox.id)).await;
         }
 
@@ -377,13 +378,13 @@ impl<S: Transport> Session<S> {
             Ending::Quiet | Ending::Broken => None,
             Ending::Because(reason) => Some(reason),
             Ending::Unread => {
-                self.give_back(false).await;
+                self.return_undelivered(false).await;
                 Some(Reason::Overloaded)
             }
         };
         if let Some(reason) = reason {
             self.shared.counters.errors(reason).add(1);
-            self.output.say_why(reason);
+            self.output.push_error(reason);
         }
 
         if ending != Ending::Broken {
@@ -392,10 +393,10 @@ impl<S: Transport> Session<S> {
                 self.write_all().await?;
                 lingering_close(&mut self.stream).await
             };
-            // Who does not read in this time goes without.
+            // A client that does not read in time misses the rest.
             let _ = timeout_at(since + LINGER, closing).await;
         }
-        self.give_back(true).await;
+        self.return_undelivered(true).await;
     }
 
     async fn write_all(&mut self) -> std::io::Result<()> {
@@ -405,10 +406,11 @@ impl<S: Transport> Session<S> {
         Ok(())
     }
 
-    /// Throws away what never left. A grant of which a byte may have left stays: the client may
-    /// hold it. With the `last` of it, a connection whose places outlive it has ended.
-    async fn give_back(&mut self, last: bool) {
-        let undelivered = self.output.cut(self.mailbox.extensions());
+    /// Discards unsent frames and returns their grants to the driver. A grant that may have been
+    /// partly sent stays held, because the client may have it. `last` also reports the close of a
+    /// connection whose queue positions outlive it.
+    async fn return_undelivered(&mut self, last: bool) {
+        let undelivered = self.output.discard_unsent(self.mailbox.extensions());
         let message = match self.mailbox.keeper() {
             Some(id) if last => Message::Parted(id, undelivered),
             _ if undelivered.is_empty() => return,

@@ -1,4 +1,4 @@
-//! The client secrets: where they come from, and whether a response proves one.
+//! Loads the client secrets and verifies challenge responses against them.
 
 use std::fmt;
 use std::path::Path;
@@ -7,59 +7,58 @@ use ticketing_inputs::{BadSecrets, Invisible, MIN_SECRET_BYTES, invisible, secre
 use ticketing_peer::{SECRET_BYTES, Secret, read_file};
 use ticketing_protocol::handshake::{Response, digest};
 
-/// One, or two while one replaces the other.
+/// Two secrets are valid during a rotation.
 const MAX_SECRETS: usize = 2;
 
-/// The secrets of which clients must know one, each in every form that is good. Never shown.
+/// The secrets that a client can authenticate with, each in every accepted encoding. `Debug` hides them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientSecrets {
     forms: Vec<Box<[u8]>>,
     invisible: Option<Invisible>,
 }
 
-/// Why a secret is refused.
+/// The reason why a secret is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSecret {
-    /// It could be guessed.
-    #[error("a secret has {0} bytes; it needs at least {MIN_SECRET_BYTES}, from a random source")]
+    /// The secret is short enough to be guessed.
+    #[error("a secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes")]
     TooShort(usize),
-    /// None at all.
+    /// The input contains no secret.
     #[error(
-        "there is no secret in it: write a line of at least {MIN_SECRET_BYTES} bytes, from a random source (one that \
-         begins with # is a comment)"
+        "no secret found: write a line of at least {MIN_SECRET_BYTES} random bytes (lines that start with # are comments)"
     )]
     None,
-    /// More than a rotation needs.
-    #[error("there are more than {MAX_SECRETS} secrets in it; while one replaces the other there are two")]
+    /// The input contains more secrets than a rotation needs.
+    #[error("more than {MAX_SECRETS} secrets found: a rotation needs only the old and the new one")]
     TooMany,
-    /// Two became one that nobody knows.
+    /// Two secrets were concatenated into one that no client has.
     #[error(
-        "a secret in force is only a part of a longer one in it, and every client would be shut out: was the new one \
-         appended without a line end? Each needs a line of its own"
+        "a current secret is now part of a longer one, which would lock out every client: put each secret on its \
+         own line (is a newline missing?)"
     )]
     Joined,
-    /// It cannot be read.
-    #[error("it cannot be read: {0}")]
+    /// The input cannot be read or decoded.
+    #[error("cannot be read: {0}")]
     Unreadable(String),
 }
 
 impl ClientSecrets {
-    /// None is needed: both ends use the empty text.
+    /// Disables authentication: client and server both use the empty secret.
     #[must_use]
     pub fn none() -> Self {
         Self { forms: vec![Box::default()], invisible: None }
     }
 
-    /// Whether a client needs one.
+    /// Whether clients must authenticate.
     #[must_use]
     pub fn are_needed(&self) -> bool {
         self.forms.iter().all(|secret| !secret.is_empty())
     }
 
-    /// This one, byte for byte.
+    /// Accepts exactly these bytes.
     ///
     /// # Errors
-    /// [`BadSecret::TooShort`] if it could be guessed.
+    /// [`BadSecret::TooShort`] if the secret could be guessed.
     pub fn single(secret: Vec<u8>) -> Result<Self, BadSecret> {
         if secret.len() < MIN_SECRET_BYTES {
             return Err(BadSecret::TooShort(secret.len()));
@@ -67,20 +66,20 @@ impl ClientSecrets {
         Ok(Self { invisible: invisible(&secret), forms: vec![secret.into()] })
     }
 
-    /// Those in a file, one a line. Empty lines and comments do not count.
+    /// Reads a file with one secret per line. Empty lines and comments are ignored.
     ///
     /// # Errors
-    /// [`BadSecret`] says what is wrong with the file.
+    /// [`BadSecret`] if the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, BadSecret> {
         let bytes =
             read_file(path, SECRET_BYTES).map_err(|error| BadSecret::Unreadable(error.to_string()))?;
         Self::parse(&bytes)
     }
 
-    /// Those in the text of a file or a variable.
+    /// Parses the contents of a secret file or environment variable.
     ///
     /// # Errors
-    /// [`BadSecret`] says what is wrong with it.
+    /// [`BadSecret`] if the contents are invalid.
     pub fn parse(written: &[u8]) -> Result<Self, BadSecret> {
         let secrets = secrets(written).map_err(|problem| match problem {
             BadSecrets::None => BadSecret::None,
@@ -98,46 +97,46 @@ impl ClientSecrets {
         })
     }
 
-    /// A character in one of them that its users may not know of.
+    /// An invisible character in one of the secrets, which the operator may be unaware of.
     pub(crate) const fn invisible(&self) -> Option<Invisible> {
         self.invisible
     }
 
-    /// Whether another secret was appended to the old ones, or they to it, without a line end: nobody
-    /// knows what came of it. An old one that is simply gone was taken away on purpose, as after a leak.
-    pub(crate) fn join(&self, old: &Self) -> bool {
+    /// Whether an old secret was concatenated with another one because a newline is missing. An old
+    /// secret that is simply absent was removed on purpose, for example after a leak.
+    pub(crate) fn is_concatenation_of(&self, old: &Self) -> bool {
         let has = |old: &[u8]| self.forms.iter().any(|new| new.starts_with(old) || new.ends_with(old));
         !self.forms.iter().any(|secret| old.forms.contains(secret)) && old.forms.iter().any(|old| has(old))
     }
 
-    /// Whether one of them is the secret of the peers, too.
+    /// Whether the peer secret is one of these secrets.
     pub(crate) fn include(&self, peer: &Secret) -> bool {
         self.forms.iter().any(|secret| peer.is(secret))
     }
 
-    /// Whether this is one of them.
+    /// Whether `secret` is one of these secrets.
     pub(crate) fn has(&self, secret: &[u8]) -> bool {
-        // Compared as clients prove theirs, so that the time does not tell how much of it is right.
+        // Uses the challenge-response comparison, so that timing does not reveal a matching prefix.
         const NONCE: &str = "admin";
         let proof = digest(secret, NONCE);
         Response::parse(proof.as_bytes()).is_ok_and(|proof| self.accept(&proof, NONCE))
     }
 
-    /// Whether both have one in common.
+    /// Whether the two sets share a secret.
     pub(crate) fn overlap(&self, others: &Self) -> bool {
         self.forms.iter().any(|secret| !secret.is_empty() && others.forms.contains(secret))
     }
 
-    /// Whether the response proves one of them. All are tried, so that the time
-    /// does not tell which.
+    /// Whether the response proves one of the secrets. All are tried, so that timing does not
+    /// reveal which one matched.
     #[must_use]
     pub fn accept(&self, response: &Response<'_>, nonce: &str) -> bool {
         self.forms.iter().fold(false, |known, secret| known | response.proves(secret, nonce))
     }
 }
 
-/// A secret, and what programs make of it that take its file as it stands: with the end of its
-/// line, or with blanks and a byte order mark, as version 0.1.0 of the command line does.
+/// A secret and the variants that programs send if they use the file verbatim: with the line
+/// ending, or with whitespace and a byte order mark, as version 0.1.0 of the CLI does.
 fn forms(secret: &[u8], written: &[u8]) -> Vec<Box<[u8]>> {
     let mut forms = [&b""[..], b"\n", b"\r\n"].map(|end| [secret, end].concat().into()).to_vec();
     let lines = written.split(|&byte| byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
@@ -169,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn two_secrets_are_known_during_a_rotation() {
+    fn both_secrets_are_accepted_during_rotation() {
         let both = ClientSecrets::parse(format!("{OLD}\n{NEW}\r\n\n").as_bytes()).unwrap();
         assert!(accepts(&both, OLD) && accepts(&both, NEW));
         assert!(!accepts(&both, "") && !accepts(&both, &OLD[1..]));
@@ -177,9 +176,9 @@ mod tests {
         assert!(accepts(&one, NEW) && !accepts(&one, OLD));
     }
 
-    /// The client has the same file, or a copy of the secret that was made by hand.
+    /// The client may have the same file, or a manually copied secret.
     #[test]
-    fn how_the_file_was_saved_keeps_no_client_out() {
+    fn file_encoding_does_not_lock_out_clients() {
         for file in [
             format!("{NEW}\n"),
             format!("{NEW} \t\r\n"),
@@ -196,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn without_a_secret_the_empty_one_is_right() {
+    fn only_the_empty_secret_is_accepted_without_authentication() {
         assert!(accepts(&ClientSecrets::none(), ""));
         assert!(!accepts(&ClientSecrets::none(), OLD));
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn invalid_input_reports_its_cause() {
         for (text, expected) in [
             ("", BadSecret::None),
             ("\n\r\n", BadSecret::None),
@@ -218,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_never_shown() {
+    fn debug_output_hides_the_secret() {
         let shown = format!("{:?}", ClientSecrets::parse(OLD.as_bytes()).unwrap());
         assert!(!shown.contains("secret"), "{shown}");
     }

@@ -1,4 +1,4 @@
-//! The commands beside serving.
+//! The subcommands of `ticketing-server`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,47 +12,47 @@ use super::error::ConfigError;
 use super::membership::{PeerFiles, restart_grace};
 use super::options::{Options, ip_address};
 
-/// A command beside serving.
+/// A subcommand. Without one, the process serves clients.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Initialise a cluster, once, when a server runs for every node
+    /// Initialize a cluster, once, after all members have started
     #[command(after_help = "\
-It makes the identity of the cluster, which is the fencing domain that clients see. A start never does that by \
-itself. A node whose process ends forgets everything and comes back by itself as long as a majority lives; if the \
-memory of a majority is lost, the cluster has ended, and --new-identity begins another one in its place.
+Generates the cluster ID, which clients see as the fencing domain. Starting a server never does this automatically. \
+Without --data-dir, a restarted node loses its state and rejoins automatically as long as a quorum survives. If a \
+quorum loses its state, the cluster is permanently lost, and --new-identity creates a new one in its place.
 
-A client of that one may still hold a lock, of which nobody knows any more. So the new cluster grants nothing for \
-250 seconds: no lease is longer. Say --restart-grace 0 where there was no cluster before.
+Clients of the old cluster may still hold locks that the new one does not know about. The new cluster therefore \
+grants nothing for 250 seconds, the maximum lease. Pass --restart-grace 0 if there was no previous cluster.
 
-If a majority of the machines is lost for good, start empty servers at new addresses and add --force. It is rejected \
+If a majority of the machines is permanently lost, start empty servers at new addresses and add --force. It is rejected \
 while a quorum of the old cluster responds. Make sure that the lost machines stay off: they could form the old cluster again.")]
     Init(InitArgs),
-    /// Show a server and its cluster
+    /// Show the status of a server and its cluster
     Status(StatusArgs),
-    /// Let a new server take a node's place while the old one still runs
+    /// Allow a new server to replace a member that is still running
     #[command(after_help = "\
-Start the new server with the same --cluster, except that the node's own addresses are its new ones, within ten \
-minutes. It catches up, takes the node's vote, and the old server ends. Clients are told the new address.
+Within ten minutes, start the new server with the same --cluster, except for the member's new addresses. It catches \
+up and takes over the member's vote, and the old server exits. Clients are notified of the new address.
 
-A node that is restarted in its place needs none of this: it comes back by itself.")]
+A node that restarts at the same addresses rejoins automatically and does not need this command.")]
     Replace(ReplaceArgs),
-    /// Have another node lead, before you stop the one that does
+    /// Transfer leadership to another node
     #[command(after_help = "\
-Locks and queue positions are kept, and clients hold new acquires until the successor is elected. A leader that is stopped (SIGTERM) hands over by itself: this is for machines \
-that vanish without a word, or are slow.")]
+Locks and queue positions are kept, and clients hold new acquires until the successor is elected. A leader transfers \
+leadership automatically on SIGTERM. Use this command if its machine is slow, or will be stopped without a signal.")]
     Transfer(TransferArgs),
-    /// Let the nodes of an upgraded cluster use all that this release can
+    /// Enable this release's features after a rolling upgrade
     #[command(after_help = "\
-Leases are renewed, and queues outlive their leader, from then on. A node that goes back to the release before does not \
-start any more. A cluster that began with this release needs none of this.")]
+Enables lease renewal and replicated queues. This is irreversible: a node that is downgraded to the previous release \
+no longer starts. A cluster that was initialized with this release does not need this command.")]
     FinishUpgrade(FinishUpgradeArgs),
-    /// Run a whole cluster on this machine, to try things out
-    #[command(after_help = "Takes free ports of the loopback address, and prints them.")]
+    /// Run a local cluster for development
+    #[command(after_help = "Listens on free loopback ports and prints them.")]
     Dev(DevArgs),
-    /// Print a page of the documentation that is made from the code
+    /// Print a generated documentation page
     #[command(hide = true)]
     Docs {
-        /// Which one.
+        /// The page to print.
         #[arg(value_enum)]
         page: Page,
     },
@@ -66,68 +66,68 @@ pub(super) enum Page {
 
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
-    /// Read the settings of a node from this TOML file, as the server does; flags go before it
+    /// Read a node's settings from this TOML file; flags take precedence
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
-    /// The nodes, as every server was given them
+    /// Member list, as passed to every server
     #[arg(long, env = "TICKETING_CLUSTER", value_name = "NODES")]
     cluster: Option<String>,
-    /// The file with the secret of the peers
+    /// File that contains the peer secret
     #[arg(long, env = "TICKETING_PEER_SECRET_FILE", value_name = "FILE")]
     peer_secret_file: Option<PathBuf>,
-    /// Talk to the nodes over TLS with the certificate chain in this PEM file
+    /// Certificate chain (PEM) for TLS connections to the nodes
     #[arg(long, env = "TICKETING_PEER_TLS_CERT", value_name = "FILE")]
     peer_tls_cert: Option<PathBuf>,
-    /// The private key of --peer-tls-cert, PEM
+    /// Private key (PEM) of --peer-tls-cert
     #[arg(long, env = "TICKETING_PEER_TLS_KEY", value_name = "FILE")]
     peer_tls_key: Option<PathBuf>,
-    /// The nodes must show a certificate of the CA in this PEM file
+    /// CA certificates (PEM) for verifying the nodes
     #[arg(long, env = "TICKETING_PEER_TLS_CA", value_name = "FILE")]
     peer_tls_ca: Option<PathBuf>,
-    /// Begin a new cluster in place of one that has ended
+    /// Create a new cluster in place of one that has permanently lost its quorum
     #[arg(long)]
     new_identity: bool,
-    /// With --new-identity: abandon a cluster whose lost majority is unreachable. Surviving nodes set their
-    /// data aside, and all locks are lost
+    /// With --new-identity: abandon a cluster whose lost majority is unreachable. Surviving nodes
+    /// quarantine their data, and all locks are lost
     #[arg(long, requires = "new_identity")]
-    force: bool,
-    /// Fencing tokens begin above this one, if the wall clock does not put them there [default: 0]
+    pub(super) force: bool,
+    /// Start fencing tokens above this value, if the wall clock yields a lower one [default: 0]
     #[arg(long, env = "TICKETING_TOKEN_FLOOR", value_name = "TOKEN")]
     token_floor: Option<u64>,
-    /// Seconds in which the new cluster grants nothing, as a client of a former one may still hold
-    /// a lock: the longest lease that was in use there, or 0 if no client can hold one [default: 250]
+    /// Seconds before the first grant, so that leases of a previous cluster can expire. Use the
+    /// longest lease that was in use, or 0 if no client can hold a lock [default: 250]
     #[arg(long, env = "TICKETING_RESTART_GRACE", value_name = "SECS",
         value_parser = clap::value_parser!(u8).range(..=i64::from(RESTART_GRACE_SECS)))]
     restart_grace: Option<u8>,
-    /// Seconds to wait until a server answers for every node
+    /// Seconds to wait for all members to respond
     #[arg(long, value_name = "SECS", default_value_t = 30)]
     wait: u16,
 }
 
-/// Where a server answers operators.
+/// The admin endpoints that a subcommand connects to.
 #[derive(Clone, Debug)]
 pub struct AdminAddress {
     /// The admin address of a server.
     pub address: SocketAddr,
-    /// Those of other nodes of its cluster, for when nobody answers there.
+    /// Fallback admin addresses of other nodes in the same cluster.
     pub others: Vec<SocketAddr>,
-    /// The file with the secret that they ask for.
+    /// The file that contains the admin secret.
     pub secret_file: Option<PathBuf>,
 }
 
-/// The same, as a command line has it.
+/// The command-line form of [`AdminAddress`].
 #[derive(Debug, Args)]
 struct AdminArgs {
-    /// The admin address of a server; of a cluster, any will do. Of several, separated by commas, the first that
-    /// answers is asked
+    /// Admin address of a server, or of any cluster node. With a comma-separated list, the first
+    /// reachable one is used
     #[arg(long, env = "TICKETING_ADMIN", value_name = "ADDR", value_parser = addresses)]
     admin: Addresses,
-    /// The file with the secret that it asks for
+    /// File that contains the admin secret
     #[arg(long, env = "TICKETING_ADMIN_SECRET_FILE", value_name = "FILE")]
     admin_secret_file: Option<PathBuf>,
 }
 
-/// At least one.
+/// A non-empty list of addresses.
 #[derive(Clone, Debug)]
 struct Addresses(SocketAddr, Vec<SocketAddr>);
 
@@ -147,15 +147,15 @@ impl From<AdminArgs> for AdminAddress {
 pub(super) struct StatusArgs {
     #[command(flatten)]
     admin: AdminArgs,
-    /// JSON instead of a table
+    /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {
-    /// Name of the node
-    #[arg(value_name = "NAME", value_parser = name_of_a_node)]
+    /// Name of the member to replace
+    #[arg(value_name = "NAME", value_parser = member_name)]
     slot: String,
     #[command(flatten)]
     admin: AdminArgs,
@@ -163,12 +163,12 @@ pub(super) struct ReplaceArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct TransferArgs {
-    /// Name of the node that is to lead; by default the one that fits best
-    #[arg(value_name = "NAME", value_parser = name_of_a_node)]
+    /// Name of the new leader [default: the best candidate]
+    #[arg(value_name = "NAME", value_parser = member_name)]
     to: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
-    /// JSON instead of text
+    /// Print JSON instead of text
     #[arg(long)]
     json: bool,
 }
@@ -181,84 +181,82 @@ pub(super) struct FinishUpgradeArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, value_name = "N", default_value = "3", value_parser = ["3", "5"])]
     nodes: String,
-    /// Keep secret and logs in this directory, instead of one that goes when the cluster ends
+    /// Directory for the peer secret and logs [default: a temporary directory, removed on exit]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
-fn name_of_a_node(text: &str) -> Result<String, BadSlots> {
+fn member_name(text: &str) -> Result<String, BadSlots> {
     if is_name(text) { Ok(text.to_owned()) } else { Err(BadSlots::Name(text.to_owned())) }
 }
 
-/// What is to be done, if it is not to serve.
+/// A parsed subcommand.
 #[derive(Debug)]
 pub enum Operation {
-    /// Initialise a cluster.
+    /// Initialize a cluster. [`Sources::forces_init`](super::Sources::forces_init) reports `--force`.
     Init(Box<InitSettings>),
-    /// Initialize a cluster in place of one whose majority is lost for good.
-    ForceInit(Box<InitSettings>),
-    /// Show a server.
+    /// Show a server's status.
     Status {
-        /// Where it is asked.
+        /// The admin endpoint.
         admin: AdminAddress,
-        /// For programs.
+        /// Whether to print JSON.
         json: bool,
     },
-    /// Let a new process take over the slot of one that lives.
+    /// Allow a new process to replace a running member.
     Replace {
-        /// The name of the slot.
+        /// The member name.
         slot: String,
-        /// Where it is asked.
+        /// The admin endpoint.
         admin: AdminAddress,
     },
-    /// Move the leadership.
+    /// Transfer leadership.
     Transfer {
-        /// The name of the node that is to lead; `None`: whichever fits best.
+        /// The name of the new leader; `None` selects the best candidate.
         to: Option<String>,
-        /// Where it is asked.
+        /// The admin endpoint.
         admin: AdminAddress,
-        /// For programs.
+        /// Whether to print JSON.
         json: bool,
     },
-    /// Let a cluster write what the release before this one cannot read.
+    /// Allow the cluster to write records that the previous release cannot read.
     FinishUpgrade {
-        /// Where it is asked.
+        /// The admin endpoint.
         admin: AdminAddress,
     },
-    /// Run a cluster of processes.
+    /// Run a local cluster of child processes.
     Dev {
-        /// How many.
+        /// The number of nodes.
         nodes: u8,
-        /// Where secret and logs are kept.
+        /// The directory for the peer secret and logs.
         dir: Option<PathBuf>,
     },
 }
 
-/// How a cluster is to be initialised.
+/// The parameters of `init`.
 #[derive(Debug)]
 pub struct InitSettings {
-    /// Its nodes.
+    /// The cluster members.
     pub slots: Slots,
-    /// How to talk to them.
+    /// The peer credentials.
     pub peer: PeerFiles,
-    /// Whether it follows one that has ended.
+    /// Whether the cluster replaces one that has permanently lost its quorum.
     pub new_identity: bool,
-    /// Tokens begin above this one.
+    /// Fencing tokens start above this value.
     pub token_floor: u64,
-    /// For so many seconds it grants nothing.
+    /// Seconds before the first grant.
     pub restart_grace_secs: u8,
     /// How long to wait for the nodes.
     pub wait: Duration,
 }
 
 impl Operation {
-    /// Initialises a cluster, with the settings of this file where no others are given.
+    /// Builds the `init` operation. Flags take precedence over the settings in `file`.
     pub(super) fn init(args: InitArgs, file: Options, secrets: Secrets) -> Result<Self, ConfigError> {
         let given = Options {
-            // What a node that initialises may be told, this command may be told, too.
+            // This command accepts the same settings as a node that is started with `--init`.
             init: Some(true),
             cluster: args.cluster,
             peer_secret_file: args.peer_secret_file,
@@ -271,8 +269,7 @@ impl Operation {
         };
         let mut options = given.or(file);
         let slots = options.cluster.take().ok_or(ConfigError::Needs("init", "--cluster, or --config"))?;
-        let operation = if args.force { Self::ForceInit } else { Self::Init };
-        Ok(operation(Box::new(InitSettings {
+        Ok(Self::Init(Box::new(InitSettings {
             slots: slots.parse()?,
             peer: PeerFiles::new(&options, secrets.peer_secret)?,
             new_identity: args.new_identity,

@@ -1,4 +1,4 @@
-//! The grammar of the command line.
+//! The command-line definition.
 
 use std::path::PathBuf;
 
@@ -14,14 +14,14 @@ use super::options::Options;
     version,
     about = "The Ticketing lock server: FIFO locks with leases and fencing tokens",
     long_about = "The Ticketing lock server: FIFO locks with leases and fencing tokens.\n\n\
-        With no options it serves this machine on 127.0.0.1:5225, in memory, without a secret.\n\
-        With --cluster it is one of 3 or 5 nodes, of which any minority may die.\n\
-        Every setting is a flag, an environment variable, or a line of the file named by --config;\n\
-        where one is given twice, the flag wins over the environment, and both over the file.",
+        Without options, it runs standalone on 127.0.0.1:5225, in memory and without authentication.\n\
+        With --cluster, it is one of 3 or 5 Raft nodes, and any minority of them may fail.\n\
+        Every setting is a flag, an environment variable, or a key in the --config file.\n\
+        Flags override environment variables, which override the file.",
     after_long_help = EXAMPLES
 )]
 pub(super) struct CommandLine {
-    /// Read settings from this TOML file; its keys are the flags without the dashes in front
+    /// Read settings from this TOML file; its keys are the flag names without the leading dashes
     #[arg(long, env = "TICKETING_CONFIG", value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
@@ -32,34 +32,34 @@ pub(super) struct CommandLine {
 
 const EXAMPLES: &str = "\
 Examples:
-  Try it on this machine:
+  Run a local server:
     ticketing-server
 
-  Serve a network, with a secret, with TLS, and with tokens that keep growing over restarts:
+  Accept remote clients, with authentication, TLS and durable storage:
     head -c 32 /dev/urandom | base64 > client-secret
     ticketing-server --listen 0.0.0.0:5225 --client-secret-file client-secret \\
         --tls-cert chain.pem --tls-key key.pem --data-dir /var/lib/ticketing
 
-  Try a cluster on this machine:
+  Run a local cluster:
     ticketing-server dev
 
-  One of three nodes of a cluster (the same line on each, but for --slot); then, once, initialise it:
+  Start each node of a cluster (only --slot differs), then initialize the cluster once:
     NODES=a=10.0.0.1:5235@10.0.0.1:5225,b=10.0.0.2:5235@10.0.0.2:5225,c=10.0.0.3:5235@10.0.0.3:5225
     ticketing-server --cluster $NODES --slot a --peer-secret-file peer-secret --client-secret-file client-secret
     ticketing-server init --cluster $NODES --peer-secret-file peer-secret --restart-grace 0
 
-  Health checks and metrics on http://127.0.0.1:9225 (/healthz /readyz /status /metrics):
+  Serve the status page, /healthz, /readyz, /status and /metrics on http://127.0.0.1:9225:
     ticketing-server --admin 127.0.0.1:9225
 
-  Change the client secret without a restart: write the new one as a second line of the file,
-  send SIGHUP, give the new one to every client, remove the old line, send SIGHUP again:
+  Rotate the client secret without a restart: add the new secret as a second line of the file,
+  send SIGHUP, update all clients, remove the old line, and send SIGHUP again:
     kill -HUP $(pidof ticketing-server)
 
 Signals:
-  SIGTERM, SIGINT  hand leadership over, refuse new acquires, go on serving releases for a moment, then exit (0)
-  SIGHUP           read the files of secrets and certificates again";
+  SIGTERM, SIGINT  transfer leadership, reject new acquires, serve releases for up to 2 s, exit with 0
+  SIGHUP           reload secrets and certificates";
 
-/// The command line's grammar, with the defaults told in its help: for manuals and completions.
+/// The command-line definition with defaults added to the help text, for man pages and shell completions.
 #[must_use]
 pub fn command() -> clap::Command {
     let defaults = Options::defaults().texts();

@@ -1,23 +1,23 @@
-//! The secrets that stand in the environment, which no process list shows.
+//! Secrets that are passed in environment variables.
 
 use ticketing_inputs::variable;
 
-/// The one setting that has no flag, so that no process list shows it.
+/// The variable for the client secret. There is no flag, because process lists show flags.
 pub const CLIENT_SECRET_VARIABLE: &str = "TICKETING_CLIENT_SECRET";
 
-/// Its older name, which goes on working.
+/// The previous name of [`CLIENT_SECRET_VARIABLE`], which still works.
 #[doc(hidden)]
 pub const CLIENT_TOKEN_VARIABLE: &str = "TICKETING_CLIENT_TOKEN";
 
-/// The name under which that is set here.
+/// Whichever of the two names is set in this process.
 pub(super) fn client_secret_variable() -> &'static str {
     variable(CLIENT_SECRET_VARIABLE).0
 }
 
-/// The secret of the peers, which has no flag either.
+/// The variable for the peer secret, which has no flag either.
 pub const PEER_SECRET_VARIABLE: &str = "TICKETING_PEER_SECRET";
 
-/// The secrets that stand in the environment.
+/// The secrets from the environment.
 #[derive(Clone, Default)]
 pub struct Secrets {
     /// [`CLIENT_SECRET_VARIABLE`].

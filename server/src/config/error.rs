@@ -1,4 +1,4 @@
-//! What can be wrong with the settings.
+//! Configuration errors.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,84 +8,82 @@ use ticketing_cluster::{MAX_ADDRESS_BYTES, RESTART_GRACE_SECS};
 use super::client_secrets::BadSecret;
 use super::environment::{CLIENT_SECRET_VARIABLE, PEER_SECRET_VARIABLE, client_secret_variable};
 
-/// More could not even be started on many machines.
+/// Many machines cannot even start more threads.
 pub(super) const MAX_THREADS: u16 = 1024;
 
-/// A client that is gone and next in line costs its key that long.
+/// A disconnected waiter at the head of a queue can block its key for this long.
 pub(super) const MAX_PLACE_GRACE_SECS: u8 = 30;
 
-/// A setting that is wrong.
+/// An invalid setting.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file of settings.
+    /// The config file is unreadable or invalid.
     #[error("{}: {problem}", path.display())]
     File {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
-    /// No secret, and other machines could come in.
+    /// The server would accept remote clients without authentication.
     #[error(
-        "{0} can be reached from other machines, and no client secret is set: give --client-secret-file or \
-         {CLIENT_SECRET_VARIABLE}, or listen on a loopback address (or, to let anybody take and release every \
-         lock, --insecure-no-auth)"
+        "{0} is reachable from other machines, but no client secret is set: set --client-secret-file or \
+         {CLIENT_SECRET_VARIABLE}, or listen on a loopback address (--insecure-no-auth lets anyone acquire and \
+         release any lock)"
     )]
     OpenToAll(SocketAddr),
-    /// Two settings that exclude each other.
-    #[error("{0} and {1} exclude each other: give one of them")]
+    /// Two settings are mutually exclusive.
+    #[error("{0} and {1} are mutually exclusive: set only one")]
     Both(&'static str, &'static str),
-    /// One of two settings that belong together.
+    /// The first setting requires the second.
     #[error("{0} needs {1}")]
     Needs(&'static str, &'static str),
-    /// The client secret in the environment.
+    /// The client secret in the environment is invalid.
     #[error("{name}: {0}", name = client_secret_variable())]
     Token(BadSecret),
-    /// The admin pages would be open to other machines.
+    /// The admin API would be reachable from other machines.
     #[error(
-        "--admin {0} can be reached from other machines, in plain text: use a loopback address, \
-         or allow it with --admin-allow-remote"
+        "--admin {0} is reachable from other machines over plain HTTP: use a loopback address, \
+         or set --admin-allow-remote"
     )]
     OpenAdmin(SocketAddr),
-    /// The advertised address.
+    /// The advertised address is invalid.
     #[error(
-        "--advertise {0:?} is no address that clients could be told: it must be HOST:PORT of at most \
-         {MAX_ADDRESS_BYTES} bytes, with a name, an IPv4 address, or an IPv6 address in brackets"
+        "--advertise {0:?} is not a valid address: expected HOST:PORT of at most {MAX_ADDRESS_BYTES} bytes, \
+         with a host name, an IPv4 address, or an IPv6 address in brackets"
     )]
     Advertise(String),
-    /// The list of all nodes.
+    /// The member list is invalid.
     #[error("--cluster: {0}")]
     Slots(#[from] ticketing_cluster::BadSlots),
-    /// A name that is not in the list.
-    #[error("--slot {0:?} is none of the nodes of --cluster")]
+    /// The member name is not in the member list.
+    #[error("--slot {0:?} is not a member name in --cluster")]
     Slot(String),
-    /// A setting that means nothing in a cluster.
-    #[error("{0} has no meaning in a cluster: {1}")]
+    /// The setting does not apply to a cluster node.
+    #[error("{0} does not apply to a cluster node: {1}")]
     NotInCluster(&'static str, &'static str),
-    /// Longer than any lease.
-    #[error("--restart-grace {0}: no lease is longer than {RESTART_GRACE_SECS} seconds")]
+    /// The restart grace period exceeds the maximum lease.
+    #[error("--restart-grace {0}: exceeds the maximum lease of {RESTART_GRACE_SECS} seconds")]
     Grace(u16),
-    /// Longer than a key may wait for a client that is gone.
-    #[error("--place-grace {0}: it must be 0 to {MAX_PLACE_GRACE_SECS} seconds")]
+    /// The grace period for queue positions is too long.
+    #[error("--place-grace {0}: must be 0 to {MAX_PLACE_GRACE_SECS} seconds")]
     PlaceGrace(u8),
-    /// A distance between the nodes that no cluster can work with.
+    /// The peer round-trip time is out of range.
     #[error("--peer-round-trip {0}")]
     RoundTrip(#[from] ticketing_cluster::BadRoundTrip),
-    /// A client address that only the system can resolve.
-    #[error("--cluster: {0} is no IP address that could be listened on: say with --listen where to listen")]
+    /// The member's client address is a host name, which cannot be bound.
+    #[error("--cluster: cannot bind to {0}, which is not an IP address: set --listen")]
     ClientListen(String),
-    /// A peer address that only the system can resolve.
-    #[error(
-        "--cluster: {0} is no IP address that could be listened on: say with --peer-listen where to listen"
-    )]
+    /// The member's peer address is a host name, which cannot be bound.
+    #[error("--cluster: cannot bind to {0}, which is not an IP address: set --peer-listen")]
     PeerListen(String),
-    /// The peer secret.
+    /// The peer secret in the environment is too short.
     #[error("{PEER_SECRET_VARIABLE}: {0}")]
     PeerSecret(ticketing_peer::SecretTooShort),
-    /// A limit that leaves nothing.
+    /// A limit is zero.
     #[error("--{0} must be at least 1")]
     Zero(&'static str),
-    /// More threads than any machine has a use for.
-    #[error("--threads {0}: at most {MAX_THREADS} make sense, one for each processor")]
+    /// The thread count is too high.
+    #[error("--threads {0}: must be at most {MAX_THREADS}; more than one per CPU does not help")]
     Threads(u16),
 }

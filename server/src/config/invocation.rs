@@ -1,4 +1,4 @@
-//! What the process is asked to do.
+//! Turns the command line, the environment and the config file into an [`Invocation`].
 
 use std::path::Path;
 
@@ -17,25 +17,33 @@ use super::resources::Resources;
 use super::server::Config;
 use super::sizing::fit;
 
-/// What the command line asks for.
+/// The action that the command line selects.
 #[derive(Debug)]
 pub enum Invocation {
-    /// Serve.
+    /// Run a server.
     Serve(Box<Config>),
-    /// Do this and end.
+    /// Run a subcommand and exit.
     Operate(Operation),
-    /// Print this page and end.
+    /// Print this page and exit.
     Print(String),
 }
 
-/// Where the settings of a server came from, which its [`Config`] does not record.
+/// Details of the command line that an [`Invocation`] does not record, such as where each setting came from.
 #[derive(Debug, Default)]
 pub struct Sources {
     explicit: Options,
     paths: Vec<Resolved>,
+    /// Kept here because [`Operation`] and its settings are exhaustive, so they cannot be extended.
+    forces_init: bool,
 }
 
 impl Sources {
+    /// Whether an [`Operation::Init`] was requested with `--force`.
+    #[must_use]
+    pub const fn forces_init(&self) -> bool {
+        self.forces_init
+    }
+
     /// Logs the absolute path of every file and directory, with a warning for each ambiguous one.
     pub fn log_paths(&self) {
         self.paths.iter().for_each(Resolved::log);
@@ -48,11 +56,13 @@ impl Sources {
     }
 }
 
-/// Reads the command line, the environment and the file that they name.
-/// `--help`, `--version` and a command line that makes no sense end the process.
+/// Reads the command line, the environment and the config file. Exits the process on `--help`,
+/// `--version` or a usage error.
+///
+/// `init --force` is returned as a plain [`Operation::Init`]; [`invocation_with_sources`] reports the flag.
 ///
 /// # Errors
-/// [`ConfigError`] says which setting is wrong and what to do about it.
+/// [`ConfigError`] names the invalid setting and the fix.
 pub fn invocation() -> Result<Invocation, ConfigError> {
     let (invocation, sources) = invocation_with_sources()?;
     sources.log_paths();
@@ -66,6 +76,7 @@ pub fn invocation() -> Result<Invocation, ConfigError> {
 pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
     let matches = matches().unwrap_or_else(|error| error.exit());
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let forces_init = matches!(&line.command, Some(Command::Init(args)) if args.force);
     let operation = match line.command {
         Some(Command::Docs { page: Page::Settings }) => {
             return Ok((Invocation::Print(settings_page()), Sources::default()));
@@ -85,18 +96,18 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
         None => None,
     };
     if let Some(operation) = operation {
-        return Ok((Invocation::Operate(operation), Sources::default()));
+        return Ok((Invocation::Operate(operation), Sources { forces_init, ..Sources::default() }));
     }
     let (mut flags, mut file) = (line.options, read(line.config.as_deref())?);
     let mut paths = resolve(&mut flags, None, &Options::default())?;
     paths.extend(resolve(&mut file, line.config.as_deref(), &flags)?);
     let explicit = flags.or(file);
     let config = Config::new(explicit.clone(), Secrets::read())?;
-    Ok((Invocation::Serve(Box::new(config)), Sources { explicit, paths }))
+    Ok((Invocation::Serve(Box::new(config)), Sources { explicit, paths, forces_init }))
 }
 
-/// A command beside serving does not read the variables of the server's own settings: what is wrong with one
-/// that it does not use, or uses in another way, is no reason to refuse it.
+/// Subcommands ignore the server's environment variables, so they do not fail on a variable that
+/// they do not use, or that they interpret differently.
 fn matches() -> Result<ArgMatches, Error> {
     let without_variables =
         command().mut_args(|arg| if arg.get_id() == "config" { arg } else { arg.env(Resettable::Reset) });
@@ -105,13 +116,13 @@ fn matches() -> Result<ArgMatches, Error> {
         return found;
     }
     arguments(command(), std::env::args_os()).map_err(|error| match found {
-        // Help shows the variables, too.
+        // Help must list the variables too.
         Err(first) if first.use_stderr() => first,
         _ => error,
     })
 }
 
-/// The settings of the file, if one is named.
+/// Reads the config file, if there is one.
 fn read(file: Option<&Path>) -> Result<Options, ConfigError> {
     file.map(Options::read).transpose().map(Option::unwrap_or_default)
 }

@@ -1,4 +1,4 @@
-//! The settings of a node of a cluster.
+//! The settings of a cluster node.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,34 +11,34 @@ use ticketing_peer::{
 use super::environment::PEER_SECRET_VARIABLE;
 use super::error::ConfigError;
 use super::options::Options;
-use crate::files::{ReadFailure, beside};
+use crate::files::{ReadFailure, read_with_timeout};
 
-/// Which node of a cluster this one is, and how it talks to the others.
+/// This node's position in the cluster, and its peer settings.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// All nodes.
+    /// The cluster members.
     pub slots: Slots,
-    /// The index of this one.
+    /// This node's index in `slots`.
     pub slot: u8,
-    /// Where peers are answered.
+    /// The listen address for peer connections.
     pub listen: SocketAddr,
-    /// Secret and certificates.
+    /// The peer secret and certificates.
     pub peer: PeerFiles,
-    /// What follows from how far apart the nodes are.
+    /// Timeouts derived from the peer round-trip time.
     pub timing: Timing,
-    /// Where a node that forgets keeps a note of the clusters that it was in.
+    /// The directory in which an in-memory node records the clusters that it has joined.
     pub state_dir: Option<PathBuf>,
-    /// Bytes of the log that it keeps after a snapshot.
+    /// Bytes of the Raft log to retain after a snapshot.
     pub log_memory: usize,
-    /// Whether it initialises the cluster when a process runs for every node.
+    /// Whether this node initializes the cluster once all members are running.
     pub init: bool,
-    /// Tokens of a cluster that it initialises begin above this one.
+    /// With `init`: fencing tokens start above this value.
     pub token_floor: u64,
-    /// For so many seconds a cluster that it initialises grants nothing.
+    /// With `init`: seconds before the first grant.
     pub restart_grace_secs: u8,
 }
 
-/// Where secret and certificates of the peers come from.
+/// The sources of the peer secret and certificates.
 #[derive(Clone, Debug)]
 pub struct PeerFiles {
     /// The secret.
@@ -47,7 +47,7 @@ pub struct PeerFiles {
     pub tls: Option<PeerTlsFiles>,
 }
 
-/// Where the secret of the peers comes from.
+/// The source of the peer secret.
 #[derive(Clone, Debug)]
 pub enum PeerSecret {
     /// A file.
@@ -56,32 +56,31 @@ pub enum PeerSecret {
     Environment(Secret),
 }
 
-/// Why a node cannot talk to its peers.
+/// A failure to load the peer credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerConfigError {
-    /// The file with the secret.
+    /// The secret file is unreadable or invalid.
     #[error("--peer-secret-file {}: {problem}", path.display())]
     Secret {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         problem: String,
     },
-    /// A certificate.
+    /// A certificate or key is invalid.
     #[error(transparent)]
     Tls(#[from] PeerTlsError),
-    /// Nothing came of reading.
-    #[error("the secret or the certificates of the peers: {0}")]
+    /// Reading the files did not complete.
+    #[error("peer secret or certificates: {0}")]
     Unread(#[from] ReadFailure),
 }
 
 impl Membership {
-    /// The membership, if one is set. Gives the client address of the list
-    /// to listen on where no other is given.
+    /// Returns `None` for a standalone server. Defaults `options.listen` to this member's client address.
     pub(super) fn new(options: &mut Options, secret: Option<Vec<u8>>) -> Result<Option<Self>, ConfigError> {
         let Some(slots) = &options.cluster else {
-            // A node that has lost this line must not begin to serve by itself.
-            return match of_a_node(options, secret.is_some()) {
+            // A node whose `--cluster` was dropped by accident must not start as a standalone server.
+            return match cluster_only_setting(options, secret.is_some()) {
                 Some(setting) => Err(ConfigError::Needs(setting, "--cluster")),
                 None => Ok(None),
             };
@@ -91,7 +90,7 @@ impl Membership {
         let slot = slots.index_of(name).ok_or_else(|| ConfigError::Slot(name.to_owned()))?;
         let member = slots.get(slot).ok_or_else(|| ConfigError::Slot(name.to_owned()))?;
         if options.advertise.is_some() {
-            let instead = "clients are told the client address that stands in --cluster";
+            let instead = "the node advertises its client address from --cluster";
             return Err(ConfigError::NotInCluster("--advertise", instead));
         }
         let restart_grace_secs = restart_grace(options)?;
@@ -119,20 +118,20 @@ impl Membership {
         }))
     }
 
-    /// Where clients reach this node.
+    /// The address at which clients reach this node.
     pub(super) fn client_address(&self) -> Option<String> {
         Some(self.slots.get(self.slot)?.client.clone())
     }
 }
 
-/// How long a cluster that this node initialises lets old leases run out. In one that goes on,
-/// nodes that are started again need none.
+/// How long a cluster that this node initializes waits for old leases to expire. A node that
+/// rejoins an existing cluster needs no grace period.
 pub(super) fn restart_grace(options: &mut Options) -> Result<u8, ConfigError> {
-    let initialises = options.init == Some(true);
+    let initializes = options.init == Some(true);
     match options.restart_grace.take() {
-        Some(1..) if !initialises => {
-            let instead = "the other nodes remember who holds what. It belongs to the command that initialises \
-                           a cluster, `ticketing-server init`, or beside --init";
+        Some(1..) if !initializes => {
+            let instead = "the other nodes retain the lock state; pass it to `ticketing-server init`, or \
+                           together with --init";
             Err(ConfigError::NotInCluster("--restart-grace", instead))
         }
         Some(secs) => match u8::try_from(secs) {
@@ -143,8 +142,8 @@ pub(super) fn restart_grace(options: &mut Options) -> Result<u8, ConfigError> {
     }
 }
 
-/// A setting that only a node of a cluster has.
-fn of_a_node(options: &Options, has_secret: bool) -> Option<&'static str> {
+/// The first configured setting that applies only to a cluster node.
+fn cluster_only_setting(options: &Options, has_secret: bool) -> Option<&'static str> {
     let settings = [
         ("--slot", options.slot.is_some()),
         ("--peer-listen", options.peer_listen.is_some()),
@@ -162,7 +161,7 @@ fn of_a_node(options: &Options, has_secret: bool) -> Option<&'static str> {
 }
 
 impl PeerFiles {
-    /// From the settings and the environment.
+    /// Selects the sources from the settings and the environment.
     ///
     /// # Errors
     /// [`ConfigError`] if there is no secret, or more than one.
@@ -197,7 +196,7 @@ impl PeerFiles {
     /// [`PeerConfigError`] names the file.
     pub async fn load(&self) -> Result<ticketing_peer::Config, PeerConfigError> {
         let files = self.clone();
-        beside(move || files.read()).await?
+        read_with_timeout(move || files.read()).await?
     }
 
     pub(crate) fn read(&self) -> Result<ticketing_peer::Config, PeerConfigError> {
@@ -214,7 +213,7 @@ impl PeerFiles {
         Ok(ticketing_peer::Config { secret, tls, limits: Limits::default() })
     }
 
-    /// Whether a node may go from the one to the other while its peers still know the first.
+    /// Checks that the node can switch from `old` to `new` while its peers still use `old`.
     pub(crate) fn check_change(
         &self,
         old: &ticketing_peer::Config,
@@ -222,7 +221,7 @@ impl PeerFiles {
     ) -> Result<(), PeerConfigError> {
         if let Some(PeerTlsFiles { cert, ca: Some(ca), .. }) = &self.tls
             && let (Some(old), Some(new)) = (&old.tls, &new.tls)
-            // Some clusters may have it otherwise from the start.
+            // Some clusters never verify against their own CA file; only a regression is an error.
             && old.verify_own().is_ok()
             && let Err(problem) = new.verify_own()
         {
@@ -231,8 +230,8 @@ impl PeerFiles {
         match &self.secret {
             PeerSecret::File(path) if !old.secret.fits(&new.secret) => {
                 let problem =
-                    "the secret in force is not in it, and its peers would shut this node out: keep the old \
-                               one as a line of its own until every node knows the new one"
+                    "the current secret is missing, so the peers would reject this node: keep the old \
+                               secret on its own line until every node has the new one"
                         .to_owned();
                 Err(PeerConfigError::Secret { path: path.clone(), problem })
             }
@@ -240,22 +239,21 @@ impl PeerFiles {
         }
     }
 
-    /// What to tell of a certificate that the node's own CA refuses. It is no error: the other nodes may
-    /// go by another CA, as they do while one replaces the other.
+    /// Returns a warning if the node's own CA file rejects its certificate. This is not an error:
+    /// the other nodes may trust a different CA, as they do during a CA rotation.
     #[must_use]
     pub fn foreign(&self, current: &ticketing_peer::Config) -> Option<String> {
         let PeerTlsFiles { cert, ca, .. } = self.tls.as_ref()?;
         let (ca, problem) = (ca.as_ref()?, current.tls.as_ref()?.verify_own().err()?);
         Some(format!(
-            "--peer-tls-cert {}: {} does not vouch for it ({problem}), and nodes that go by the same CA shut this one \
-             out: take a certificate of that CA, or add the CA that signed this one to the file on every node; then \
-             send SIGHUP",
+            "--peer-tls-cert {}: not trusted by {} ({problem}), so nodes with that CA file will reject this node: use \
+             a certificate from that CA, or add this certificate's CA to the file on every node; then send SIGHUP",
             cert.display(),
             ca.display()
         ))
     }
 
-    /// The files that are read.
+    /// The paths of all credential files.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         let secret = match &self.secret {
             PeerSecret::File(path) => Some(path),

@@ -1,25 +1,23 @@
-//! The settings: read, checked once, and from then on trusted.
+//! Server settings, which are validated once at startup.
 //!
-//! [`Options`] is the settings as they are written, [`Config`] what they mean
-//! together. Nothing behind a [`Config`] checks again.
+//! [`Options`] holds the settings as the user wrote them, and [`Config`] the validated result. Code that receives a [`Config`] does not validate it again.
 //!
-//! # The way of a setting
-//! 1. `options.rs`: each setting is a field of [`Options`], with its flag, its environment variable
-//!    and its text for the documentation. Its default is in [`Options::defaults`]. A flag goes
-//!    before a variable, a variable before the file, and the file before the default
-//!    ([`Options::or`]).
-//! 2. `server.rs`: [`Config::new`] checks all of them together. It names every field, so a setting
-//!    that is forgotten does not compile. Those of a cluster are read in `membership.rs`.
-//! 3. `server/src/server.rs`: `Server::start` gives each value to the part that needs it; those of
-//!    the log are used in `server/src/main.rs`.
-//! 4. `common/inputs/src/variables.rs`: the variable is in `SERVER_VARIABLES`, so that clients do not take it
-//!    for one that is misspelt. A test finds what is missing there.
-//! 5. `tests.rs`: `every_setting_is_passed_on_from_the_file` has a line for each.
+//! # Adding a setting
+//! 1. `options.rs`: add a field to [`Options`], with its flag, environment variable, help heading
+//!    and help text. Put its default in [`Options::defaults`]. The precedence is flag, variable,
+//!    file, default ([`Options::or`]).
+//! 2. `server.rs`: validate it in [`Config::new`], which destructures every field, so a forgotten
+//!    setting does not compile. Cluster settings are read in `membership.rs`.
+//! 3. `server/src/server.rs`: pass the value to its component in `Instance::start`. Logging
+//!    settings are used in `server/src/main.rs`.
+//! 4. `common/inputs/src/variables.rs`: add the variable to `SERVER_VARIABLES`, so that clients do
+//!    not report it as misspelled. A test checks the list.
+//! 5. `tests.rs`: add a line to `every_setting_is_passed_on_from_the_file`.
 //!
 //! A path also goes into the list in `paths.rs`, and a limit that costs memory into `sizing.rs`.
 //!
-//! `cargo xtask docs` writes `docs/settings.md` from the same fields. The two secrets that a
-//! variable can hold are no fields, so that no flag shows them in a process list
+//! `cargo xtask docs` generates `docs/settings.md` from the same fields. The two secrets that can
+//! be set in the environment are not fields, because a flag would expose them in the process list
 //! (`environment.rs`).
 
 mod client_secrets;
@@ -50,7 +48,7 @@ pub use resources::Resources;
 pub(crate) use server::ADMIN_CONNECTIONS;
 pub use server::{Config, Limits, SecretSource, TlsFiles};
 
-// Older names, for programs that use them.
+// Previous names, kept for compatibility.
 #[doc(hidden)]
 pub use command::InitSettings as Founding;
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Every setting, as it is written: flag, environment variable, line of a file.
+//! All settings, as flags, environment variables and config file keys.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -12,27 +12,35 @@ use serde::{Deserialize, Serialize};
 
 use super::error::ConfigError;
 
-/// How long a file of settings may take to be read.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for reading the config file.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longer than any file of settings.
+/// The size limit of the config file.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 const NO_IP_ADDRESS: &str =
-    "an IP address and a port are needed, such as 127.0.0.1:5225 or [::1]:5225; names are not resolved";
+    "expected an IP address and a port, such as 127.0.0.1:5225 or [::1]:5225; host names are not resolved";
 
-/// An operator's shell has the admin addresses of all nodes in the variable that a server reads, too.
-const NO_LIST: &str = "a server listens on one address, and a list is for the commands that ask servers: \
-                       name this server's own with the flag, which wins over a variable";
+/// An operator's shell may list all admin addresses in `TICKETING_ADMIN`, which a server also reads.
+const NO_LIST: &str = "a server listens on one address; lists are only for commands that query servers: \
+                       pass this server's address with the flag, which overrides the variable";
+
+// Headings in `--help` and in `docs/settings.md`.
+const CLIENTS: &str = "Client connections";
+const STORAGE: &str = "Storage and leases";
+const CLUSTER: &str = "Cluster";
+const ADMIN: &str = "Admin API";
+const LOGGING: &str = "Logging";
+const LIMITS: &str = "Resource limits";
 
 pub(super) fn ip_address(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| if text.contains(',') { NO_LIST } else { NO_IP_ADDRESS })
 }
 
-/// What is wrong with a file of settings, in words that name no type of this program.
-fn in_words(error: &toml::de::Error, file: &str) -> String {
+/// Describes a config file error without mentioning Rust types.
+fn describe_error(error: &toml::de::Error, file: &str) -> String {
     let mut text = error.to_string();
-    if let Some(problem) = error.span().and_then(|span| in_line(file, span.start)) {
+    if let Some(problem) = error.span().and_then(|span| describe_syntax_error(file, span.start)) {
         return text.replacen(error.message(), &problem, 1);
     }
     for (typical, words) in [
@@ -52,225 +60,224 @@ fn in_words(error: &toml::de::Error, file: &str) -> String {
     text
 }
 
-/// What is wrong with the line at this place, where it is not as TOML wants it, and one can see why.
-fn in_line(file: &str, at: usize) -> Option<String> {
+/// Explains common TOML syntax errors in the line that contains the byte offset `at`.
+fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
     let start = file.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
     let line = file.get(start..)?.lines().next()?;
     if toml::from_str::<toml::Table>(line).is_ok() {
         return None;
     }
-    // Blanks are no mistake, wherever they are.
+    // Spaces and tabs are valid anywhere.
     if let Some(invisible) = ticketing_inputs::invisible(line.replace([' ', '\t'], "_").as_bytes()) {
-        let (place, name) = (invisible.place, invisible.name());
-        return Some(format!("character {place} of this line cannot be seen: {name}"));
+        let (column, name) = (invisible.place, invisible.name());
+        return Some(format!("invisible character in column {column}: {name}"));
     }
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
     let is_typographic = |c: char| "“”„‟‘’‚‛«»″′".contains(c);
     if value.starts_with(is_typographic) || value.ends_with(is_typographic) {
         let value = value.trim_matches(is_typographic);
-        return Some(format!(
-            "these quotes are typographic, and plain ones are needed: {name} = \"{value}\""
-        ));
+        return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{value}\""));
     }
     let quoted = format!("{name} = \"{value}\"");
     let is_bare = !value.is_empty() && !value.contains(['"', '\'', '#']) && !value.starts_with(['[', '{']);
     if !is_bare || toml::from_str::<toml::Table>(&quoted).is_err() {
         return None;
     }
-    // Where a number belongs, quotes would be the next mistake.
+    // Do not suggest quotes for a numeric setting.
     let error = toml::from_str::<Options>(&quoted).err();
     let is_text = error.is_none_or(|error| !error.message().contains("invalid type"));
-    is_text.then(|| format!("text needs quotes: {quoted}"))
+    is_text.then(|| format!("a string needs quotes: {quoted}"))
 }
 
-/// The settings that may be given; `None`: not given.
+/// The settings as the user wrote them. `None` means not set.
 #[derive(Clone, Debug, Default, Args, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Options {
-    /// Serve clients on this address, `IP:PORT`; port 0 takes a free one, and the log line `listening` tells it
-    #[arg(long, env = "TICKETING_LISTEN", value_name = "ADDR", value_parser = ip_address)]
+    /// Listen address for clients, `IP:PORT`. Port 0 selects a free port, which the `listening` log
+    /// line reports
+    #[arg(long, env = "TICKETING_LISTEN", help_heading = CLIENTS, value_name = "ADDR", value_parser = ip_address)]
     pub listen: Option<SocketAddr>,
-    /// The address at which clients reach this server, `HOST:PORT`, as it names itself to them; by default
-    /// the address at which they came in
-    #[arg(long, env = "TICKETING_ADVERTISE", value_name = "ADDR")]
+    /// Address to advertise to clients, `HOST:PORT`. Defaults to the local address of each connection
+    #[arg(long, env = "TICKETING_ADVERTISE", help_heading = CLIENTS, value_name = "ADDR")]
     pub advertise: Option<String>,
 
-    /// Clients must know the secret in this file: a line of at least 16 bytes; a second line is a second
-    /// secret, while one replaces the other
+    /// File with the secret that clients authenticate with: one line of at least 16 bytes, or two
+    /// lines during a rotation
     #[arg(
         long = "client-secret-file",
         visible_alias = "client-token-file",
-        env = "TICKETING_CLIENT_SECRET_FILE",
+        env = "TICKETING_CLIENT_SECRET_FILE", help_heading = CLIENTS,
         value_name = "FILE"
     )]
     #[serde(rename = "client-secret-file", alias = "client-token-file")]
     pub client_token_file: Option<PathBuf>,
-    /// Serve other machines without a secret: whoever reaches the port can take and release every lock
-    #[arg(long, env = "TICKETING_INSECURE_NO_AUTH", num_args = 0..=1, require_equals = true,
+    /// Accept remote clients without authentication. Anyone who can reach the port can acquire and
+    /// release any lock
+    #[arg(long, env = "TICKETING_INSECURE_NO_AUTH", help_heading = CLIENTS, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub insecure_no_auth: Option<bool>,
-    /// Speak TLS, with this certificate chain (PEM)
-    #[arg(long, env = "TICKETING_TLS_CERT", value_name = "FILE")]
+    /// Certificate chain (PEM) for client connections. Enables TLS
+    #[arg(long, env = "TICKETING_TLS_CERT", help_heading = CLIENTS, value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
-    /// The private key of the certificate (PEM)
-    #[arg(long, env = "TICKETING_TLS_KEY", value_name = "FILE")]
+    /// Private key (PEM) of --tls-cert
+    #[arg(long, env = "TICKETING_TLS_KEY", help_heading = CLIENTS, value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
 
-    /// Keep every grant and release in this folder, on disk before it is told, so that a restart forgets
-    /// nothing; without it locks are in memory only
-    #[arg(long, env = "TICKETING_DATA_DIR", value_name = "DIR")]
+    /// Data directory. Grants and releases are fsynced before they are acknowledged. Without it,
+    /// locks are kept in memory only
+    #[arg(long, env = "TICKETING_DATA_DIR", help_heading = STORAGE, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Seconds after the start in which clients are told to wait: a restart forgets who holds what, and with
-    /// the longest lease in use here, no lease of the last run is still running when the first lock is
-    /// given. Beside --init it counts from the beginning of the cluster, and is 250 unless it is given
-    #[arg(long, env = "TICKETING_RESTART_GRACE", value_name = "SECS")]
+    /// Seconds to wait after startup before granting locks. An in-memory server loses its locks on
+    /// restart: set this to the longest lease in use, so that old leases expire first. With --init,
+    /// it counts from cluster initialization and defaults to 250
+    #[arg(long, env = "TICKETING_RESTART_GRACE", help_heading = STORAGE, value_name = "SECS")]
     pub restart_grace: Option<u16>,
 
-    /// Seconds for which a place in a queue outlives its connection, and its leader, 0 to 30; 0: it ends with
-    /// the connection
-    #[arg(long, env = "TICKETING_PLACE_GRACE", value_name = "SECS")]
+    /// Seconds that a queue position survives a disconnect or failover, 0 to 30. With 0, it is
+    /// dropped with the connection
+    #[arg(long, env = "TICKETING_PLACE_GRACE", help_heading = STORAGE, value_name = "SECS")]
     pub place_grace: Option<u8>,
 
-    /// Seconds for which a lock can be held by one acquire, over all renewals and reattaches; 0: no
-    /// lease is renewed
-    #[arg(long, env = "TICKETING_MAX_HOLD", value_name = "SECS")]
+    /// Maximum seconds that one acquire can hold a lock, across all renewals and reattaches. 0
+    /// disables renewal
+    #[arg(long, env = "TICKETING_MAX_HOLD", help_heading = STORAGE, value_name = "SECS")]
     pub max_hold: Option<u32>,
 
-    /// Take part in a cluster of 3 or 5 nodes, the same list for each of them:
-    /// `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`, separated by commas
-    #[arg(long, env = "TICKETING_CLUSTER", value_name = "NODES")]
+    /// Members of a cluster of 3 or 5 nodes, identical on every node: comma-separated
+    /// `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
+    #[arg(long, env = "TICKETING_CLUSTER", help_heading = CLUSTER, value_name = "NODES")]
     pub cluster: Option<String>,
-    /// Which of the nodes of --cluster this one is
-    #[arg(long, env = "TICKETING_SLOT", value_name = "NAME")]
+    /// This node's member name in --cluster
+    #[arg(long, env = "TICKETING_SLOT", help_heading = CLUSTER, value_name = "NAME")]
     pub slot: Option<String>,
-    /// Answer peers on this address, `IP:PORT`, if it is not the one that stands in --cluster
-    #[arg(long, env = "TICKETING_PEER_LISTEN", value_name = "ADDR", value_parser = ip_address)]
+    /// Listen address for peers, `IP:PORT`. Defaults to this member's peer address in --cluster
+    #[arg(long, env = "TICKETING_PEER_LISTEN", help_heading = CLUSTER, value_name = "ADDR", value_parser = ip_address)]
     pub peer_listen: Option<SocketAddr>,
-    /// Peers prove to each other that they know the secret in this file, of at least 16 bytes: another one
-    /// than the client secret
-    #[arg(long, env = "TICKETING_PEER_SECRET_FILE", value_name = "FILE")]
+    /// File with the secret that peers authenticate with: at least 16 bytes, and different from the
+    /// client secret
+    #[arg(long, env = "TICKETING_PEER_SECRET_FILE", help_heading = CLUSTER, value_name = "FILE")]
     pub peer_secret_file: Option<PathBuf>,
-    /// Talk to peers over TLS with the certificate chain in this PEM file
-    #[arg(long, env = "TICKETING_PEER_TLS_CERT", value_name = "FILE")]
+    /// Certificate chain (PEM) for peer connections. Enables TLS between nodes
+    #[arg(long, env = "TICKETING_PEER_TLS_CERT", help_heading = CLUSTER, value_name = "FILE")]
     pub peer_tls_cert: Option<PathBuf>,
-    /// The private key of --peer-tls-cert, PEM
-    #[arg(long, env = "TICKETING_PEER_TLS_KEY", value_name = "FILE")]
+    /// Private key (PEM) of --peer-tls-cert
+    #[arg(long, env = "TICKETING_PEER_TLS_KEY", help_heading = CLUSTER, value_name = "FILE")]
     pub peer_tls_key: Option<PathBuf>,
-    /// Peers must show a certificate of the CA in this PEM file
-    #[arg(long, env = "TICKETING_PEER_TLS_CA", value_name = "FILE")]
+    /// CA certificates (PEM) for verifying peers
+    #[arg(long, env = "TICKETING_PEER_TLS_CA", help_heading = CLUSTER, value_name = "FILE")]
     pub peer_tls_ca: Option<PathBuf>,
-    /// How far apart the nodes are at most: milliseconds there and back, from 150 to 500. The same for
-    /// each of them. The more, the later a dead leader is missed
-    #[arg(long, env = "TICKETING_PEER_ROUND_TRIP", value_name = "MILLISECONDS")]
+    /// Maximum round-trip time between nodes, 150 to 500 ms, identical on every node. Higher values
+    /// delay failure detection
+    #[arg(long, env = "TICKETING_PEER_ROUND_TRIP", help_heading = CLUSTER, value_name = "MILLISECONDS")]
     pub peer_round_trip: Option<u16>,
-    /// A folder for a small note of the cluster that this node was in: it keeps a node that lost its memory from
-    /// being initialised again by mistake
-    #[arg(long, env = "TICKETING_STATE_DIR", value_name = "DIR")]
+    /// Directory for a small cluster marker, which prevents an in-memory node from being
+    /// reinitialized by mistake after a restart
+    #[arg(long, env = "TICKETING_STATE_DIR", help_heading = CLUSTER, value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
-    /// Initialise the cluster, once, when a server runs for every node; give it to one of them, and never to a
-    /// node that comes back alone
-    #[arg(long, env = "TICKETING_INIT", num_args = 0..=1, require_equals = true,
+    /// Initialize the cluster once all members are running. Set it on one node only, and never on a
+    /// node that restarts alone
+    #[arg(long, env = "TICKETING_INIT", help_heading = CLUSTER, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub init: Option<bool>,
-    /// Fencing tokens of a cluster that is initialised begin above this one, if the wall clock does not put them
-    /// there
-    #[arg(long, env = "TICKETING_TOKEN_FLOOR", value_name = "TOKEN")]
+    /// With --init: start fencing tokens above this value, if the wall clock yields a lower one
+    #[arg(long, env = "TICKETING_TOKEN_FLOOR", help_heading = CLUSTER, value_name = "TOKEN")]
     pub token_floor: Option<u64>,
 
-    /// For `dev` and for tests: end in order when the standard input ends.
+    /// For `dev` and tests: shut down gracefully when standard input closes.
     #[arg(long, hide = true)]
     #[serde(skip)]
     pub end_with_stdin: bool,
 
-    /// For tests: snapshots that would take a load of hours, in seconds.
+    /// For tests: triggers snapshots after seconds of load instead of hours.
     #[arg(long, hide = true, value_name = "BYTES")]
     #[serde(skip)]
     pub log_memory: Option<usize>,
 
-    /// Serve the status page, /healthz, /readyz, /status, /metrics and /locks over HTTP on this address, `IP:PORT`
-    #[arg(long, env = "TICKETING_ADMIN", value_name = "ADDR", value_parser = ip_address)]
+    /// Listen address for the HTTP admin API, `IP:PORT`: status page, /healthz, /readyz, /status,
+    /// /metrics and /locks
+    #[arg(long, env = "TICKETING_ADMIN", help_heading = ADMIN, value_name = "ADDR", value_parser = ip_address)]
     pub admin: Option<SocketAddr>,
-    /// Let --admin be an address that other machines reach; its pages need no client secret. Only this machine is
-    /// told of locks
-    #[arg(long, env = "TICKETING_ADMIN_ALLOW_REMOTE", num_args = 0..=1, require_equals = true,
+    /// Allow a non-loopback --admin address. The client secret does not protect it. Lock details
+    /// are served only to local callers, unless --admin-secret-file is set
+    #[arg(long, env = "TICKETING_ADMIN_ALLOW_REMOTE", help_heading = ADMIN, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub admin_allow_remote: Option<bool>,
-    /// Whoever asks at --admin must know the secret in this file, as the password of HTTP's basic
-    /// authentication: a line of at least 16 bytes, or two while one replaces the other. /healthz and /readyz
-    /// need none
-    #[arg(long, env = "TICKETING_ADMIN_SECRET_FILE", value_name = "FILE")]
+    /// File with the password for HTTP basic authentication on --admin: one line of at least 16
+    /// bytes, or two lines during a rotation. /healthz and /readyz are exempt
+    #[arg(long, env = "TICKETING_ADMIN_SECRET_FILE", help_heading = ADMIN, value_name = "FILE")]
     pub admin_secret_file: Option<PathBuf>,
-    /// How log lines on standard error are written: text or json
+    /// Format of the log on standard error: text or json
     #[arg(
         long,
-        env = "TICKETING_LOG_FORMAT",
+        env = "TICKETING_LOG_FORMAT", help_heading = LOGGING,
         value_enum,
         hide_possible_values = true,
         value_name = "FORMAT"
     )]
     pub log_format: Option<LogFormat>,
-    /// The least important lines that are logged: error, warn, info, debug or trace
-    #[arg(long, env = "TICKETING_LOG_LEVEL", value_enum, hide_possible_values = true, value_name = "LEVEL")]
+    /// Minimum log level: error, warn, info, debug or trace
+    #[arg(long, env = "TICKETING_LOG_LEVEL", help_heading = LOGGING, value_enum, hide_possible_values = true, value_name = "LEVEL")]
     pub log_level: Option<LogLevel>,
-    /// Threads that serve connections, at most 1024; one is best until TLS or the number of clients fills it
-    #[arg(long, env = "TICKETING_THREADS", value_name = "N")]
+    /// Threads that serve connections, at most 1024. One is fastest until TLS or the number of
+    /// clients saturates it
+    #[arg(long, env = "TICKETING_THREADS", help_heading = LIMITS, value_name = "N")]
     pub threads: Option<u16>,
 
-    /// Connections at one time; one more is told `too_many_connections`
-    #[arg(long, env = "TICKETING_MAX_CONNECTIONS", value_name = "N")]
+    /// Maximum open connections. Further ones are rejected with `too_many_connections`
+    #[arg(long, env = "TICKETING_MAX_CONNECTIONS", help_heading = LIMITS, value_name = "N")]
     pub max_connections: Option<u32>,
-    /// Connections at one time that have not authenticated yet; more wait for their turn, and are told
-    /// `too_many_connections` when none comes within a second
-    #[arg(long, env = "TICKETING_MAX_UNAUTHENTICATED", value_name = "N")]
+    /// Maximum unauthenticated connections. Further ones wait for up to a second, then are rejected
+    /// with `too_many_connections`
+    #[arg(long, env = "TICKETING_MAX_UNAUTHENTICATED", help_heading = LIMITS, value_name = "N")]
     pub max_unauthenticated: Option<u32>,
-    /// Requests of one connection without an answer; an acquire above is answered busy, for others the server
-    /// stops reading that connection until it is below
-    #[arg(long, env = "TICKETING_MAX_IN_FLIGHT", value_name = "N")]
+    /// Maximum in-flight requests per connection. Further acquires are rejected as busy; for other
+    /// requests, the server pauses reading
+    #[arg(long, env = "TICKETING_MAX_IN_FLIGHT", help_heading = LIMITS, value_name = "N")]
     pub max_in_flight: Option<u32>,
-    /// Waiting acquires of one key; one more is answered busy
-    #[arg(long, env = "TICKETING_MAX_WAITERS_PER_KEY", value_name = "N")]
+    /// Maximum waiters per key. Further acquires are rejected as busy
+    #[arg(long, env = "TICKETING_MAX_WAITERS_PER_KEY", help_heading = LIMITS, value_name = "N")]
     pub max_waiters_per_key: Option<u32>,
-    /// Waiting acquires of all keys; one more is answered busy
-    #[arg(long, env = "TICKETING_MAX_WAITERS", value_name = "N")]
+    /// Maximum waiters across all keys. Further acquires are rejected as busy
+    #[arg(long, env = "TICKETING_MAX_WAITERS", help_heading = LIMITS, value_name = "N")]
     pub max_waiters: Option<u32>,
-    /// Waiting acquires whose places are in the log, so that they outlive the leader; whoever comes beyond
-    /// it waits as well, and loses the place with the leader
-    #[arg(long, env = "TICKETING_MAX_PLACES", value_name = "N")]
+    /// Maximum replicated queue entries. Further acquires still wait, but lose their queue position
+    /// on failover
+    #[arg(long, env = "TICKETING_MAX_PLACES", help_heading = LIMITS, value_name = "N")]
     pub max_places: Option<u32>,
-    /// Locks held at one time; an acquire of one more is answered busy
-    #[arg(long, env = "TICKETING_MAX_HELD", value_name = "N")]
+    /// Maximum held locks. Further acquires are rejected as busy
+    #[arg(long, env = "TICKETING_MAX_HELD", help_heading = LIMITS, value_name = "N")]
     pub max_held: Option<u32>,
-    /// Verified refusals that are remembered, each for 10 minutes; a connection may ask for a quarter of
-    /// what is free, and a verify that needs one more ends it as `overloaded`
-    #[arg(long, env = "TICKETING_MAX_TOMBSTONES", value_name = "N")]
+    /// Maximum tombstones (verified rejections, kept for 10 minutes). One connection may use a
+    /// quarter of the free ones; a verify beyond that closes it with `overloaded`
+    #[arg(long, env = "TICKETING_MAX_TOMBSTONES", help_heading = LIMITS, value_name = "N")]
     pub max_tombstones: Option<u32>,
-    /// Bytes of answers that a connection may leave unread; above, the server stops reading it, and after
-    /// 5 seconds without progress ends it as `overloaded`. A value below the default also shrinks the
-    /// socket's receive buffer
-    #[arg(long, env = "TICKETING_MAX_UNREAD_OUTPUT", value_name = "BYTES")]
+    /// Maximum bytes of unread responses per connection. Above it, the server pauses reading, and
+    /// closes the connection with `overloaded` after 5 seconds without progress. A value below the
+    /// default also shrinks the socket's receive buffer
+    #[arg(long, env = "TICKETING_MAX_UNREAD_OUTPUT", help_heading = LIMITS, value_name = "BYTES")]
     pub max_unread_output: Option<u32>,
 }
 
-/// How log lines are written.
+/// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The least important lines that are logged.
+/// The minimum log level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {
-    /// What stops the server or a part of it.
+    /// Failures of the server or one of its components.
     Error,
-    /// What an operator should look at.
+    /// Conditions that need an operator's attention.
     Warn,
-    /// Start, stop and what changes the server.
+    /// Startup, shutdown and state changes.
     Info,
     /// Every connection.
     Debug,
@@ -279,7 +286,7 @@ pub enum LogLevel {
 }
 
 impl Options {
-    /// The values that hold where nothing is given.
+    /// The default values.
     #[must_use]
     pub fn defaults() -> Self {
         let engine = ticketing_engine::Limits::default();
@@ -309,40 +316,42 @@ impl Options {
         }
     }
 
-    /// Reads a file of settings, which may be a pipe. Whoever writes to it has five seconds.
+    /// Reads a config file, which may be a pipe. Times out after five seconds.
     ///
     /// # Errors
-    /// [`ConfigError::File`] with the name of the file and, where it can be read, the line.
+    /// [`ConfigError::File`] with the path and, for a parse error, the line.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let wrong = |problem: String| ConfigError::File { path: path.to_owned(), problem };
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let file = path.to_owned();
-        // A pipe to which nobody writes keeps its thread, and not the server.
+        // A pipe without a writer blocks only this thread.
         let reader = std::thread::Builder::new().spawn(move || {
             let mut bytes = Vec::new();
             let read = File::open(file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
-            // Nobody may be waiting any more.
-            let _ = tell.send(read.map(|_| bytes));
+            // The caller may have timed out.
+            let _ = sender.send(read.map(|_| bytes));
         });
         reader.map_err(|error| wrong(error.to_string()))?;
-        let read = told.recv_timeout(PATIENCE);
+        let read = receiver.recv_timeout(READ_TIMEOUT);
         match read {
             Err(_) => Err(wrong(format!(
-                "it cannot be read: nothing came of it in {PATIENCE:?} (is it a pipe to which nobody writes?)"
+                "cannot be read: timed out after {READ_TIMEOUT:?} (is it a pipe without a writer?)"
             ))),
             Ok(Err(error)) => Err(wrong(error.to_string())),
-            Ok(Ok(bytes)) if bytes.len() as u64 == MAX_FILE_BYTES => Err(wrong("it is too long".to_owned())),
+            Ok(Ok(bytes)) if bytes.len() as u64 == MAX_FILE_BYTES => {
+                Err(wrong("file is too large".to_owned()))
+            }
             Ok(Ok(bytes)) => {
                 let text = ticketing_inputs::text(&bytes).map_err(|problem| wrong(problem.to_string()))?;
-                toml::from_str(&text).map_err(|error| wrong(in_words(&error, &text)))
+                toml::from_str(&text).map_err(|error| wrong(describe_error(&error, &text)))
             }
         }
     }
 
-    /// These settings, and those of `lower` where none is given here.
+    /// Fills the unset settings from `lower`.
     #[must_use]
     pub fn or(self, lower: Self) -> Self {
-        // It compiles only with every field of the struct.
+        // Compiles only if every field is listed.
         macro_rules! merge {
             ($($setting:ident)*) => {
                 Self {
@@ -360,7 +369,7 @@ impl Options {
         }
     }
 
-    /// The settings that are given, by the name of their field, as a user would write them.
+    /// The settings that are set, by field name, formatted as a user would write them.
     pub(super) fn texts(&self) -> std::collections::BTreeMap<String, String> {
         let table = toml::Table::try_from(self).unwrap_or_default();
         let text = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -1,4 +1,4 @@
-//! The page of the documentation that lists the settings, made from the code.
+//! Generates the settings reference.
 
 use std::fmt::Write as _;
 
@@ -11,10 +11,18 @@ use super::options::Options;
 pub fn settings_page() -> String {
     let defaults = Options::defaults().texts();
     let mut page = String::from(HEAD);
-    for arg in command().get_arguments() {
+    let mut heading = None;
+    let command = command();
+    for arg in command.get_arguments() {
         let (Some(long), Some(env), Some(help)) = (arg.get_long(), arg.get_env(), arg.get_help()) else {
             continue;
         };
+        if let Some(next) = arg.get_help_heading().filter(|&next| heading != Some(next)) {
+            heading = Some(next);
+            page += &format!("\n## {next}\n\n{TABLE_HEAD}");
+        } else if heading.is_none() {
+            page += TABLE_HEAD;
+        }
         let default = defaults.get(arg.get_id().as_str());
         let help = help.to_string();
         let help = help.split(" [default: ").next().unwrap_or_default().replace('|', "\\|");
@@ -22,26 +30,24 @@ pub fn settings_page() -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `--{long}` | `{}` | {default} | {help} |", env.to_string_lossy());
     }
-    let _ = writeln!(
-        page,
-        "| | `{CLIENT_SECRET_VARIABLE}` | | The client secret itself, at least 16 bytes, in place of a file |"
-    );
-    let _ = writeln!(
-        page,
-        "| | `{PEER_SECRET_VARIABLE}` | | The peer secret itself, at least 16 bytes, in place of a file |"
+    page += &format!(
+        "\n## Secrets in the environment\n\n`{CLIENT_SECRET_VARIABLE}` and `{PEER_SECRET_VARIABLE}` take the secret itself \
+     (at least 16 bytes)\ninstead of a file. They have no flags.\n"
     );
     page
 }
 
+const TABLE_HEAD: &str = "| Flag | Environment | Default | Description |\n| --- | --- | --- | --- |\n";
+
 const HEAD: &str = "\
-# Settings of ticketing-server
+# Server settings
 
-<!-- Made from the code: `ticketing-server docs settings > docs/settings.md`. A test compares. -->
+<!-- Generated: `ticketing-server docs settings > docs/settings.md`. A test checks that it is current. -->
 
-A setting is a flag, an environment variable, or a line of the TOML file that `--config` names. The key in the
-file is the flag without the two dashes (`max-held = 5000`). Where a setting is given more than once, the flag wins
-over the environment, and both over the file. A key that is not in this table stops the start. An environment
-variable that is not in it sets nothing; if it looks like one that is, as `TICKETING_DATA` does, the log says which.
+Each setting is a flag, an environment variable, or a key in the TOML file that `--config` names. The key is the
+flag name without the leading dashes (`max-held = 5000`). Flags override variables, which override the file. An
+unknown key is a startup error. An unknown variable is ignored; if it resembles a known one, as `TICKETING_DATA`
+does, the server logs a suggestion.
 
 A relative path in the file is relative to the file's directory; in a flag or variable, to the working directory.
 The server expands neither `~` nor `$NAME`, and rejects a path that starts with one of them. It logs every path in
@@ -50,9 +56,7 @@ holds a server's files there, and a secret or certificate that exists only there
 
 With little memory or few file descriptors, the `--max-*` defaults are [lower than listed](sizing.md#default-limits).
 
-The client secret has an older name, which goes on working in all three: `--client-token-file`,
-`TICKETING_CLIENT_TOKEN_FILE`, `TICKETING_CLIENT_TOKEN`.
+The previous names for the client secret still work: `--client-token-file` (also as a key),
+`TICKETING_CLIENT_TOKEN_FILE` and `TICKETING_CLIENT_TOKEN`.
 
-| flag | environment | default | meaning |
-| --- | --- | --- | --- |
 ";

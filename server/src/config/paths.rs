@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::error::ConfigError;
 use super::options::Options;
 
-/// What a path setting names.
+/// The kind of object that a path setting refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     File,

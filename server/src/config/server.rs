@@ -1,4 +1,4 @@
-//! What the server is told to do: the settings, checked together once, and trusted from then on.
+//! The validated server configuration.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
@@ -19,49 +19,49 @@ pub(crate) const ADMIN_CONNECTIONS: usize = 64;
 /// A shorter log would cause constant snapshots.
 const MIN_LOG_MEMORY: usize = 1 << 20;
 
-/// What the server is told to do.
+/// The validated configuration of a server.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Where clients are served.
+    /// The listen address for clients.
     pub listen: SocketAddr,
-    /// The server's own address as clients know it; `None`: where they came in.
+    /// The address to advertise to clients; `None` uses the local address of each connection.
     pub advertise: Option<String>,
-    /// What clients must know.
+    /// The source of the client secret.
     pub client_token: SecretSource,
-    /// With which certificate; `None`: plain TCP.
+    /// The certificate for client connections; `None` means plain TCP.
     pub tls: Option<TlsFiles>,
-    /// Where everything is kept; `None`: nowhere.
+    /// The data directory; `None` keeps all state in memory.
     pub data_dir: Option<PathBuf>,
-    /// The cluster that it takes part in; `None`: it serves alone.
+    /// The cluster settings; `None` for a standalone server.
     pub cluster: Option<Membership>,
-    /// How long after the start nothing is granted.
+    /// The delay between startup and the first grant.
     pub restart_grace: Duration,
-    /// Seconds for which places outlive their connection.
+    /// Seconds that a queue position survives its connection.
     pub place_grace_secs: u8,
-    /// For how many seconds a lock can be held, over all renewals; 0: there are none.
+    /// The maximum hold time in seconds, across all renewals; 0 disables renewal.
     pub max_hold_secs: u32,
-    /// Where the admin pages are served; `None`: nowhere.
+    /// The listen address of the admin API; `None` disables it.
     pub admin: Option<SocketAddr>,
-    /// What must be known there; `None`: nothing.
+    /// The file with the admin secret; `None` disables admin authentication.
     pub admin_secret_file: Option<PathBuf>,
-    /// How log lines are written.
+    /// The log format.
     pub log_format: LogFormat,
-    /// The least important lines that are logged.
+    /// The minimum log level.
     pub log_level: LogLevel,
     /// Threads that serve connections.
     pub threads: NonZeroU16,
-    /// Whether the process ends with its standard input.
+    /// Whether the process exits when its standard input closes.
     pub end_with_stdin: bool,
-    /// How much it takes on.
+    /// The resource limits.
     pub limits: Limits,
 }
 
-/// Where the secret that clients must know comes from.
+/// The source of the client secret.
 #[derive(Clone, Debug)]
 pub enum SecretSource {
-    /// None is needed.
+    /// Authentication is disabled.
     None,
-    /// A file, read again on request.
+    /// A file, which can be reloaded.
     File(PathBuf),
     /// The environment.
     Environment(ClientSecrets),
@@ -76,16 +76,16 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// How much the server takes on.
+/// The resource limits of a server.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections at one time.
+    /// Maximum open connections.
     pub connections: u32,
-    /// Connections at one time that have not authenticated yet.
+    /// Maximum unauthenticated connections.
     pub unauthenticated: u32,
-    /// Bytes of answers that a connection may leave unread.
+    /// Maximum bytes of unread responses per connection.
     pub unread_output: usize,
-    /// Those that the engine keeps.
+    /// The limits that the engine enforces.
     pub engine: ticketing_engine::Limits,
 }
 
@@ -100,21 +100,20 @@ impl Limits {
 }
 
 impl Config {
-    /// What these settings mean together, with the defaults where nothing is
-    /// given.
+    /// Applies the defaults and validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`] says which setting is wrong and what to do about it.
+    /// [`ConfigError`] names the invalid setting and the fix.
     pub fn new(mut options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
         let membership = Membership::new(&mut options, secrets.peer_secret)?;
-        // Every setting is named, so that one that is forgotten does not compile.
+        // Exhaustive, so that a forgotten setting does not compile.
         #[rustfmt::skip]
         let Options {
             listen, advertise, client_token_file, insecure_no_auth, tls_cert, tls_key, data_dir, restart_grace,
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
             max_held, max_tombstones, max_unread_output,
-            // What `Membership` has read.
+            // Handled by `Membership`.
             cluster: _, slot: _, peer_listen: _, peer_secret_file: _, peer_tls_cert: _, peer_tls_key: _,
             peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, token_floor: _, log_memory: _,
         } = options.or(Options::defaults());
@@ -151,7 +150,7 @@ impl Config {
 
         Ok(Self {
             listen,
-            // Every node names it by the address that stands in the list of all nodes.
+            // All nodes must identify a member by its address in the member list.
             advertise: match membership.as_ref().and_then(Membership::client_address) {
                 Some(address) => Some(address),
                 None => advertise.map(advertised).transpose()?,
@@ -188,7 +187,7 @@ impl Config {
     }
 }
 
-/// Where the secret of the clients comes from; a server that other machines reach needs one.
+/// Selects the source of the client secret. A server that accepts remote clients needs one.
 fn client_secret(
     file: Option<PathBuf>,
     variable: Option<Vec<u8>>,

@@ -10,7 +10,7 @@ use super::*;
 
 const SECRET: &[u8] = b"sixteen bytes or more";
 
-fn refused(options: Options, secret: Option<&[u8]>) -> String {
+fn rejection(options: Options, secret: Option<&[u8]>) -> String {
     Config::new(options, secrets(secret)).unwrap_err().to_string()
 }
 
@@ -23,7 +23,7 @@ fn listening(address: &str) -> Options {
 }
 
 #[test]
-fn nothing_given_is_a_server_for_this_machine() {
+fn defaults_serve_loopback_only() {
     let config = Config::new(Options::default(), secrets(None)).unwrap();
     assert_eq!(config.listen, SocketAddr::from(([127, 0, 0, 1], 5225)));
     assert!(matches!(config.client_token, SecretSource::None) && config.tls.is_none());
@@ -33,7 +33,7 @@ fn nothing_given_is_a_server_for_this_machine() {
 }
 
 #[test]
-fn what_stands_higher_wins() {
+fn flags_override_file_and_defaults() {
     let flags = Options { threads: Some(2), ..Options::default() };
     let file: Options = toml::from_str("threads = 3\nmax-held = 5\nlisten = \"127.0.0.1:1\"").unwrap();
     let config = Config::new(flags.or(file), secrets(None)).unwrap();
@@ -41,11 +41,11 @@ fn what_stands_higher_wins() {
     assert_eq!(config.limits.engine.waiters, 1_000_000);
 }
 
-/// Editors save such files in many ways.
+/// Editors save config files in various encodings.
 #[test]
-fn a_file_of_settings_is_read_in_every_encoding() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("server.toml");
+fn config_file_is_read_in_every_encoding() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.toml");
     let text = "# für den Laden\r\nmax-held = 5\r\n";
     let utf16 = |unit: fn(u16) -> [u8; 2]| {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(unit).collect::<Vec<_>>()
@@ -59,9 +59,9 @@ fn a_file_of_settings_is_read_in_every_encoding() {
     assert!(Options::read(&path).unwrap_err().to_string().contains("line 1"));
 }
 
-/// Clients, too, tell of names that nearly match one of them.
+/// Clients use the same list to warn about misspelled variables.
 #[test]
-fn every_variable_is_known_to_the_whole_product() {
+fn every_variable_is_in_the_shared_list() {
     let command = command();
     let all = command.get_subcommands().chain([&command]).flat_map(clap::Command::get_arguments);
     let read = all.filter_map(|arg| arg.get_env()?.to_str());
@@ -71,7 +71,7 @@ fn every_variable_is_known_to_the_whole_product() {
     assert_eq!(read, ticketing_inputs::SERVER_VARIABLES.iter().copied().collect());
 }
 
-/// A setting forgotten in [`Options::or`] would be lost on its way.
+/// A setting that [`Options::or`] omits would be dropped silently.
 #[test]
 fn every_setting_is_passed_on_from_the_file() {
     let all = r#"
@@ -116,21 +116,22 @@ fn every_setting_is_passed_on_from_the_file() {
     let passed = Options::default().or(file.clone()).texts();
     assert_eq!(passed, file.texts());
     let flags = command().get_arguments().filter(|arg| arg.get_env().is_some()).count();
-    assert_eq!(passed.len() + 1, flags, "every flag but --config stands in a file");
+    assert_eq!(passed.len() + 1, flags, "every flag but --config has a config file key");
 }
 
 #[test]
-fn every_flag_has_a_variable_of_its_name() {
+fn every_flag_has_a_matching_variable_and_a_heading() {
     for arg in command().get_arguments().filter(|arg| arg.get_env().is_some()) {
         let expected = format!("TICKETING_{}", arg.get_long().unwrap().to_uppercase().replace('-', "_"));
         assert_eq!(arg.get_env().unwrap().to_str(), Some(&expected[..]));
+        assert!(arg.get_help_heading().is_some() || arg.get_id() == "config", "{expected}");
     }
 }
 
 #[test]
-fn an_unknown_line_of_the_file_is_refused_with_its_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("server.toml");
+fn invalid_key_or_value_is_rejected_with_its_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.toml");
     for (text, expected) in [
         ("threads = 1\nmax-holt = 5\n", ["line 2", "max-holt"]),
         ("max-held = -5\n", ["line 1", "max-held"]),
@@ -142,41 +143,38 @@ fn an_unknown_line_of_the_file_is_refused_with_its_place() {
         assert!(error.contains(path.to_str().unwrap()), "{error}");
         assert!(expected.iter().all(|part| error.contains(part)), "{error}");
     }
-    let missing = Options::read(&folder.path().join("missing.toml")).unwrap_err().to_string();
+    let missing = Options::read(&directory.path().join("missing.toml")).unwrap_err().to_string();
     assert!(missing.contains("missing.toml"), "{missing}");
 }
 
 #[test]
-fn a_line_that_is_no_toml_is_explained() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("server.toml");
-    for (line, told) in [
-        ("listen = 127.0.0.1:5225", "text needs quotes: listen = \"127.0.0.1:5225\""),
-        ("data-dir = /var/lib/ticketing", "text needs quotes: data-dir = \"/var/lib/ticketing\""),
-        ("log-format = json", "text needs quotes: log-format = \"json\""),
-        ("listen = “127.0.0.1:5225”", "plain ones are needed: listen = \"127.0.0.1:5225\""),
-        ("listen = „127.0.0.1:5225“", "plain ones are needed: listen = \"127.0.0.1:5225\""),
-        (
-            "listen\u{a0}= \"127.0.0.1:5225\"",
-            "character 7 of this line cannot be seen: U+00A0, no-break space",
-        ),
-        ("\tmax-held =\u{200b} 3", "character 12 of this line cannot be seen: U+200B, zero width space"),
+fn toml_syntax_errors_are_explained() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.toml");
+    for (line, expected_text) in [
+        ("listen = 127.0.0.1:5225", "string needs quotes: listen = \"127.0.0.1:5225\""),
+        ("data-dir = /var/lib/ticketing", "string needs quotes: data-dir = \"/var/lib/ticketing\""),
+        ("log-format = json", "string needs quotes: log-format = \"json\""),
+        ("listen = “127.0.0.1:5225”", "use plain quotes: listen = \"127.0.0.1:5225\""),
+        ("listen = „127.0.0.1:5225“", "use plain quotes: listen = \"127.0.0.1:5225\""),
+        ("listen\u{a0}= \"127.0.0.1:5225\"", "invisible character in column 7: U+00A0, no-break space"),
+        ("\tmax-held =\u{200b} 3", "invisible character in column 12: U+200B, zero width space"),
         ("max-held = many", "line 2"),
     ] {
         std::fs::write(&path, format!("# of the shop\n{line}\nthreads = 5\n")).unwrap();
         let error = Options::read(&path).unwrap_err().to_string();
-        assert!(error.contains(told) && error.contains("line 2"), "{error}");
-        assert_eq!(error.contains("needs quotes"), told.contains("needs quotes"), "{error}");
+        assert!(error.contains(expected_text) && error.contains("line 2"), "{error}");
+        assert_eq!(error.contains("needs quotes"), expected_text.contains("needs quotes"), "{error}");
     }
 }
 
 #[test]
-fn other_machines_need_a_secret() {
+fn non_loopback_listener_requires_a_secret() {
     for open in ["0.0.0.0:1", "[::]:1", "192.0.2.1:1"] {
-        assert!(refused(listening(open), None).contains("--client-secret-file"));
+        assert!(rejection(listening(open), None).contains("--client-secret-file"));
         assert!(Config::new(listening(open), secrets(Some(SECRET))).is_ok());
-        let told = Options { insecure_no_auth: Some(true), ..listening(open) };
-        assert!(Config::new(told, secrets(None)).is_ok());
+        let insecure = Options { insecure_no_auth: Some(true), ..listening(open) };
+        assert!(Config::new(insecure, secrets(None)).is_ok());
     }
     for own in ["127.0.0.1:1", "127.9.9.9:1", "[::1]:1"] {
         assert!(Config::new(listening(own), secrets(None)).is_ok());
@@ -184,36 +182,36 @@ fn other_machines_need_a_secret() {
 }
 
 #[test]
-fn settings_that_do_not_go_together_are_refused() {
+fn conflicting_settings_are_rejected() {
     let file = || Options { client_token_file: Some("t".into()), ..Options::default() };
-    assert!(refused(file(), Some(SECRET)).contains("exclude"));
+    assert!(rejection(file(), Some(SECRET)).contains("mutually exclusive"));
     let no_auth = Options { insecure_no_auth: Some(true), ..file() };
-    assert!(refused(no_auth, None).contains("exclude"));
+    assert!(rejection(no_auth, None).contains("mutually exclusive"));
     let no_auth = Options { insecure_no_auth: Some(true), ..Options::default() };
-    assert!(refused(no_auth, Some(SECRET)).contains("exclude"));
+    assert!(rejection(no_auth, Some(SECRET)).contains("mutually exclusive"));
     let half = Options { tls_cert: Some("c".into()), ..Options::default() };
-    assert!(refused(half, None).contains("--tls-key"));
+    assert!(rejection(half, None).contains("--tls-key"));
     let half = Options { tls_key: Some("k".into()), ..Options::default() };
-    assert!(refused(half, None).contains("--tls-cert"));
-    assert!(refused(Options::default(), Some(b"fifteen bytes..")).contains("at least 16"));
-    assert!(refused(Options::default(), Some(b"")).contains("at least 16"));
+    assert!(rejection(half, None).contains("--tls-cert"));
+    assert!(rejection(Options::default(), Some(b"fifteen bytes..")).contains("at least 16"));
+    assert!(rejection(Options::default(), Some(b"")).contains("at least 16"));
 }
 
 #[test]
-fn admin_pages_stay_at_home_unless_told_otherwise() {
+fn remote_admin_address_requires_opt_in() {
     let admin = |address: &str, remote| Options {
         admin: address.parse().ok(),
         admin_allow_remote: remote,
         ..Options::default()
     };
-    assert!(refused(admin("0.0.0.0:1", None), None).contains("--admin-allow-remote"));
-    assert!(refused(admin("0.0.0.0:1", Some(false)), None).contains("--admin-allow-remote"));
+    assert!(rejection(admin("0.0.0.0:1", None), None).contains("--admin-allow-remote"));
+    assert!(rejection(admin("0.0.0.0:1", Some(false)), None).contains("--admin-allow-remote"));
     assert!(Config::new(admin("0.0.0.0:1", Some(true)), secrets(None)).is_ok());
     assert!(Config::new(admin("127.0.0.1:1", None), secrets(None)).is_ok());
 }
 
 #[test]
-fn an_advertised_address_can_be_told_to_clients() {
+fn advertised_address_is_validated() {
     let advertise = |text: &str| Options { advertise: Some(text.to_owned()), ..Options::default() };
     for good in ["locks.example.com:5225", "[::1]:5225", "10.0.0.1:1"] {
         assert!(Config::new(advertise(good), secrets(None)).is_ok(), "{good}");
@@ -236,30 +234,30 @@ fn an_advertised_address_can_be_told_to_clients() {
         "http://[::1]:5225",
         &long,
     ] {
-        assert!(refused(advertise(bad), None).contains("HOST:PORT"), "{bad}");
+        assert!(rejection(advertise(bad), None).contains("HOST:PORT"), "{bad}");
     }
 }
 
 #[test]
-fn a_limit_of_zero_is_refused() {
+fn out_of_range_limits_are_rejected() {
     let none = Options { max_waiters: Some(0), ..Options::default() };
-    assert_eq!(refused(none, None), "--max-waiters must be at least 1");
+    assert_eq!(rejection(none, None), "--max-waiters must be at least 1");
     let none = Options { threads: Some(0), ..Options::default() };
-    assert_eq!(refused(none, None), "--threads must be at least 1");
+    assert_eq!(rejection(none, None), "--threads must be at least 1");
     for many in [1025, u16::MAX] {
         let many = Options { threads: Some(many), ..Options::default() };
-        assert!(refused(many, None).contains("at most 1024"));
+        assert!(rejection(many, None).contains("at most 1024"));
     }
     assert!(Config::new(Options { threads: Some(1024), ..Options::default() }, secrets(None)).is_ok());
 }
 
 #[test]
-fn the_page_of_settings_is_as_the_code_says() {
+fn settings_page_is_current() {
     let page = include_str!("../../../docs/settings.md");
-    assert!(page == settings_page(), "make it again: ticketing-server docs settings > docs/settings.md");
+    assert!(page == settings_page(), "regenerate it: ticketing-server docs settings > docs/settings.md");
 }
 
-/// Three nodes on this machine, of which this is one.
+/// The options of one member of a three-node cluster.
 fn node(slot: &str) -> Options {
     Options {
         cluster: Some(
@@ -272,7 +270,7 @@ fn node(slot: &str) -> Options {
 }
 
 #[test]
-fn a_node_serves_where_the_list_says() {
+fn node_addresses_default_to_the_member_list() {
     let config = Config::new(node("b"), secrets(None)).unwrap();
     let membership = config.cluster.unwrap();
     assert_eq!((membership.slot, membership.listen.port(), config.listen.port()), (1, 3, 4));
@@ -288,23 +286,23 @@ fn a_node_serves_where_the_list_says() {
     assert_eq!(config.advertise.as_deref(), Some("c.example:6"));
 }
 
-/// One that initialises the cluster.
-fn founder() -> Options {
+/// The options of a node that initializes the cluster.
+fn initializer() -> Options {
     Options { init: Some(true), ..node("a") }
 }
 
 #[test]
-fn a_cluster_that_is_initialised_waits_for_former_leases_unless_told_otherwise() {
+fn init_waits_for_old_leases_by_default() {
     for (given, expected) in [(None, 250), (Some(0), 0), (Some(30), 30), (Some(250), 250)] {
-        let config = Config::new(Options { restart_grace: given, ..founder() }, secrets(None)).unwrap();
+        let config = Config::new(Options { restart_grace: given, ..initializer() }, secrets(None)).unwrap();
         assert_eq!(config.cluster.unwrap().restart_grace_secs, expected);
-        assert!(config.restart_grace.is_zero(), "that is of a server alone");
+        assert!(config.restart_grace.is_zero(), "this field is for standalone servers");
     }
     assert_eq!(RESTART_GRACE_SECS, *ticketing_protocol::limits::LEASE_SECS.end());
 }
 
 #[test]
-fn the_command_that_initialises_a_cluster_reads_the_file_of_a_node() {
+fn init_reads_a_node_config_file() {
     let init = |flags: &[&str], file: Options| {
         let line = CommandLine::parse_from(["ticketing-server", "init"].iter().chain(flags));
         let Some(Command::Init(args)) = line.command else { panic!("another command: {line:?}") };
@@ -323,38 +321,43 @@ fn the_command_that_initialises_a_cluster_reads_the_file_of_a_node() {
 }
 
 #[test]
-fn everything_follows_from_a_distance_with_which_a_cluster_can_work() {
+fn peer_round_trip_is_validated_and_sets_the_timing() {
     for (given, expected) in [(None, 150), (Some(150), 150), (Some(300), 300), (Some(500), 500)] {
         let config = Config::new(Options { peer_round_trip: given, ..node("a") }, secrets(None)).unwrap();
         assert_eq!(config.cluster.unwrap().timing, Timing::of_round_trip(expected).unwrap());
     }
-    for (given, told) in [(0, "at least 150"), (149, "at least 150"), (501, "at most 500")] {
-        let text = refused(Options { peer_round_trip: Some(given), ..node("a") }, None);
-        assert!(text.starts_with(&format!("--peer-round-trip {given}: {told}")), "{text}");
+    for (given, expected_text) in [(0, "at least 150"), (149, "at least 150"), (501, "at most 500")] {
+        let text = rejection(Options { peer_round_trip: Some(given), ..node("a") }, None);
+        assert!(text.starts_with(&format!("--peer-round-trip {given}: {expected_text}")), "{text}");
     }
-    let alone = Options { peer_round_trip: Some(300), ..Options::default() };
-    assert_eq!(refused(alone, None), "--peer-round-trip needs --cluster");
+    let standalone = Options { peer_round_trip: Some(300), ..Options::default() };
+    assert_eq!(rejection(standalone, None), "--peer-round-trip needs --cluster");
     assert_eq!(Options::defaults().peer_round_trip, Some(150));
 }
 
 #[test]
-fn what_is_wrong_with_a_node_is_told() {
-    assert!(refused(node("d"), None).contains("none of the nodes"));
-    assert!(refused(Options { slot: None, ..node("a") }, None).contains("--slot"));
-    assert_eq!(refused(Options { cluster: None, ..node("a") }, None), "--slot needs --cluster");
-    assert!(refused(Options { cluster: Some("a=h:1@h:2".into()), ..node("a") }, None).contains("3 or 5"));
-    assert!(refused(Options { peer_secret_file: None, ..node("a") }, None).contains("--peer-secret-file"));
+fn invalid_cluster_settings_report_their_cause() {
+    assert!(rejection(node("d"), None).contains("not a member name"));
+    assert!(rejection(Options { slot: None, ..node("a") }, None).contains("--slot"));
+    assert_eq!(rejection(Options { cluster: None, ..node("a") }, None), "--slot needs --cluster");
+    assert!(rejection(Options { cluster: Some("a=h:1@h:2".into()), ..node("a") }, None).contains("3 or 5"));
+    assert!(rejection(Options { peer_secret_file: None, ..node("a") }, None).contains("--peer-secret-file"));
     assert!(
-        refused(Options { peer_listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None).contains("--listen")
+        rejection(Options { peer_listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
+            .contains("--listen")
     );
     assert!(
-        refused(Options { listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None).contains("--peer-listen")
+        rejection(Options { listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
+            .contains("--peer-listen")
     );
-    assert!(refused(Options { advertise: Some("h:1".into()), ..node("a") }, None).contains("--advertise"));
-    assert!(refused(Options { restart_grace: Some(3), ..node("a") }, None).contains("--restart-grace"));
-    assert!(refused(Options { restart_grace: Some(251), ..founder() }, None).contains("no lease is longer"));
+    assert!(rejection(Options { advertise: Some("h:1".into()), ..node("a") }, None).contains("--advertise"));
+    assert!(rejection(Options { restart_grace: Some(3), ..node("a") }, None).contains("--restart-grace"));
+    assert!(
+        rejection(Options { restart_grace: Some(251), ..initializer() }, None)
+            .contains("exceeds the maximum lease")
+    );
     let both = Secrets { client_token: None, peer_secret: Some(SECRET.to_vec()) };
-    assert!(Config::new(node("a"), both).unwrap_err().to_string().contains("exclude"));
+    assert!(Config::new(node("a"), both).unwrap_err().to_string().contains("mutually exclusive"));
     let short = Secrets { client_token: None, peer_secret: Some(b"short".to_vec()) };
     let environment = Options { peer_secret_file: None, ..node("a") };
     assert!(Config::new(environment, short).unwrap_err().to_string().contains("TICKETING_PEER_SECRET"));
@@ -363,15 +366,15 @@ fn what_is_wrong_with_a_node_is_told() {
         (Options { peer_tls_key: Some("k".into()), ..node("a") }, "--peer-tls-cert"),
         (Options { peer_tls_ca: Some("a".into()), ..node("a") }, "--peer-tls-cert"),
     ] {
-        assert!(refused(half, None).contains(other));
+        assert!(rejection(half, None).contains(other));
     }
 }
 
 #[test]
-fn a_wrong_line_is_explained_in_the_words_of_a_user() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("server.toml");
-    for (line, told) in [
+fn config_errors_do_not_mention_rust_types() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.toml");
+    for (line, expected_text) in [
         ("max_held = 1", "did you mean `max-held`"),
         ("max-held = -1", "a whole number from 0 to 4294967295"),
         ("threads = 70000", "a whole number from 0 to 65535"),
@@ -379,7 +382,10 @@ fn a_wrong_line_is_explained_in_the_words_of_a_user() {
     ] {
         std::fs::write(&path, line).unwrap();
         let text = Options::read(&path).unwrap_err().to_string();
-        assert!(text.contains(told) && text.contains("server.toml") && text.contains("line 1"), "{text}");
+        assert!(
+            text.contains(expected_text) && text.contains("server.toml") && text.contains("line 1"),
+            "{text}"
+        );
         assert!(!text.contains("u32") && !text.contains("u16"), "{text}");
     }
     std::fs::write(&path, "no-such-thing = 1").unwrap();

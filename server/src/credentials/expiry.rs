@@ -1,4 +1,4 @@
-//! When certificates expire. The log warns 30 days before.
+//! Certificate expiry. The server logs warnings from 30 days before it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,56 +8,53 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// From so many days before its end a certificate is spoken of.
-const SOON: i64 = 30;
+/// Warnings start this many days before expiry.
+const WARNING_DAYS: i64 = 30;
 
-/// The file of a setting, and when the first of the certificates in it ends.
+/// The earliest expiry among the certificates in one setting's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Expiry {
     /// The setting, without its dashes.
     pub(crate) setting: &'static str,
-    /// In seconds since 1970.
-    pub(crate) ends: i64,
+    /// Unix time in seconds.
+    pub(crate) not_after: i64,
 }
 
 impl Expiry {
-    /// Of certificates that TLS took; `None` if there is none.
+    /// The earliest expiry of certificates that the TLS library has accepted; `None` if there are none.
     pub(crate) fn of(setting: &'static str, certificates: &[CertificateDer<'_>]) -> Option<Self> {
         let end = |certificate: &CertificateDer<'_>| {
             let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
             Some(certificate.validity().not_after.timestamp())
         };
-        certificates.iter().filter_map(end).min().map(|ends| Self { setting, ends })
+        certificates.iter().filter_map(end).min().map(|not_after| Self { setting, not_after })
     }
 
-    /// Whole days that are left, below 0 when it is over; `None` while there is time.
+    /// Whole days left, negative after expiry; `None` before the warning period.
     pub(crate) fn days_left(self, now: i64) -> Option<i64> {
-        let days = self.ends.saturating_sub(now).div_euclid(DAY.as_secs().cast_signed());
-        (days < SOON).then_some(days)
+        let days = self.not_after.saturating_sub(now).div_euclid(DAY.as_secs().cast_signed());
+        (days < WARNING_DAYS).then_some(days)
     }
 
-    fn tell(self, now: i64) {
+    fn log(self, now: i64) {
         let setting = self.setting;
         match self.days_left(now) {
             None => {}
             Some(days_left @ 0..) => {
-                warn!(setting, days_left, "a certificate ends soon: replace its file, and send SIGHUP");
+                warn!(setting, days_left, "TLS certificate expires soon: replace the file and send SIGHUP");
             }
             Some(_) => {
-                error!(
-                    setting,
-                    "a certificate is over, and refused by those who verify it: replace its file, and send SIGHUP"
-                );
+                error!(setting, "TLS certificate has expired: replace the file and send SIGHUP");
             }
         }
     }
 }
 
-/// Tells it now.
-pub(crate) fn tell(certificates: &[Expiry]) {
+/// Logs each certificate that has expired or expires soon.
+pub(crate) fn log(certificates: &[Expiry]) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    certificates.iter().for_each(|certificate| certificate.tell(now));
+    certificates.iter().for_each(|certificate| certificate.log(now));
 }
 
 #[cfg(test)]
@@ -65,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_end_in_a_file_counts() {
+    fn earliest_expiry_in_a_file_counts() {
         let certificate = |year| {
             let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
             params.not_after = rcgen::date_time_ymd(year, 1, 2);
@@ -73,15 +70,15 @@ mod tests {
             params.self_signed(&key).unwrap().der().clone()
         };
         let chain = [certificate(2031), certificate(2030), certificate(2055)];
-        let ends = 1_893_542_400; // date -d 2030-01-02Z +%s
-        assert_eq!(Expiry::of("tls-cert", &chain), Some(Expiry { setting: "tls-cert", ends }));
+        let not_after = 1_893_542_400; // date -d 2030-01-02Z +%s
+        assert_eq!(Expiry::of("tls-cert", &chain), Some(Expiry { setting: "tls-cert", not_after }));
         assert_eq!(Expiry::of("tls-cert", &[]), None);
     }
 
     #[test]
-    fn it_is_spoken_of_from_thirty_days_before() {
+    fn warnings_start_thirty_days_before_expiry() {
         let day = 24 * 3600;
-        let expiry = Expiry { setting: "tls-cert", ends: 100 * day };
+        let expiry = Expiry { setting: "tls-cert", not_after: 100 * day };
         for (now, left) in [
             (70 * day, None),
             (70 * day + 1, Some(29)),

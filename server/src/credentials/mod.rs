@@ -1,4 +1,4 @@
-//! The secrets and certificates in force, which can change while the server runs.
+//! The active secrets and certificates, which can be reloaded at run time.
 
 mod certificate;
 pub(crate) mod expiry;
@@ -13,20 +13,20 @@ use tracing::warn;
 
 use crate::config::{BadSecret, ClientSecrets, Config, PeerConfigError, PeerFiles, SecretSource, TlsFiles};
 use crate::credentials::expiry::Expiry;
-use crate::files::{ReadFailure, beside};
+use crate::files::{ReadFailure, read_with_timeout};
 
-/// The secrets and certificates in force.
+/// The active secrets and certificates.
 #[derive(Debug)]
 pub(crate) struct Credentials {
     files: Files,
     current: RwLock<ForClients>,
-    /// What a node of a cluster goes by. All connections between nodes share it.
+    /// The peer credentials of a cluster node, shared by all peer connections.
     peer: Option<ticketing_peer::Config>,
-    /// Held by whoever reads the files, also when nobody waits for it any more.
+    /// Held by the thread that reads the files, even after its caller has timed out.
     reading: Arc<Mutex<()>>,
 }
 
-/// Where they come from.
+/// The sources of the credentials.
 #[derive(Clone, Debug)]
 struct Files {
     client: SecretSource,
@@ -35,69 +35,68 @@ struct Files {
     peer: Option<PeerFiles>,
 }
 
-/// Those that hold for a client that comes in now.
+/// The credentials for a new connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Current {
     pub(crate) secrets: Arc<ClientSecrets>,
-    /// What the admin address asks for, if it does.
+    /// The admin secrets, if the admin API requires authentication.
     pub(crate) admin: Option<Arc<ClientSecrets>>,
     pub(crate) tls: Option<Arc<ServerConfig>>,
 }
 
-/// What holds for clients, and apart from what each of their connections keeps, when the certificate ends.
+/// The client-facing credentials. The expiry is separate because connections do not need a copy.
 type ForClients = (Current, Option<Expiry>);
 
-/// What came of reading all files: for clients, and for peers.
+/// The result of reading all files: client-facing and peer credentials.
 type ReadFiles = (ForClients, Option<ticketing_peer::Config>);
 
-/// Why secrets or certificates cannot be used.
+/// The reason why secrets or certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// The file of client secrets.
+    /// The client secret file is unreadable or invalid.
     #[error("--client-secret-file {}: {problem}", path.display())]
     Token {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         problem: BadSecret,
     },
-    /// The file of secrets for the admin address.
+    /// The admin secret file is unreadable or invalid.
     #[error("--admin-secret-file {}: {problem}", path.display())]
     Admin {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         problem: BadSecret,
     },
-    /// The secret of the operators is no secret.
+    /// The admin secret is also a client secret.
     #[error(
-        "the admin secret is a client secret as well: every client could release the locks of others. Give the operators a \
-         secret of their own"
+        "the admin secret is also a client secret, so every client could release any lock: use a separate secret"
     )]
     EveryClientOperates,
-    /// The secret of the peers is no secret.
+    /// The peer secret is also a client secret.
     #[error(
-        "the peer secret is a client secret as well: every client could take part as a node. Give the nodes a secret of their own"
+        "the peer secret is also a client secret, so every client could join as a node: use a separate secret"
     )]
     OneSecretForAll,
-    /// The secret or the certificates of the peers.
+    /// The peer secret or certificates are unreadable or invalid.
     #[error(transparent)]
     Peer(#[from] PeerConfigError),
-    /// The certificate.
+    /// The client-facing certificate or key is unreadable or invalid.
     #[error("--tls-cert, --tls-key: {0}")]
     Tls(#[from] PairError),
-    /// Nothing came of reading.
+    /// Reading the files did not complete.
     #[error("{files}: {problem}")]
     Unread {
-        /// Which files.
+        /// The paths of the files.
         files: String,
-        /// What went wrong.
+        /// The cause.
         problem: ReadFailure,
     },
 }
 
 impl Credentials {
-    /// Reads them for the first time.
+    /// Loads the credentials at startup.
     pub(crate) async fn load(config: &Config) -> Result<Self, CredentialsError> {
         let files = Files::of(config);
         let reading = Arc::default();
@@ -105,10 +104,10 @@ impl Credentials {
         Ok(Self { files, current: RwLock::new(current), peer, reading })
     }
 
-    /// Reads them on this thread.
-    pub(crate) fn load_here(config: &Config) -> Result<Self, CredentialsError> {
+    /// Loads the credentials on the calling thread.
+    pub(crate) fn load_blocking(config: &Config) -> Result<Self, CredentialsError> {
         let files = Files::of(config);
-        let (current, peer) = files.read_here()?;
+        let (current, peer) = files.read_blocking()?;
         Ok(Self { files, current: RwLock::new(current), peer, reading: Arc::default() })
     }
 
@@ -120,7 +119,7 @@ impl Credentials {
         self.peer.as_ref()
     }
 
-    /// When the certificates end that are in force.
+    /// The expiry times of the active certificates.
     pub(crate) fn expiries(&self) -> Vec<Expiry> {
         let between_nodes = self.peer.as_ref().and_then(|peer| peer.tls.as_ref()).map(PeerTls::certificates);
         let between_nodes = between_nodes.unwrap_or_default();
@@ -130,9 +129,9 @@ impl Credentials {
         [for_clients, own, ca].into_iter().flatten().collect()
     }
 
-    /// Logs what is wrong with the certificates in force, or soon will be.
-    pub(crate) fn tell_certificates(&self) {
-        expiry::tell(&self.expiries());
+    /// Logs expired, expiring and untrusted certificates.
+    pub(crate) fn log_certificate_problems(&self) {
+        expiry::log(&self.expiries());
         if let (Some(files), Some(peer)) = (&self.files.peer, &self.peer)
             && let Some(problem) = files.foreign(peer)
         {
@@ -140,7 +139,7 @@ impl Credentials {
         }
     }
 
-    /// Reads them again. If one is bad, all stay as they are. Connections that are open stay open.
+    /// Reloads all files. If one is invalid, nothing changes. Open connections are not affected.
     pub(crate) async fn reload(&self) -> Result<(), CredentialsError> {
         let (current, peer) = self.files.read(&self.reading).await?;
         self.files.check_change(&self.current().secrets, &current.0.secrets)?;
@@ -164,19 +163,19 @@ impl Files {
         }
     }
 
-    /// One at a time: each attempt on a file system that hangs keeps a thread.
+    /// Allows one attempt at a time, because each attempt on a hung file system occupies a thread.
     async fn read(&self, reading: &Arc<Mutex<()>>) -> Result<ReadFiles, CredentialsError> {
         let wrong = |problem| CredentialsError::Unread { files: self.names(), problem };
-        let turn = Arc::clone(reading).try_lock_owned().map_err(|_| wrong(ReadFailure::Hangs))?;
+        let guard = Arc::clone(reading).try_lock_owned().map_err(|_| wrong(ReadFailure::Hangs))?;
         let files = self.clone();
         let read = move || {
-            let _turn = turn;
-            files.read_here()
+            let _guard = guard;
+            files.read_blocking()
         };
-        beside(read).await.map_err(wrong)?
+        read_with_timeout(read).await.map_err(wrong)?
     }
 
-    fn read_here(&self) -> Result<ReadFiles, CredentialsError> {
+    fn read_blocking(&self) -> Result<ReadFiles, CredentialsError> {
         let peer = self.peer.as_ref().map(PeerFiles::read).transpose()?;
         let secrets = match &self.client {
             SecretSource::None => ClientSecrets::none(),
@@ -195,24 +194,26 @@ impl Files {
         if admin.as_ref().is_some_and(|admin| admin.overlap(&secrets)) {
             return Err(CredentialsError::EveryClientOperates);
         }
-        // It is no error: all may have the same copy, as those of version 0.1.0 do that serve.
+        // Not an error: all clients may have the same copy, as in working deployments of version 0.1.0.
         if let Some(invisible) = secrets.invisible() {
             warn!(
-                "a client secret is hard to copy, and whoever sends it without this is refused: {invisible}"
+                "client secret contains an invisible character; clients that omit it are rejected: {invisible}"
             );
         }
         if let Some(invisible) = peer.as_ref().and_then(|peer| peer.secret.invisible()) {
-            warn!("the peer secret is hard to copy, and nodes without this are shut out: {invisible}");
+            warn!(
+                "peer secret contains an invisible character; nodes that omit it are rejected: {invisible}"
+            );
         }
         let tls = self.tls.as_ref().map(certificate::load).transpose()?;
         let (tls, expiry) = tls.unzip();
         Ok(((Current { secrets: Arc::new(secrets), admin, tls }, expiry.flatten()), peer))
     }
 
-    /// Whether the secrets were changed as one means to.
+    /// Rejects a change that looks like an accidental concatenation of two secrets.
     fn check_change(&self, old: &ClientSecrets, new: &ClientSecrets) -> Result<(), CredentialsError> {
         match &self.client {
-            SecretSource::File(path) if new.join(old) => {
+            SecretSource::File(path) if new.is_concatenation_of(old) => {
                 Err(CredentialsError::Token { path: path.clone(), problem: BadSecret::Joined })
             }
             SecretSource::File(_) | SecretSource::None | SecretSource::Environment(_) => Ok(()),
@@ -242,12 +243,12 @@ mod tests {
     use crate::testing::config;
 
     #[tokio::test]
-    async fn while_one_attempt_hangs_there_is_no_other() {
-        let credentials = Credentials::load_here(&config()).unwrap();
+    async fn reload_fails_while_a_previous_read_is_hung() {
+        let credentials = Credentials::load_blocking(&config()).unwrap();
         let hanging = Arc::clone(&credentials.reading).try_lock_owned().unwrap();
-        let refused = credentials.reload().await.unwrap_err();
+        let error = credentials.reload().await.unwrap_err();
         let hangs = CredentialsError::Unread { files: String::new(), problem: ReadFailure::Hangs };
-        assert_eq!(refused.to_string(), hangs.to_string());
+        assert_eq!(error.to_string(), hangs.to_string());
         drop(hanging);
         credentials.reload().await.unwrap();
     }

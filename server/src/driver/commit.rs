@@ -1,4 +1,4 @@
-//! How the driver commits a batch: at once in memory, or through the log.
+//! The driver's commit path: immediate in memory, or through the replicated log.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use crate::driver::timings::Timings;
 use crate::handover::Backlog;
 
-/// Batches that wait for a majority at a time. While they do, what arrives gathers
-/// for the next one: fewer and larger batches are worth more than many in flight.
-const IN_FLIGHT: usize = 2;
+/// The maximum number of batches that await a quorum. Meanwhile, new requests accumulate in the
+/// next batch: a few large batches give higher throughput than many small ones.
+const MAX_IN_FLIGHT: usize = 2;
 
-/// A batch of which nothing was heard for this long: nobody knows.
-const FATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this long without a result, the outcome of a batch is unknown.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A replicated log, as the driver uses it: that of a [`Cluster`], or a simulated one.
 pub trait Log: Debug + Send + Sync + 'static {
@@ -39,7 +39,7 @@ pub trait Log: Debug + Send + Sync + 'static {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        told: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
     ) -> impl Future<Output = ()> + Send;
 
     /// See [`Cluster::abandon_epoch`].
@@ -64,9 +64,9 @@ impl Log for Cluster {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        told: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
     ) {
-        self.propose(epoch, seq, record, told).await;
+        self.propose(epoch, seq, record, on_outcome).await;
     }
 
     fn abandon_epoch(&self, epoch: Epoch) {
@@ -78,7 +78,7 @@ impl Log for Cluster {
     }
 }
 
-/// That of a server which never has one.
+/// The log type of a server that never has a log.
 impl Log for Infallible {
     fn state(&self) -> watch::Receiver<ClusterState> {
         match *self {}
@@ -97,26 +97,26 @@ impl Log for Infallible {
     }
 }
 
-/// Through what batches are committed.
+/// The way in which batches are committed.
 #[derive(Debug)]
 pub(crate) enum Commit<L> {
-    /// At once: nobody else has to agree, and nothing is kept.
+    /// Immediately, without replication or persistence.
     Memory,
-    /// The log: that of a cluster, or of a server alone on its disk.
+    /// Through the log of a cluster or of a durable standalone server.
     Log(Proposals<L>),
 }
 
-/// What happens to a driver from that side.
+/// An event from the log.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// What became of a batch.
+    /// The outcome of a batch is known.
     Settled(Epoch, Seq, Fate),
-    /// This node, or its leader, has changed.
+    /// This node's state or its leader changed.
     State(Box<ClusterState>),
 }
 
 impl<L: Log> Commit<L> {
-    /// The next event. Nothing is lost if it is dropped.
+    /// Waits for the next event. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Event {
         match self {
             Self::Memory => pending().await,
@@ -124,7 +124,7 @@ impl<L: Log> Commit<L> {
         }
     }
 
-    /// The next event, if there is one already.
+    /// Returns the next event if one is ready.
     pub(crate) fn try_next(&mut self) -> Option<Event> {
         match self {
             Self::Memory => None,
@@ -132,7 +132,7 @@ impl<L: Log> Commit<L> {
         }
     }
 
-    /// When [`Commit::try_next`] has something to say by itself.
+    /// When the oldest batch in flight times out, which [`Commit::try_next`] then reports.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Memory => None,
@@ -141,14 +141,14 @@ impl<L: Log> Commit<L> {
     }
 }
 
-/// Batches on their way through the log.
+/// The batches that were proposed to the log and have no outcome yet.
 #[derive(Debug)]
 pub(crate) struct Proposals<L> {
     pub(crate) log: L,
     state: watch::Receiver<ClusterState>,
-    fate_sender: mpsc::UnboundedSender<(Epoch, Seq, Fate)>,
-    /// Each batch in flight has one, so there are never many.
-    fates: mpsc::UnboundedReceiver<(Epoch, Seq, Fate)>,
+    outcome_sender: mpsc::UnboundedSender<(Epoch, Seq, Fate)>,
+    /// Effectively bounded: there is one message per batch in flight.
+    outcomes: mpsc::UnboundedReceiver<(Epoch, Seq, Fate)>,
     in_flight: VecDeque<(Epoch, Seq, Instant)>,
 }
 
@@ -156,13 +156,13 @@ impl<L: Log> Proposals<L> {
     pub(crate) fn new(log: L) -> Self {
         let mut state = log.state();
         state.mark_changed();
-        let (fate_sender, fates) = mpsc::unbounded_channel();
-        Self { log, state, fate_sender, fates, in_flight: VecDeque::new() }
+        let (outcome_sender, outcomes) = mpsc::unbounded_channel();
+        Self { log, state, outcome_sender, outcomes, in_flight: VecDeque::new() }
     }
 
     /// Whether another batch may be proposed.
     pub(crate) fn has_room(&self) -> bool {
-        self.in_flight.len() < IN_FLIGHT
+        self.in_flight.len() < MAX_IN_FLIGHT
     }
 
     /// The batches in flight, plus one for what may have been decided since the window filled.
@@ -174,17 +174,17 @@ impl<L: Log> Proposals<L> {
     pub(crate) async fn propose(&mut self, epoch: Epoch, batch: &Batch, timings: &Arc<Timings>) {
         let mut record = Vec::new();
         record::encode(batch.effects(), &mut record);
-        // The log keeps it for long, and in no more than it takes.
+        // The log retains the record for a long time, so excess capacity is released.
         let record = Bytes::from(record.into_boxed_slice());
-        let (seq, fate_sender) = (batch.seq(), self.fate_sender.clone());
+        let (seq, outcome_sender) = (batch.seq(), self.outcome_sender.clone());
         let (start, timings) = (Instant::now(), Arc::clone(timings));
-        self.in_flight.push_back((epoch, seq, start + FATE_TIMEOUT));
-        let settled = move |fate| {
-            if fate == Fate::Applied {
+        self.in_flight.push_back((epoch, seq, start + OUTCOME_TIMEOUT));
+        let settled = move |outcome| {
+            if outcome == Fate::Applied {
                 timings.commit.observe(start.elapsed());
             }
-            // Without a driver the server itself is ending.
-            let _ = fate_sender.send((epoch, seq, fate));
+            // Sending fails only if the server is stopping.
+            let _ = outcome_sender.send((epoch, seq, outcome));
         };
         self.log.propose(epoch, seq, record, settled).await;
     }
@@ -195,11 +195,11 @@ impl<L: Log> Proposals<L> {
                 biased;
                 changed = self.state.changed() => match changed {
                     Ok(()) => return self.state(),
-                    // The process is ending.
+                    // The server is stopping.
                     Err(_) => return pending().await,
                 },
-                Some((epoch, seq, fate)) = self.fates.recv() => {
-                    if let Some(event) = self.settled(epoch, seq, fate) {
+                Some((epoch, seq, outcome)) = self.outcomes.recv() => {
+                    if let Some(event) = self.settled(epoch, seq, outcome) {
                         return event;
                     }
                 }
@@ -211,8 +211,8 @@ impl<L: Log> Proposals<L> {
         if self.state.has_changed().unwrap_or(false) {
             return Some(self.state());
         }
-        while let Ok((epoch, seq, fate)) = self.fates.try_recv() {
-            if let Some(event) = self.settled(epoch, seq, fate) {
+        while let Ok((epoch, seq, outcome)) = self.outcomes.try_recv() {
+            if let Some(event) = self.settled(epoch, seq, outcome) {
                 return Some(event);
             }
         }
@@ -224,11 +224,11 @@ impl<L: Log> Proposals<L> {
         Event::State(Box::new(self.state.borrow_and_update().clone()))
     }
 
-    /// `None`: it was given up before.
-    fn settled(&mut self, epoch: Epoch, seq: Seq, fate: Fate) -> Option<Event> {
+    /// Returns `None` if the batch has already timed out.
+    fn settled(&mut self, epoch: Epoch, seq: Seq, outcome: Fate) -> Option<Event> {
         let position =
             self.in_flight.iter().position(|(in_flight, number, _)| (*in_flight, *number) == (epoch, seq))?;
         self.in_flight.remove(position);
-        Some(Event::Settled(epoch, seq, fate))
+        Some(Event::Settled(epoch, seq, outcome))
     }
 }

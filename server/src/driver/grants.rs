@@ -1,4 +1,4 @@
-//! How long each acquire has taken until its grant.
+//! Measures the time from each acquire to its grant.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use ticketing_engine::{Answer, Batch, Effect, Nanos};
 
 use crate::driver::timings::Timings;
 
-/// What is known of grants until they are answered, each by its token.
+/// Timing data for grants that have not been sent yet, by token.
 #[derive(Debug, Default)]
 pub(crate) struct Grants {
-    /// Of acquires that found their lock free: when they arrived.
+    /// The arrival times of uncontended acquires.
     free: VecDeque<(u64, Nanos)>,
-    /// Of acquires that had to queue: for how many seconds they have the lock.
+    /// The lease durations of queued acquires, in seconds.
     queued: VecDeque<(u64, u8)>,
 }
 
 impl Grants {
-    /// An acquire has found its lock free.
+    /// Records an uncontended acquire.
     pub(crate) fn found_free(&mut self, token: u64, received: Nanos) {
         push(&mut self.free, token, received);
     }
 
-    /// A batch is about to be committed.
+    /// Records the hand-offs in a batch that is about to be committed.
     pub(crate) fn decided(&mut self, batch: &Batch) {
         for effect in batch.effects() {
             if let Effect::HandOff { token, lease_secs, .. } = effect {
@@ -31,20 +31,20 @@ impl Grants {
         }
     }
 
-    /// An answer goes out.
-    pub(crate) fn answered(&mut self, now: Nanos, answer: Answer<'_>, timings: &Timings) {
+    /// Observes the latency when a grant is sent.
+    pub(crate) fn responded(&mut self, now: Nanos, answer: Answer<'_>, timings: &Timings) {
         let Answer::Granted { token, ends_ms, .. } = answer else { return };
         if let Some(received) = take(&mut self.free, token) {
             timings.grant.observe(Duration::from_nanos(now.saturating_sub(received)));
         } else if let Some(lease_secs) = take(&mut self.queued, token) {
-            // The answer counts the lease from the arrival, in milliseconds that are rounded down.
+            // `ends_ms` counts from the arrival of the acquire, and is rounded down.
             let waited_ms = ends_ms.saturating_sub(u32::from(lease_secs) * 1000);
             timings.queue.observe(Duration::from_millis(waited_ms.into()) + Duration::from_micros(500));
         }
     }
 }
 
-/// Tokens grow, but for those of another cluster, in which nobody hears of the former ones.
+/// Tokens increase, except when a new cluster starts; the old cluster's grants are then never sent.
 fn push<T>(grants: &mut VecDeque<(u64, T)>, token: u64, value: T) {
     if grants.back().is_some_and(|(last, _)| *last >= token) {
         grants.clear();
@@ -52,7 +52,7 @@ fn push<T>(grants: &mut VecDeque<(u64, T)>, token: u64, value: T) {
     grants.push_back((token, value));
 }
 
-/// Those before it have had another answer, or none.
+/// Also drops earlier entries, which got a different response or none.
 fn take<T>(grants: &mut VecDeque<(u64, T)>, token: u64) -> Option<T> {
     while grants.pop_front_if(|(earlier, _)| *earlier < token).is_some() {}
     grants.pop_front_if(|(first, _)| *first == token).map(|(_, value)| value)

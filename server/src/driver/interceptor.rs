@@ -1,12 +1,12 @@
-//! A place between the driver and what it drives, for whoever checks both.
+//! Hooks between the driver and the decider, for checkers in tests and simulations.
 
 use std::fmt::Debug;
 
 use ticketing_engine::{Answer, Batch, ConnId, Decider, Epoch, Input, Nanos};
 
-/// Sees what goes into the decider and what comes out of it.
+/// Observes the decider's inputs and outputs.
 pub trait Interceptor: Debug + Send + 'static {
-    /// Something happened. `false` keeps it from the decider, as a mistake in the driver would.
+    /// Called for each input. Returning `false` drops it, which simulates a bug in the driver.
     fn input(&mut self, _decider: &Decider, _input: Input<'_>) -> bool {
         true
     }
@@ -14,13 +14,13 @@ pub trait Interceptor: Debug + Send + 'static {
     /// A batch is about to be proposed.
     fn batch(&mut self, _epoch: Epoch, _batch: &Batch) {}
 
-    /// An answer goes out.
+    /// A response is about to be sent.
     fn answer(&mut self, _now: Nanos, _to: ConnId, _answer: Answer<'_>) {}
 
-    /// Everything that had come is done. `waits`: the log takes no more for now, so that some of what
-    /// was decided is still to be proposed.
+    /// Called at the end of each loop iteration. `waits` is whether the log is at its in-flight
+    /// limit, so that some decisions may not have been proposed yet.
     fn turn(&mut self, _decider: &Decider, _waits: bool) {}
 }
 
-/// A server has none.
+/// The no-op interceptor of a real server.
 impl Interceptor for () {}

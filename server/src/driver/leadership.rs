@@ -1,35 +1,35 @@
-//! Who has led the cluster, as this node sees it.
+//! Leader statistics, as observed by this node.
 
 use std::time::Duration;
 
 use ticketing_cluster::NodeId;
 use ticketing_engine::Nanos;
 
-/// The present leader, and how many there were.
+/// The current leader and the number of leaders so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leadership {
-    /// Who leads, and since when; `None`: nobody that is known.
+    /// The leader and when it took over; `None` if no leader is known.
     current: Option<(NodeId, Nanos)>,
-    begun: u64,
+    count: u64,
 }
 
 impl Leadership {
-    /// This node leads now, or nobody.
-    pub(crate) fn saw(&mut self, now: Nanos, leader: Option<NodeId>) {
+    /// Records the current leader.
+    pub(crate) fn observe(&mut self, now: Nanos, leader: Option<NodeId>) {
         if leader != self.current.map(|(node, _)| node) {
-            self.begun += u64::from(leader.is_some());
+            self.count += u64::from(leader.is_some());
             self.current = leader.map(|node| (node, now));
         }
     }
 
-    /// For how long the same node has led; `None`: none does.
+    /// How long the current leader has been in office; `None` if no leader is known.
     pub(crate) fn age(&self, now: Nanos) -> Option<Duration> {
         self.current.map(|(_, since)| Duration::from_nanos(now.saturating_sub(since)))
     }
 
-    /// How often a node has begun to lead after the first one that was seen. It can be the same node.
+    /// The number of leader changes after the first election. A re-election of the same node counts.
     pub(crate) const fn changes(&self) -> u64 {
-        self.begun.saturating_sub(1)
+        self.count.saturating_sub(1)
     }
 }
 
@@ -40,11 +40,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_comes_back_counts_and_one_that_stays_does_not() {
+    fn reelection_counts_as_a_change_but_a_stable_leader_does_not() {
         let mut leadership = Leadership::default();
         let mut seen = Vec::new();
         for (second, leader) in (1..).zip([None, Some(7), Some(7), None, Some(7), Some(8)]) {
-            leadership.saw(second * SECOND, leader);
+            leadership.observe(second * SECOND, leader);
             let age = leadership.age(10 * SECOND).map(|age| age.as_secs());
             seen.push((age, leadership.changes()));
         }

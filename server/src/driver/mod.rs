@@ -1,8 +1,8 @@
-//! The one task that owns the engine.
+//! The single task that owns the engine.
 //!
-//! It works in turns: everything that arrived meanwhile goes into the engine at
-//! one reading of the clock, what was decided is proposed as one batch, and what
-//! has been committed is answered: each connection is woken once.
+//! Each loop iteration reads the clock once, feeds all pending requests to the engine, proposes the
+//! decisions as one batch, and sends the responses that have committed. It wakes each connection
+//! once.
 
 pub(crate) mod commit;
 mod grants;
@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::client::mailbox::{Answers, Look, Mailbox, Message, UndeliveredGrant};
+use crate::client::mailbox::{Inspect, Mailbox, Message, ResponseWriter, UndeliveredGrant};
 use crate::clock::Clock;
 use crate::driver::commit::{Commit, Event, Log};
 use crate::driver::grants::Grants;
@@ -33,42 +33,41 @@ use crate::driver::timings::{Timings, TimingsSnapshot};
 use crate::handover::Handover;
 use crate::status::{Leader, Status};
 
-/// Requests after which a turn ends, so that the first answers do not wait for the last request.
-const REQUESTS_PER_TURN: usize = 4096;
+/// An iteration ends after this many requests, so that early responses do not wait for late requests.
+const REQUESTS_PER_ITERATION: usize = 4096;
 
-/// Messages that are taken out of the channel at a time.
-const MESSAGES_PER_TURN: usize = 256;
+/// The maximum number of messages taken from the channel at a time.
+const MESSAGES_PER_ITERATION: usize = 256;
 
-/// The timers of the runtime stop while the machine sleeps, leases do not: no
-/// sleep is longer than this.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+/// The runtime's timers stop during suspend but leases do not, so the driver never sleeps longer.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
-/// Between two looks at who waits: each place is in the log after two of them.
-const PLACES_PAUSE: Nanos = 50_000_000;
+/// The interval for replicating queue entries. Each entry is written within two intervals.
+const QUEUE_WRITE_INTERVAL: Nanos = 50_000_000;
 
-/// Between two checks whether clients have stopped sending, during a leadership transfer.
+/// The polling interval while a leadership transfer waits for clients to stop sending.
 const HANDOVER_POLL: Duration = Duration::from_millis(1);
 
-/// What the driver last said about itself.
+/// The driver's latest statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Report {
     pub(crate) engine: Stats,
-    /// This server decides.
+    /// Whether this server grants locks.
     pub(crate) is_leader: bool,
-    /// Batches whose fate is open.
+    /// Batches that have no outcome yet.
     pub(crate) batches_in_flight: u64,
     pub(crate) turns: u64,
     pub(crate) next_token: u64,
-    /// Of a cluster.
+    /// Leader statistics, in a cluster.
     pub(crate) leadership: Leadership,
-    /// How long things have taken until now.
+    /// Cumulative latency histograms.
     pub(crate) timings: TimingsSnapshot,
 }
 
-/// The report, for whoever wants to read it.
+/// A shared handle to the driver's [`Report`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Published {
-    /// But for its times, which are read where they are counted.
+    /// Excludes the histograms, which are read directly from `timings`.
     report: Arc<Mutex<Report>>,
     timings: Arc<Timings>,
 }
@@ -84,51 +83,51 @@ impl Published {
     }
 }
 
-/// Owns the engines.
+/// The driver task's state.
 #[derive(Debug)]
 pub(crate) struct Driver<L, I> {
     pub(crate) decider: Decider,
-    /// With what an engine begins.
+    /// The configuration for each new engine.
     pub(crate) engine: ticketing_engine::Config,
     pub(crate) commit: Commit<L>,
     pub(crate) clock: Clock,
     pub(crate) inbox: mpsc::Receiver<Message>,
     pub(crate) published: Published,
-    /// What clients are told this server is.
+    /// The status announced to clients.
     pub(crate) status: watch::Sender<Status>,
-    /// The last leadership epoch of this node, and in which cluster.
+    /// This node's last leadership epoch, with its cluster ID.
     pub(crate) last_epoch: Option<(ClusterId, Epoch)>,
-    pub(crate) places: PlaceWriter,
+    pub(crate) places: QueueWriter,
     pub(crate) handover: Handover,
-    /// To whoever logs them, if there is time for that.
+    /// Expired leases for logging. Entries are dropped when the logger falls behind.
     pub(crate) expired: mpsc::Sender<ExpiredLease>,
     pub(crate) interceptor: I,
 }
 
-/// When places are written to the log.
+/// Schedules the replication of queue entries.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct PlaceWriter {
-    /// There is a log, and every node can read them there.
+pub(crate) struct QueueWriter {
+    /// There is a log, and every node can read queue records.
     may_write: bool,
-    /// Another node is about to lead: none may be missing.
+    /// Leadership is about to move, so all entries must be written immediately.
     at_once: bool,
     next: Nanos,
 }
 
-/// What a turn leaves for the next one, and buffers.
+/// State carried between iterations, and reusable buffers.
 #[derive(Debug, Default)]
 struct Work {
-    /// Connections that have sent a request and have not ended.
+    /// Open connections that have sent a request.
     mailboxes: HashMap<ConnId, Arc<Mailbox>>,
-    /// Messages that were taken out of the channel.
+    /// Messages that were received but not processed yet.
     messages: VecDeque<Message>,
     taken: Vec<Message>,
-    /// Grants whose connection had ended when they were decided, and the connection, if its
-    /// places outlive it.
+    /// Grants that were decided after their connection closed, each with the connection ID if its
+    /// queue positions outlive it.
     undelivered: Vec<(Option<ConnId>, UndeliveredGrant)>,
-    /// Connections that end once they have been told what was decided for them.
+    /// Connections that close once they have received their decided responses.
     half_closed: Vec<Arc<Mailbox>>,
-    /// Connections whose requests were part of this turn.
+    /// Connections that had requests in this iteration.
     served: Vec<Arc<Mailbox>>,
     wakers: Vec<Waker>,
     grants: Grants,
@@ -136,7 +135,7 @@ struct Work {
 }
 
 impl Work {
-    /// A connection has ended.
+    /// Removes a closed connection.
     fn forget(&mut self, id: ConnId) {
         self.half_closed.retain(|mailbox| mailbox.id != id);
         self.mailboxes.remove(&id);
@@ -144,7 +143,7 @@ impl Work {
 }
 
 impl<L: Log, I: Interceptor> Driver<L, I> {
-    /// Runs until every sender is gone.
+    /// Runs until all senders are dropped.
     pub(crate) async fn run(mut self) {
         let mut work = Work::default();
         loop {
@@ -152,18 +151,16 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             if !self.wait(&mut work).await {
                 return;
             }
-            self.turn(&mut work).await;
+            self.iterate(&mut work).await;
         }
     }
 
-    /// Waits until there is something to do; false: there never will be.
+    /// Waits for work. Returns `false` if the inbox has closed.
     async fn wait(&mut self, work: &mut Work) -> bool {
         let idle = work.messages.is_empty() && work.undelivered.is_empty();
         let until_due = match self.decider.next_deadline() {
             _ if !idle => Duration::ZERO,
-            Some(deadline) => {
-                Duration::from_nanos(deadline.saturating_sub(self.clock.now())).min(LONGEST_SLEEP)
-            }
+            Some(deadline) => Duration::from_nanos(deadline.saturating_sub(self.clock.now())).min(MAX_SLEEP),
             None => Duration::MAX,
         };
         let until_due = if self.may_write_places() {
@@ -177,9 +174,9 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         };
         let until_due = if self.handover.awaits_clients() { until_due.min(HANDOVER_POLL) } else { until_due };
         if until_due.is_zero() {
-            // Sessions get to write between two turns; what they bring stands behind what waits already.
+            // Let sessions write between iterations. Their new messages queue behind the pending ones.
             yield_now().await;
-            while work.messages.len() < MESSAGES_PER_TURN
+            while work.messages.len() < MESSAGES_PER_ITERATION
                 && let Ok(message) = self.inbox.try_recv()
             {
                 work.messages.push_back(message);
@@ -188,7 +185,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         }
         tokio::select! {
             biased;
-            taken = self.inbox.recv_many(&mut work.taken, MESSAGES_PER_TURN) => {
+            taken = self.inbox.recv_many(&mut work.taken, MESSAGES_PER_ITERATION) => {
                 work.messages.extend(work.taken.drain(..));
                 taken > 0
             }
@@ -203,10 +200,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
     fn handle_event(&mut self, event: Event) {
         let now = self.clock.now();
         match event {
-            Event::Settled(epoch, seq, fate) => {
-                self.decider.settle(now, epoch, seq, fate);
+            Event::Settled(epoch, seq, outcome) => {
+                self.decider.settle(now, epoch, seq, outcome);
                 if let Commit::Log(proposals) = &self.commit
-                    && fate != Fate::Applied
+                    && outcome != Fate::Applied
                 {
                     proposals.log.abandon_epoch(epoch);
                 }
@@ -218,19 +215,19 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 self.publish_status(&state);
                 self.handover.set_active(state.gives_way);
                 let leader = state.leader.as_ref().map(|leader| leader.node);
-                self.published.update(|report| report.leadership.saw(now, leader));
+                self.published.update(|report| report.leadership.observe(now, leader));
             }
         }
     }
 
-    /// Begins a leadership epoch, or ends it.
+    /// Starts or ends a leadership epoch.
     fn change_epoch(&mut self, now: Nanos, state: &ClusterState) {
         let Commit::Log(proposals) = &self.commit else { return };
         if self.decider.epoch() == state.epoch {
             return;
         }
-        // One that was given up stands there until it is followed by another one. In another
-        // cluster the terms begin anew.
+        // An abandoned epoch stays in the state until another replaces it, and must not restart.
+        // Terms restart in a new cluster.
         let is_next = |epoch: &(ClusterId, Epoch)| {
             self.last_epoch.is_none_or(|last| last.0 != epoch.0 || last.1 < epoch.1)
         };
@@ -246,7 +243,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         }
     }
 
-    /// Lets clients know what this server is.
+    /// Publishes this server's status to the sessions.
     fn publish_status(&self, state: &ClusterState) {
         let is_active = state.stage == Stage::Member && !state.in_grace;
         let domain = state.identity.filter(|_| is_active).map(|identity| Domain(identity.0));
@@ -256,7 +253,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 None => Leader::Local,
             },
             Some(leader) if state.node != Some(leader.node) => Leader::Remote(leader.client.as_str().into()),
-            // A leader whose epoch has not begun yet.
+            // This node is the leader, but its epoch has not started yet.
             Some(_) | None => Leader::Unknown,
         };
         let status = Status { domain, node: state.node.filter(|_| is_active), leader };
@@ -267,22 +264,22 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         });
     }
 
-    /// Decides on everything that arrived meanwhile, commits it together, and answers.
-    async fn turn(&mut self, work: &mut Work) {
+    /// One iteration: decides all pending requests, commits them as a batch, and responds.
+    async fn iterate(&mut self, work: &mut Work) {
         while let Some(event) = self.commit.try_next() {
             self.handle_event(event);
         }
         let now = self.clock.now();
         self.decide(now, work);
         self.commit_decisions(now, work).await;
-        self.give_answers(now, work);
+        self.send_responses(now, work);
         if let Commit::Log(proposals) = &self.commit
             && self.handover.advance(proposals.backlog())
         {
             proposals.log.drained();
         }
         for lease in self.decider.take_expired() {
-            // The metric counts all of them.
+            // The metric counts every lease, including those dropped here.
             let _ = self.expired.try_send(lease);
         }
         let waits = self.waits_for_log();
@@ -302,7 +299,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         }
 
         let mut requests_taken = 0;
-        while requests_taken < REQUESTS_PER_TURN
+        while requests_taken < REQUESTS_PER_ITERATION
             && let Some(message) = work.messages.pop_front()
         {
             match message {
@@ -343,12 +340,12 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                     self.handle(now, Input::Parted(id));
                 }
                 Message::Drain => {
-                    // Whoever has a place in the log may come back for it.
+                    // Clients can reattach only to replicated queue entries.
                     self.places.at_once = true;
                     self.write_places(now);
                     self.handle(now, Input::Drain);
                 }
-                Message::Look(Look(look)) => look(now, self.decider.leading()),
+                Message::Inspect(Inspect(inspect)) => inspect(now, self.decider.leading()),
             }
         }
 
@@ -358,13 +355,13 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         self.write_places(now);
     }
 
-    /// Whether there are places to be written, or will be, and the log takes them now.
+    /// Whether queue entries are or will be due for replication, and the log can accept them now.
     fn may_write_places(&self) -> bool {
-        let PlaceWriter { may_write, at_once, .. } = self.places;
+        let QueueWriter { may_write, at_once, .. } = self.places;
         may_write && (at_once || !self.waits_for_log()) && self.decider.wants_places_written()
     }
 
-    /// Whether the log takes no batch until one of those in flight has its fate.
+    /// Whether the log accepts no batch until one in flight completes.
     fn waits_for_log(&self) -> bool {
         matches!(&self.commit, Commit::Log(proposals) if !proposals.has_room())
     }
@@ -375,15 +372,15 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         }
         if self.places.at_once {
             self.handle(now, Input::WriteAllPlaces);
-            self.places.next = now.saturating_add(PLACES_PAUSE);
+            self.places.next = now.saturating_add(QUEUE_WRITE_INTERVAL);
             return;
         }
-        // Where the log takes few batches a second, each has more of a crowd that is overdue.
-        let overdue = now.checked_sub(self.places.next).map(|late| 1 + late / PLACES_PAUSE);
+        // If the log accepts few batches per second, each one catches up on the missed intervals.
+        let overdue = now.checked_sub(self.places.next).map(|late| 1 + late / QUEUE_WRITE_INTERVAL);
         for _ in 0..overdue.unwrap_or(0) {
             self.handle(now, Input::WritePlaces);
             if !self.decider.is_behind_with_places() {
-                self.places.next = now.saturating_add(PLACES_PAUSE);
+                self.places.next = now.saturating_add(QUEUE_WRITE_INTERVAL);
                 return;
             }
         }
@@ -391,8 +388,8 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
 
     async fn commit_decisions(&mut self, now: Nanos, work: &mut Work) {
         match &mut self.commit {
-            // What was decided is committed. That itself can decide something: a grant to
-            // a connection that has closed goes on to the next waiter.
+            // Decisions commit immediately. A commit can cause another decision: a grant to a
+            // closed connection passes to the next waiter.
             Commit::Memory => {
                 while let Some((epoch, batch)) = self.decider.seal() {
                     work.grants.decided(&batch);
@@ -413,27 +410,27 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         }
     }
 
-    fn give_answers(&mut self, now: Nanos, work: &mut Work) {
+    fn send_responses(&mut self, now: Nanos, work: &mut Work) {
         let Work { mailboxes, undelivered, half_closed, served, wakers, grants, .. } = work;
         let leader = self.status.borrow().leader.clone();
         let leader_hint = match &leader {
             _ if self.decider.epoch().is_some() => None,
-            // It has just lost its leadership and does not know to whom.
+            // This node has just lost leadership and does not know its successor.
             Leader::Local | Leader::Unknown => Some(""),
             Leader::Remote(address) | Leader::Leaving(address) => Some(&**address),
         };
-        // Answers of one connection come in a row more often than not.
-        let (mut open, mut keeper): (Option<(ConnId, Answers<'_>)>, _) = (None, None);
+        // Responses for one connection are usually consecutive, so its mailbox stays locked.
+        let (mut open, mut keeper): (Option<(ConnId, ResponseWriter<'_>)>, _) = (None, None);
         let decided = self.clock.now();
         let Self { decider, interceptor, published, .. } = self;
         decider.drain(|id, answer| {
             interceptor.answer(now, id, answer);
-            grants.answered(decided, answer, &published.timings);
+            grants.responded(decided, answer, &published.timings);
             if open.as_ref().is_none_or(|(open_id, _)| *open_id != id) {
                 wakers.extend(open.take().and_then(|(_, answers)| answers.done()));
                 let mailbox = mailboxes.get(&id);
                 keeper = mailbox.and_then(|mailbox| mailbox.keeper());
-                open = mailbox.map(|mailbox| (id, mailbox.answers(leader_hint)));
+                open = mailbox.map(|mailbox| (id, mailbox.writer(leader_hint)));
             }
             if let Some((_, answers)) = &mut open
                 && let Err(grant) = answers.push(answer)

@@ -8,9 +8,9 @@ use tokio::time::{Instant, advance};
 
 use super::*;
 use crate::client::requests::Requests;
-use crate::testing::{answer, key, paused_clock};
+use crate::testing::{key, paused_clock, response};
 
-/// What the engines rely on holds after each turn.
+/// Checks the engine's invariants after each iteration.
 #[derive(Debug)]
 struct Checked;
 
@@ -20,15 +20,15 @@ impl Interceptor for Checked {
     }
 }
 
-/// A driver, with the test in the place of the sessions.
-struct Bench {
+/// A driver for which the test acts as the sessions.
+struct Fixture {
     driver: mpsc::Sender<Message>,
     published: Published,
     clock: Clock,
     task: JoinHandle<()>,
 }
 
-impl Bench {
+impl Fixture {
     fn start() -> Self {
         Self::with(paused_clock())
     }
@@ -40,18 +40,18 @@ impl Bench {
         Self { driver: sender, published, clock, task }
     }
 
-    /// Hands requests over as a session does.
+    /// Submits requests as a session does.
     async fn send(&self, mailbox: &Arc<Mailbox>, frames: &[ClientFrame<'_>]) {
         let mut requests = Requests::default();
         frames.iter().for_each(|frame| requests.push((*frame).into(), self.clock.now()));
-        mailbox.hand_over(requests.owed());
+        mailbox.submit(requests.outstanding());
         self.driver.send(Message::Requests(Arc::clone(mailbox), requests)).await.unwrap();
     }
 
-    /// What the connection was told so far, once the driver has nothing to do.
-    async fn told(&self, mailbox: &Mailbox) -> Vec<u8> {
+    /// Waits until the driver is idle, and takes the connection's responses.
+    async fn responses(&self, mailbox: &Mailbox) -> Vec<u8> {
         settle().await;
-        assert!(!self.task.is_finished(), "the driver has ended");
+        assert!(!self.task.is_finished(), "the driver has exited");
         let mut frames = Vec::new();
         let state = mailbox.take(&mut frames, Waker::noop());
         assert!(!state.busy);
@@ -77,7 +77,7 @@ fn driver(clock: Clock) -> (mpsc::Sender<Message>, Driver<Cluster, Checked>) {
             leader: Leader::Local,
         }),
         last_epoch: None,
-        places: PlaceWriter::default(),
+        places: QueueWriter::default(),
         handover: Handover::default(),
         expired: mpsc::channel(1).0,
         interceptor: Checked,
@@ -104,161 +104,160 @@ fn release(token: u64) -> ClientFrame<'static> {
 }
 
 fn granted(token: u64, owner: u64) -> Vec<u8> {
-    answer(ServerFrame::Granted { token, owner, key: key("k") })
+    response(ServerFrame::Granted { token, owner, key: key("k") })
 }
 
 fn released(token: u64) -> Vec<u8> {
-    answer(ServerFrame::Released { token, key: key("k") })
+    response(ServerFrame::Released { token, key: key("k") })
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_go_to_whom_they_belong_in_the_order_of_the_decisions() {
-    let bench = Bench::start();
+async fn responses_reach_their_connections_in_decision_order() {
+    let fixture = Fixture::start();
     let (one, two) = (mailbox(1), mailbox(2));
-    bench.send(&one, &[acquire(10, 0), acquire(11, 0), acquire(12, 9)]).await;
-    bench.send(&two, &[release(1), acquire(20, 9), release(1)]).await;
-    let timed_out = answer(ServerFrame::TimedOut { owner: 11, key: key("k") });
-    assert_eq!(bench.told(&one).await, [granted(1, 10), timed_out, granted(2, 12)].concat());
-    let not_held = answer(ServerFrame::NotHeld { token: 1, key: key("k") });
-    assert_eq!(bench.told(&two).await, [released(1), not_held].concat());
-    let report = bench.published.read();
+    fixture.send(&one, &[acquire(10, 0), acquire(11, 0), acquire(12, 9)]).await;
+    fixture.send(&two, &[release(1), acquire(20, 9), release(1)]).await;
+    let timed_out = response(ServerFrame::TimedOut { owner: 11, key: key("k") });
+    assert_eq!(fixture.responses(&one).await, [granted(1, 10), timed_out, granted(2, 12)].concat());
+    let not_held = response(ServerFrame::NotHeld { token: 1, key: key("k") });
+    assert_eq!(fixture.responses(&two).await, [released(1), not_held].concat());
+    let report = fixture.published.read();
     assert_eq!((report.engine.held, report.engine.waiters, report.next_token), (1, 1, 3));
 }
 
 #[tokio::test(start_paused = true)]
-async fn waits_and_leases_run_out_on_time_and_never_early() {
-    let bench = Bench::start();
+async fn waits_and_leases_expire_on_time_and_never_early() {
+    let fixture = Fixture::start();
     let (one, two) = (mailbox(1), mailbox(2));
-    bench.send(&one, &[acquire(1, 0), acquire(2, 3)]).await;
-    bench.send(&two, &[acquire(3, 60)]).await;
-    assert_eq!(bench.told(&one).await, granted(1, 1));
+    fixture.send(&one, &[acquire(1, 0), acquire(2, 3)]).await;
+    fixture.send(&two, &[acquire(3, 60)]).await;
+    assert_eq!(fixture.responses(&one).await, granted(1, 1));
     advance(Duration::from_millis(2_999)).await;
-    assert_eq!(bench.told(&one).await, b"");
+    assert_eq!(fixture.responses(&one).await, b"");
     advance(Duration::from_millis(2)).await;
-    assert_eq!(bench.told(&one).await, answer(ServerFrame::TimedOut { owner: 2, key: key("k") }));
+    assert_eq!(fixture.responses(&one).await, response(ServerFrame::TimedOut { owner: 2, key: key("k") }));
     advance(Duration::from_millis(6_998)).await;
-    assert_eq!(bench.told(&two).await, b"");
+    assert_eq!(fixture.responses(&two).await, b"");
     advance(Duration::from_millis(2)).await;
-    assert_eq!(bench.told(&two).await, granted(2, 3));
-    assert_eq!(bench.published.read().engine.expired, 1);
+    assert_eq!(fixture.responses(&two).await, granted(2, 3));
+    assert_eq!(fixture.published.read().engine.expired, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_grant_is_timed_from_the_arrival_of_its_acquire() {
-    let bench = Bench::start();
+    let fixture = Fixture::start();
     let (one, two) = (mailbox(1), mailbox(2));
     let mut late = Requests::default();
-    late.push(acquire(1, 0).into(), bench.clock.now() - SECOND / 2);
-    one.hand_over(late.owed());
-    bench.driver.send(Message::Requests(Arc::clone(&one), late)).await.unwrap();
-    bench.send(&two, &[acquire(2, 60), acquire(3, 60)]).await;
+    late.push(acquire(1, 0).into(), fixture.clock.now() - SECOND / 2);
+    one.submit(late.outstanding());
+    fixture.driver.send(Message::Requests(Arc::clone(&one), late)).await.unwrap();
+    fixture.send(&two, &[acquire(2, 60), acquire(3, 60)]).await;
     settle().await;
     advance(Duration::from_millis(3_250)).await;
-    bench.send(&one, &[release(1)]).await;
-    assert_eq!(bench.told(&two).await, granted(2, 2));
+    fixture.send(&one, &[release(1)]).await;
+    assert_eq!(fixture.responses(&two).await, granted(2, 2));
     advance(Duration::from_millis(1_000)).await;
-    // Somebody is told of a later token first.
-    bench.send(&one, &[ClientFrame::Acquire { wait: 0, lease: 10, owner: 4, key: key("other") }]).await;
-    bench.send(&two, &[release(2)]).await;
-    assert_eq!(bench.told(&two).await, [released(2), granted(4, 3)].concat());
+    // A later token is sent to another client first.
+    fixture.send(&one, &[ClientFrame::Acquire { wait: 0, lease: 10, owner: 4, key: key("other") }]).await;
+    fixture.send(&two, &[release(2)]).await;
+    assert_eq!(fixture.responses(&two).await, [released(2), granted(4, 3)].concat());
 
-    let timings = bench.published.read().timings;
+    let timings = fixture.published.read().timings;
     assert_eq!((timings.grant.count(), timings.grant.sum()), (2, Duration::from_millis(500)));
-    // Half a millisecond each for what is rounded down.
+    // Each sample adds half a millisecond to compensate for rounding.
     let waited = Duration::from_millis(3_250 + 4_250 + 1);
     assert_eq!((timings.queue.count(), timings.queue.sum()), (2, waited));
     assert_eq!(timings.commit.count(), 0, "nothing was proposed");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grant_to_a_connection_that_just_ended_goes_to_the_next_in_the_queue() {
-    let bench = Bench::start();
-    let (holder, ended, next) = (mailbox(1), mailbox(2), mailbox(3));
-    bench.send(&holder, &[acquire(1, 0)]).await;
-    bench.send(&ended, &[acquire(2, 60), acquire(3, 60)]).await;
-    bench.send(&next, &[acquire(4, 60)]).await;
+async fn grant_to_a_just_closed_connection_passes_to_the_next_waiter() {
+    let fixture = Fixture::start();
+    let (holder, closed, next) = (mailbox(1), mailbox(2), mailbox(3));
+    fixture.send(&holder, &[acquire(1, 0)]).await;
+    fixture.send(&closed, &[acquire(2, 60), acquire(3, 60)]).await;
+    fixture.send(&next, &[acquire(4, 60)]).await;
     settle().await;
-    // Its session has closed, and the driver has not heard of it yet.
-    ended.close(&mut Vec::new());
-    bench.send(&holder, &[release(1)]).await;
-    assert_eq!(bench.told(&next).await, granted(4, 4));
-    bench.driver.send(Message::Closed(ended.id)).await.unwrap();
+    // The session has closed, but the driver has not been notified yet.
+    closed.close(&mut Vec::new());
+    fixture.send(&holder, &[release(1)]).await;
+    assert_eq!(fixture.responses(&next).await, granted(4, 4));
+    fixture.driver.send(Message::Closed(closed.id)).await.unwrap();
     settle().await;
-    let engine = bench.published.read().engine;
+    let engine = fixture.published.read().engine;
     assert_eq!((engine.held, engine.waiters, engine.given_back), (1, 0, 2));
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiters_of_a_closed_connection_leave_and_lost_grants_are_given_back() {
-    let bench = Bench::start();
+async fn close_removes_waiters_and_undelivered_grants_are_released() {
+    let fixture = Fixture::start();
     let (one, two) = (mailbox(1), mailbox(2));
-    bench.send(&one, &[acquire(1, 0), acquire(2, 60)]).await;
-    bench.send(&two, &[acquire(3, 60)]).await;
-    assert_eq!(bench.told(&one).await, granted(1, 1));
-    bench.driver.send(Message::Closed(one.id)).await.unwrap();
-    assert_eq!(bench.told(&two).await, b"", "the grant may have arrived: it stays");
-    bench
+    fixture.send(&one, &[acquire(1, 0), acquire(2, 60)]).await;
+    fixture.send(&two, &[acquire(3, 60)]).await;
+    assert_eq!(fixture.responses(&one).await, granted(1, 1));
+    fixture.driver.send(Message::Closed(one.id)).await.unwrap();
+    assert_eq!(fixture.responses(&two).await, b"", "the grant may have arrived: it stays held");
+    fixture
         .driver
         .send(Message::Undelivered(vec![UndeliveredGrant { token: 1, key: b"k"[..].into() }]))
         .await
         .unwrap();
-    assert_eq!(bench.told(&two).await, granted(2, 3));
+    assert_eq!(fixture.responses(&two).await, granted(2, 3));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_runs_out_while_the_machine_sleeps() {
+async fn lease_expires_during_suspend() {
     static SLEPT: AtomicU64 = AtomicU64::new(0);
-    fn clock_that_goes_on() -> Nanos {
+    fn clock_with_suspend() -> Nanos {
         paused_clock().now() + SLEPT.load(Ordering::Relaxed)
     }
 
-    let bench = Bench::with(Clock::of(clock_that_goes_on));
+    let fixture = Fixture::with(Clock::of(clock_with_suspend));
     let (one, two) = (mailbox(1), mailbox(2));
-    bench.send(&one, &[acquire(1, 0)]).await;
-    bench.send(&two, &[acquire(2, 200)]).await;
+    fixture.send(&one, &[acquire(1, 0)]).await;
+    fixture.send(&two, &[acquire(2, 200)]).await;
     settle().await;
-    // The timers of the runtime have not moved.
+    // The runtime's timers have not advanced.
     SLEPT.store(100 * SECOND, Ordering::Relaxed);
     let start = Instant::now();
-    while bench.told(&two).await.is_empty() {
+    while fixture.responses(&two).await.is_empty() {
         sleep(Duration::from_millis(10)).await;
     }
     assert!(start.elapsed() <= Duration::from_millis(1_050), "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_refuses_what_is_new_and_serves_releases() {
-    let bench = Bench::start();
+async fn draining_rejects_acquires_and_serves_releases() {
+    let fixture = Fixture::start();
     let one = mailbox(1);
-    bench.send(&one, &[acquire(1, 0), acquire(2, 60)]).await;
-    assert_eq!(bench.told(&one).await, granted(1, 1));
-    bench.driver.send(Message::Drain).await.unwrap();
-    let busy = |owner| answer(ServerFrame::Busy { owner, key: key("k") });
-    assert_eq!(bench.told(&one).await, busy(2));
-    bench.send(&one, &[acquire(3, 60), release(1)]).await;
-    assert_eq!(bench.told(&one).await, [busy(3), released(1)].concat());
+    fixture.send(&one, &[acquire(1, 0), acquire(2, 60)]).await;
+    assert_eq!(fixture.responses(&one).await, granted(1, 1));
+    fixture.driver.send(Message::Drain).await.unwrap();
+    let busy = |owner| response(ServerFrame::Busy { owner, key: key("k") });
+    assert_eq!(fixture.responses(&one).await, busy(2));
+    fixture.send(&one, &[acquire(3, 60), release(1)]).await;
+    assert_eq!(fixture.responses(&one).await, [busy(3), released(1)].concat());
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_ends_with_the_last_sender() {
-    let bench = Bench::start();
-    drop(bench.driver);
-    bench.task.await.unwrap();
+async fn driver_exits_when_the_last_sender_is_dropped() {
+    let fixture = Fixture::start();
+    drop(fixture.driver);
+    fixture.task.await.unwrap();
 }
 
-/// What a node that does not lead says.
 #[tokio::test(start_paused = true)]
-async fn who_does_not_lead_refuses_and_tells_who_does() {
+async fn follower_rejects_requests_and_redirects_to_the_leader() {
     let (sender, mut driver) = driver(paused_clock());
     driver.decider.end_epoch(0);
     driver.status.send_modify(|status| status.leader = Leader::Remote("leader:1".into()));
     let published = driver.published.clone();
     let task = tokio::spawn(driver.run());
-    let bench = Bench { driver: sender, published, clock: paused_clock(), task };
+    let fixture = Fixture { driver: sender, published, clock: paused_clock(), task };
     let one = mailbox(1);
-    bench.send(&one, &[acquire(1, 9), release(7)]).await;
-    let busy = answer(ServerFrame::Busy { owner: 1, key: key("k") });
-    let moved = answer(ServerFrame::Moved { address: "leader:1" });
-    assert_eq!(bench.told(&one).await, [busy, moved.clone(), moved].concat());
-    assert!(!bench.published.read().is_leader);
+    fixture.send(&one, &[acquire(1, 9), release(7)]).await;
+    let busy = response(ServerFrame::Busy { owner: 1, key: key("k") });
+    let moved = response(ServerFrame::Moved { address: "leader:1" });
+    assert_eq!(fixture.responses(&one).await, [busy, moved.clone(), moved].concat());
+    assert!(!fixture.published.read().is_leader);
 }

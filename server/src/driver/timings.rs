@@ -1,26 +1,26 @@
-//! How long the driver and its log take, for the metrics page and the status page.
+//! Latency histograms for the metrics and the status page.
 
 use ticketing_cluster::{Histogram, HistogramSnapshot};
 
-/// Counts how long things take. It is written without a lock, on the way of every grant.
+/// The latency histograms. They are lock-free, because every grant updates them.
 #[derive(Debug, Default)]
 pub(crate) struct Timings {
-    /// From the arrival of an acquire to its answer, where the lock was free.
+    /// From the arrival of an uncontended acquire to its response.
     pub(crate) grant: Histogram,
-    /// From the arrival of an acquire until the lock was handed on to it, where it had to queue.
+    /// From the arrival of a queued acquire to its grant.
     pub(crate) queue: Histogram,
-    /// From the proposal of a batch until a majority had it.
+    /// From the proposal of a batch until a quorum has committed it.
     pub(crate) commit: Histogram,
 }
 
-/// What [`Timings`] had counted at one moment.
+/// A snapshot of [`Timings`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TimingsSnapshot {
     /// See [`Timings::grant`].
     pub(crate) grant: HistogramSnapshot,
     /// See [`Timings::queue`].
     pub(crate) queue: HistogramSnapshot,
-    /// See [`Timings::commit`]; empty where locks are in memory alone.
+    /// See [`Timings::commit`]. Empty for a standalone in-memory server.
     pub(crate) commit: HistogramSnapshot,
 }
 

@@ -1,6 +1,5 @@
-//! A whole cluster on this machine, to try things out: one process a node, with
-//! addresses, secret and logs arranged. A node that ends is started again, as a
-//! supervisor would.
+//! A local development cluster: one child process per node, with generated addresses, secret and
+//! log files. A node that exits is restarted, as under a supervisor.
 
 use std::fs::{File, TryLockError};
 use std::io::Write as _;
@@ -18,29 +17,29 @@ use tokio::time::{sleep, timeout};
 
 use crate::process::Signals;
 
-/// How long the nodes may take to be there.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long the nodes may take to start.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long a node may take to end.
-const GRACE: Duration = Duration::from_secs(10);
+/// How long a node may take to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What kills a process whose number follows.
+/// The command that kills a process by ID.
 const KILL: &str = if cfg!(windows) { "taskkill /f /pid" } else { "kill -9" };
 
 #[cfg(windows)]
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
 
-/// What a node needs to be started.
+/// The configuration for starting the nodes.
 struct Plan {
     slots: Slots,
     admin: Vec<u16>,
     dir: PathBuf,
-    /// Keep the system from giving a port to somebody else while its node does not run.
+    /// Prevents the system from reassigning a port while its node is down.
     _reserved: Vec<TcpSocket>,
 }
 
 pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>) -> Result<String, String> {
-    let mut signals = Signals::catch().map_err(|error| format!("signals cannot be caught: {error}"))?;
+    let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let (dir, temporary) = match dir {
         Some(dir) => (dir, false),
         None => (std::env::temp_dir().join(format!("ticketing-dev-{}", std::process::id())), true),
@@ -58,64 +57,64 @@ pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>) -> Result<String, Strin
         peer: Config { secret, tls: None, limits: Limits::default() },
         token_floor: 0,
         new_identity: false,
-        // No client of an earlier cluster finds this one: its addresses are others each time, also in
-        // a folder that was used before.
+        // Clients of an earlier run cannot reach this cluster: the ports change on every run, even
+        // with the same directory.
         restart_grace_secs: 0,
-        wait: PATIENCE,
+        wait: START_TIMEOUT,
     };
     let identity = tokio::select! {
         identity = init.run() => identity.map_err(|error| error.to_string())?,
         _ = ctrl_c() => return Err("interrupted".to_owned()),
     };
-    say(&plan.welcome(&identity.to_string(), &children));
+    announce(&plan.banner(&identity.to_string(), &children));
     loop {
         tokio::select! {
-            // A hang-up, too: the terminal is gone, and there are no certificates to read again.
+            // SIGHUP also stops it: the terminal is gone, and there are no certificates to reload.
             _ = signals.next() => break,
-            (index, how) = first_to_end(&mut children) => {
+            (index, status) = next_exit(&mut children) => {
                 let name = plan.name(index);
-                say(&format!("node {name} has ended ({how}); it is started again, and comes back as another node\n"));
+                announce(&format!("node {name} exited ({status}); restarting it, and it rejoins under a new node ID\n"));
                 sleep(Duration::from_millis(200)).await;
                 if let Some(child) = children.get_mut(usize::from(index)) {
                     *child = plan.start(index)?;
-                    say(&format!("node {name} is process {}\n", child.id().unwrap_or(0)));
+                    announce(&format!("node {name} is process {}\n", child.id().unwrap_or(0)));
                 }
             }
         }
     }
     for child in &mut children {
-        // It ends in order with its standard input.
+        // Closing its standard input shuts the node down gracefully.
         drop(child.stdin.take());
     }
     for child in &mut children {
-        if timeout(GRACE, child.wait()).await.is_err() {
-            // It was told to end and does not; whatever comes of this, we end too.
+        if timeout(EXIT_TIMEOUT, child.wait()).await.is_err() {
+            // The node did not exit in time. This process exits even if the kill fails.
             let _ = child.kill().await;
         }
     }
     if temporary {
-        // What cannot be removed is a few small files in a folder for such.
+        // A failure leaves only a few small files in the temporary directory.
         let _ = std::fs::remove_dir_all(&dir);
     }
     Ok("stopped\n".to_owned())
 }
 
-/// A line for whoever watches; without a standard output nobody does.
-fn say(text: &str) {
+/// Prints to standard output, and ignores errors.
+fn announce(text: &str) {
     let mut out = std::io::stdout();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// A new secret in its file, and a lock for as long as it is open: a cluster that runs there already needs its own.
+/// Generates the secret file. The returned file lock keeps a second cluster from overwriting it.
 fn secret(path: &Path) -> std::io::Result<(Secret, File)> {
     let mut random = [0; 24];
     getrandom::fill(&mut random).map_err(std::io::Error::other)?;
     let text = random.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    // Not the file itself: on Windows nobody else reads what is locked.
+    // A separate file, because on Windows other processes cannot read a locked file.
     let lock = File::create(path.with_extension("lock"))?;
     lock.try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => {
-            std::io::Error::other("a cluster runs there already; name another folder")
+            std::io::Error::other("a cluster is already running in this directory; choose another --dir")
         }
         TryLockError::Error(error) => error,
     })?;
@@ -123,10 +122,10 @@ fn secret(path: &Path) -> std::io::Result<(Secret, File)> {
     Ok((Secret::new(text.as_bytes()).map_err(std::io::Error::other)?, lock))
 }
 
-/// Free addresses for everybody.
+/// Allocates free ports for all nodes.
 fn plan(nodes: u8, dir: &Path) -> Result<Plan, String> {
     let wrong = |error: std::io::Error| format!("no free port: {error}");
-    // All are bound at the same time, so that no two are the same.
+    // Bound at the same time, so that they are distinct.
     let bound = (0..3 * nodes).map(|_| reserve_port()).collect::<Result<Vec<_>, _>>().map_err(wrong)?;
     let ports = bound.iter().map(|socket| Ok(socket.local_addr()?.port()));
     let ports = ports.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
@@ -137,12 +136,12 @@ fn plan(nodes: u8, dir: &Path) -> Result<Plan, String> {
     });
     let slots = Slots::new(slots.collect()).map_err(|error| error.to_string())?;
     let admin = ports.chunks(3).filter_map(|ports| ports.get(2).copied()).collect();
-    // Only Linux lets a node listen beside them.
+    // Only Linux lets a node listen on a port that is still reserved.
     let reserved = if cfg!(target_os = "linux") { bound } else { Vec::new() };
     Ok(Plan { slots, admin, dir: dir.to_owned(), _reserved: reserved })
 }
 
-/// A socket that has a port, and refuses connections.
+/// A socket that holds a port without accepting connections.
 fn reserve_port() -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
@@ -175,21 +174,21 @@ impl Plan {
             .arg("--admin")
             .arg(format!("127.0.0.1:{}", self.admin(index)))
             .arg("--end-with-stdin")
-            // Held by this process, so that the nodes end with it in any case.
+            // This process holds the pipe, so the nodes exit with it in every case.
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
             .kill_on_drop(true);
-        // Ctrl-C in a terminal is for us, who end the nodes in order.
+        // Ctrl-C must reach only this process, which then stops the nodes gracefully.
         #[cfg(unix)]
         command.process_group(0);
         #[cfg(windows)]
         command.creation_flags(CREATE_NEW_PROCESS_GROUP);
-        command.spawn().map_err(|error| format!("node {name} cannot be started: {error}"))
+        command.spawn().map_err(|error| format!("cannot start node {name}: {error}"))
     }
 
-    fn welcome(&self, identity: &str, children: &[Child]) -> String {
-        let mut page = format!("a cluster of {} nodes, identity {identity}\n\n", self.slots.len());
+    fn banner(&self, identity: &str, children: &[Child]) -> String {
+        let mut page = format!("started a cluster of {} nodes, cluster ID {identity}\n\n", self.slots.len());
         for ((index, slot), child) in self.slots.iter().zip(children) {
             let (name, client, admin) = (&slot.name, &slot.client, self.admin(index));
             let pid = child.id().unwrap_or(0);
@@ -200,11 +199,11 @@ impl Plan {
         let admins = admins.collect::<Vec<_>>().join(",");
         page += &format!(
             "\nlogs in {}\n\nTake a lock:    ticketing --server {clients} lock demo -- echo mine\n\
-             Look at it:     ticketing status --admin {admins}\n\
-             Who holds what: ticketing ls --admin {admins}\n\
-             In a browser:   http://127.0.0.1:{admin}/\n\
-             Break it:       {KILL} any of the processes, and look again\n\
-             End it:         Ctrl-C\n",
+             Show status:    ticketing status --admin {admins}\n\
+             List locks:     ticketing ls --admin {admins}\n\
+             Status page:    http://127.0.0.1:{admin}/\n\
+             Test failover:  {KILL} any of the processes, then check the status\n\
+             Stop:           Ctrl-C\n",
             self.dir.display(),
             admin = self.admin(0),
         );
@@ -212,8 +211,8 @@ impl Plan {
     }
 }
 
-/// The first node that ends, and how.
-async fn first_to_end(children: &mut [Child]) -> (u8, String) {
+/// Waits for a node to exit, and returns its index and exit status.
+async fn next_exit(children: &mut [Child]) -> (u8, String) {
     loop {
         for (index, child) in (0..).zip(children.iter_mut()) {
             match child.try_wait() {

@@ -1,4 +1,4 @@
-//! What the process does beside serving.
+//! Runs the subcommands.
 
 mod dev;
 mod table;
@@ -10,53 +10,53 @@ use ticketing_cluster::{Init, InitError};
 use ticketing_peer::ClusterId;
 use ticketing_server::config::{AdminAddress, InitSettings, Operation};
 
-/// What a new cluster waits for, and how to say that it need not.
-fn about_grace(secs: u8) -> String {
+/// Explains the restart grace period of a new cluster, and how to shorten it.
+fn grace_notice(secs: u8) -> String {
     match secs {
         0 => String::new(),
         secs => format!(
-            "It grants locks in {secs} s: until then a client of a former cluster may still hold one. \
-             (--restart-grace SECS says which lease was the longest there, and 0 that there was none.)\n"
+            "The cluster grants locks in {secs} s, after the leases of any previous cluster have expired. \
+             (Set --restart-grace to the longest lease that was in use, or to 0 if there was no previous cluster.)\n"
         ),
     }
 }
 
-/// Does it, and returns what is to be printed.
-pub(crate) async fn run(operation: Operation) -> Result<String, String> {
+/// Runs the subcommand and returns its output.
+pub(crate) async fn run(operation: Operation, forces_init: bool) -> Result<String, String> {
     match operation {
-        Operation::Init(settings) => initialize(*settings, Init::run).await,
-        Operation::ForceInit(settings) => {
+        Operation::Init(settings) if forces_init => {
             let report = initialize(*settings, Init::force).await?;
             Ok(report + "The fencing domain is new: update your fence tables and `expect_domain`.\n")
         }
+        Operation::Init(settings) => initialize(*settings, Init::run).await,
         Operation::Status { admin, json } => {
-            let status = ask(&admin, "GET", "/status").await?;
+            let status = call(&admin, "GET", "/status").await?;
             if json {
                 return Ok(status + "\n");
             }
             let status = serde_json::from_str(&status).map_err(|error| {
-                format!("{} does not answer as a Ticketing server does: {error}", admin.address)
+                format!("unexpected response from {} (is it a Ticketing server?): {error}", admin.address)
             })?;
             Ok(table::of(&status))
         }
         Operation::Replace { slot, admin } => {
-            ask(&admin, "POST", &format!("/replace/{slot}")).await?;
-            Ok(format!("a new server may take the place of {slot} within the next ten minutes\n"))
+            call(&admin, "POST", &format!("/replace/{slot}")).await?;
+            Ok(format!("a new server may replace member {slot} within the next ten minutes\n"))
         }
         Operation::Transfer { to, admin, json } => {
             let query = to.map(|to| format!("?to={to}")).unwrap_or_default();
-            let answer = ask(&admin, "POST", &format!("/transfer{query}")).await?;
+            let response = call(&admin, "POST", &format!("/transfer{query}")).await?;
             if json {
-                return Ok(answer);
+                return Ok(response);
             }
-            let answer: serde_json::Value = serde_json::from_str(&answer).map_err(|error| {
-                format!("{} does not answer as a Ticketing server does: {error}", admin.address)
+            let response: serde_json::Value = serde_json::from_str(&response).map_err(|error| {
+                format!("unexpected response from {} (is it a Ticketing server?): {error}", admin.address)
             })?;
-            Ok(format!("{} leads\n", answer["leader"].as_str().unwrap_or_default()))
+            Ok(format!("{} is the leader\n", response["leader"].as_str().unwrap_or_default()))
         }
         Operation::FinishUpgrade { admin } => {
-            ask(&admin, "POST", "/finish-upgrade").await?;
-            Ok("the upgrade is finished: no node can go back to the release before\n".to_owned())
+            call(&admin, "POST", "/finish-upgrade").await?;
+            Ok("the upgrade is finished: nodes can no longer be downgraded\n".to_owned())
         }
         Operation::Dev { nodes, dir } => dev::run(nodes, dir).await,
     }
@@ -69,20 +69,20 @@ async fn initialize(
     let InitSettings { slots, peer: files, new_identity, token_floor, restart_grace_secs, wait } = settings;
     let peer = files.load().await.map_err(|error| error.to_string())?;
     if let Some(problem) = files.foreign(&peer) {
-        // Without a standard error there is nobody to tell.
+        // A failure to write to standard error cannot be reported.
         let _ = writeln!(std::io::stderr(), "warning: {problem}");
     }
     let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
     let identity = run(&init).await.map_err(|error| error.to_string())?;
-    Ok(format!("initialised cluster {identity}\n{}", about_grace(restart_grace_secs)))
+    Ok(format!("initialised cluster {identity}\n{}", grace_notice(restart_grace_secs)))
 }
 
-/// Asks the first of the servers that answers at all.
-async fn ask(admin: &AdminAddress, method: &str, path: &str) -> Result<String, String> {
+/// Sends the request to the first reachable server.
+async fn call(admin: &AdminAddress, method: &str, path: &str) -> Result<String, String> {
     let secret = admin.secret_file.as_deref().map(AdminSecret::read).transpose()?;
     let mut address = admin.address;
     for &other in &admin.others {
-        // What is to be done may have been done where the answer is lost, so it is asked for only once.
+        // An operation may take effect even if its response is lost, so the request is sent only once.
         if reach(address).await.is_ok() {
             break;
         }

@@ -1,10 +1,10 @@
-//! The status of a server, for people.
+//! Formats a server's status for the terminal.
 
 use std::fmt::Write as _;
 
 use serde_json::Value;
 
-/// As text.
+/// Renders the JSON of `/status` as text.
 pub(crate) fn of(status: &Value) -> String {
     let text = |value: &Value| match value {
         Value::Null => "-".to_owned(),
@@ -34,7 +34,7 @@ pub(crate) fn of(status: &Value) -> String {
     line("applied", text(&cluster["applied"]));
     line("state", text(&cluster["state_hash"]));
     if cluster["upgrade_unfinished"] == true {
-        line("upgrade", "every node runs this release: say finish-upgrade, or go back".to_owned());
+        line("upgrade", "every node runs this release: run finish-upgrade, or downgrade".to_owned());
     }
     let leader = &cluster["leader"]["node"];
     let rows = [("voter", &cluster["voters"]), ("learner", &cluster["learners"])];
@@ -47,16 +47,16 @@ pub(crate) fn of(status: &Value) -> String {
         let _ = writeln!(
             page,
             "\n{:<10} {:<12} {:<8} {:<22} {:<22} {:>8} {:>12} {:>8}  STATE",
-            "NODE", "ID", "", "PEERS", "CLIENTS", "HEARD", "MATCHED", "WORST"
+            "NODE", "ID", "", "PEERS", "CLIENTS", "CONTACT", "MATCHED", "WORST"
         );
     }
-    // How each one has done in the last half minute.
+    // Member health over the last 30 seconds.
     let known = status["members"].as_array().map_or(&[][..], Vec::as_slice);
     for (kind, member) in rows {
         let kind = if &member["node"] == leader { "leader" } else { kind };
         let millis =
             |time: &Value| if time.is_null() { "-".to_owned() } else { format!("{} ms", text(time)) };
-        let lately = known.iter().find(|known| known["node"] == member["node"]).unwrap_or(&Value::Null);
+        let health = known.iter().find(|known| known["node"] == member["node"]).unwrap_or(&Value::Null);
         let _ = writeln!(
             page,
             "{:<10} {:<12} {:<8} {:<22} {:<22} {:>8} {:>12} {:>8}  {}",
@@ -67,8 +67,8 @@ pub(crate) fn of(status: &Value) -> String {
             text(&member["client"]),
             millis(&member["heard_ms_ago"]),
             text(&member["matched"]),
-            millis(&lately["worst"]["silence_ms"]),
-            text(&lately["health"]),
+            millis(&health["worst"]["silence_ms"]),
+            text(&health["health"]),
         );
     }
     page
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_single_server_has_no_members() {
+    fn standalone_server_has_no_member_table() {
         let page = of(&json!({ "mode": "single", "obstacle": null, "cluster": null }));
         assert!(page.contains("ready      yes") && !page.contains("NODE"), "{page}");
     }
@@ -94,19 +94,19 @@ mod tests {
         };
         let page = of(&json!({
             "obstacle": "no leader is known",
-            "warnings": ["Member n1 is slow to answer"],
+            "warnings": ["Member n1 is slow to respond"],
             "members": [{ "node": 1, "health": "slow", "worst": { "silence_ms": 345, "behind": 0 } }],
             "cluster": { "leader": member(2), "voters": [member(1), member(2)], "learners": [member(9)] },
         }));
         assert!(page.contains("no: no leader is known"), "{page}");
         let row = |name: &str| page.lines().find(|line| line.starts_with(name)).unwrap().to_owned();
         assert!(row("n1").ends_with(" 345 ms  slow") && row("n2").ends_with("-  -"), "{page}");
-        assert!(page.contains("warning    Member n1 is slow to answer"), "{page}");
+        assert!(page.contains("warning    Member n1 is slow to respond"), "{page}");
         assert!(row("n1").contains("voter") && row("n2").contains("leader") && row("n9").contains("learner"));
     }
 
     #[test]
-    fn nonsense_is_shown_as_such() {
+    fn unexpected_json_renders_as_dashes() {
         assert!(of(&json!([1, 2])).contains("mode       -"));
     }
 }

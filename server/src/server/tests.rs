@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use super::*;
 use crate::config::{Options, Secrets};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn server() -> Server {
     let any_port = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
@@ -14,7 +14,7 @@ async fn server() -> Server {
     Server::start(Config::new(options, Secrets::default()).unwrap()).await.unwrap()
 }
 
-/// What /readyz says, if it is served.
+/// Whether `/readyz` succeeds.
 async fn ready(server: &Server) -> bool {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -26,7 +26,7 @@ async fn ready(server: &Server) -> bool {
 }
 
 #[tokio::test]
-async fn a_task_that_everything_hangs_on_does_not_end_unnoticed() {
+async fn exit_of_an_essential_task_is_detected() {
     let tasks: [fn(&Server) -> &JoinHandle<()>; 2] =
         [|server| &server.instance.driver, |server| &server.instance.listener];
     for task in tasks {
@@ -34,12 +34,12 @@ async fn a_task_that_everything_hangs_on_does_not_end_unnoticed() {
         assert!(ready(&server).await);
         assert!(timeout(Duration::from_millis(50), server.failed()).await.is_err());
         task(&server).abort();
-        timeout(PATIENCE, server.failed()).await.unwrap();
+        timeout(TIMEOUT, server.failed()).await.unwrap();
         assert!(!ready(&server).await);
     }
     let mut server = server().await;
     server.instance.admin.as_ref().unwrap().abort();
-    timeout(PATIENCE, server.failed()).await.unwrap();
+    timeout(TIMEOUT, server.failed()).await.unwrap();
 }
 
 /// The options of a server in memory, a standalone one on disk, and a cluster member with each kind of
@@ -112,6 +112,6 @@ async fn a_blocked_write_delays_neither_shutdown_nor_the_ports() {
     let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
     let hang = async { drop(tokio::task::spawn_blocking(move || blocked.recv())) };
     server.runtime.spawn(hang).await.unwrap();
-    timeout(PATIENCE, server.shutdown(std::future::pending())).await.unwrap();
+    timeout(TIMEOUT, server.shutdown(std::future::pending())).await.unwrap();
     bind("listen", address).unwrap();
 }

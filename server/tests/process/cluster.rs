@@ -1,7 +1,6 @@
-//! Nodes of a cluster, as clients and operators see them.
+//! Cluster nodes, as clients and operators see them.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use ticketing_test_support::{
@@ -14,7 +13,7 @@ fn run(args: &[&str]) -> (bool, String) {
 }
 
 #[test]
-fn who_does_not_lead_says_busy_and_where_to_ask() {
+fn follower_responds_busy_and_redirects() {
     let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let address = cluster.node(leader).addr().to_string();
@@ -31,7 +30,7 @@ fn who_does_not_lead_says_busy_and_where_to_ask() {
 }
 
 #[test]
-fn clients_are_told_of_a_new_leader_and_locks_stay_held() {
+fn clients_are_notified_of_a_new_leader_and_locks_stay_held() {
     let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let token = Raw::open(cluster.node(leader).addr()).take("held", 1, 250);
@@ -43,7 +42,7 @@ fn clients_are_told_of_a_new_leader_and_locks_stay_held() {
     cluster.kill(leader);
     let next = cluster.leader();
     let address = cluster.node(next).addr().to_string();
-    // Between the two it may be told that nobody leads.
+    // A notice that there is no leader may come first.
     while watcher.read() != Reply::Leader(address.clone()) {}
     let mut raw = Raw::open(cluster.node(next).addr());
     raw.acquire("held", 2, 0, 10);
@@ -52,32 +51,25 @@ fn clients_are_told_of_a_new_leader_and_locks_stay_held() {
     assert!(raw.take("held", 3, 10) > token);
 }
 
-/// A leader that only fell silent is waited for at least this long.
-const PROMISED_TO_A_LEADER: Duration = Duration::from_millis(500);
-
 #[test]
-fn a_leader_whose_process_ends_is_not_waited_for() {
-    let mut cluster = Cluster::start(3, true);
-    let mut outage = || {
-        let mut leader = 0;
-        wait_until("the others follow", PATIENCE, || {
-            leader = cluster.leader();
-            cluster.node(leader).admin_get("/status").1.matches("\"health\":\"well\"").count() == 2
-        });
-        let killed = Instant::now();
-        cluster.kill(leader);
-        let _ = cluster.leader();
-        let outage = killed.elapsed();
-        cluster.restart(leader);
-        outage
-    };
-    // Now and then a busy machine takes that long by itself.
-    let outages = std::iter::repeat_with(&mut outage).take(5).collect::<Vec<_>>();
-    assert!(outages.iter().any(|outage| *outage < PROMISED_TO_A_LEADER), "{outages:?}");
+fn leader_exit_triggers_an_election_before_the_timeout() {
+    let mut cluster = Cluster::steady(3, true);
+    let leader = cluster.leader();
+    wait_until("all nodes are ready", PATIENCE, || {
+        (0..3).all(|index| cluster.node(index).admin_get("/readyz").0 == 200)
+    });
+    cluster.kill(leader);
+    let next = cluster.leader();
+    // Logged only by a follower that has not reached its election timeout yet.
+    let early = "refuses connections; starting an election";
+    wait_until("a follower skips the election timeout", PATIENCE, || {
+        (1..3).any(|offset| cluster.node((leader + offset) % 3).log().contains(early))
+    });
+    assert_ne!(next, leader);
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_and_refuses_its_waiters() {
+fn stopping_leader_transfers_leadership_and_rejects_its_waiters() {
     let mut cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let mut raw = Raw::open(cluster.node(leader).addr());
@@ -93,7 +85,7 @@ fn a_leader_that_is_told_to_stop_hands_over_and_refuses_its_waiters() {
 }
 
 #[test]
-fn a_blank_node_serves_nobody() {
+fn uninitialized_node_rejects_clients() {
     let cluster = Cluster::blank(3, false);
     let mut raw = Raw::connect(cluster.node(0).addr());
     let nonce = raw.read_greeting();
@@ -102,53 +94,54 @@ fn a_blank_node_serves_nobody() {
     raw.expect_error("not_active");
     assert_eq!(cluster.node(0).admin_get("/readyz").0, 503);
     assert_eq!(cluster.node(0).admin_get("/healthz").0, 200);
-    let (success, said) = cluster.init();
-    assert!(success && said.contains("initialised cluster"), "{said}");
+    let (success, text) = cluster.init();
+    assert!(success && text.contains("initialised cluster"), "{text}");
     let _ = cluster.leader();
-    let (success, said) = cluster.init();
-    assert!(!success && said.contains("already"), "{said}");
+    let (success, text) = cluster.init();
+    assert!(!success && text.contains("already"), "{text}");
 }
 
 #[test]
-fn a_node_in_no_cluster_says_why() {
+fn uninitialized_node_reports_why_it_is_not_ready() {
     let mut cluster = Cluster::blank(3, false);
-    let says = |cluster: &Cluster, text: &str| {
+    let reports = |cluster: &Cluster, text: &str| {
         wait_until(text, PATIENCE, || {
-            let (code, said) = cluster.node(0).admin_get("/readyz");
-            code == 503 && said.contains(text)
+            let (code, body) = cluster.node(0).admin_get("/readyz");
+            code == 503 && body.contains(text)
         });
     };
-    says(&cluster, "no node knows of a cluster: `ticketing-server init` begins one");
+    reports(&cluster, "no node knows of a cluster: `ticketing-server init` begins one");
     cluster.kill(1);
     cluster.kill(2);
-    says(&cluster, "too few nodes answer to know of a cluster; silent: b, c");
+    reports(&cluster, "too few nodes answer to know of a cluster; silent: b, c");
 }
 
 #[test]
-fn that_the_majority_is_gone_and_back_is_logged_once_each() {
+fn quorum_loss_and_recovery_are_each_logged_once() {
     let cluster = Cluster::start(3, false);
-    let [gone, back] = ["no majority of the nodes is in reach", "a majority of the nodes is in reach again"];
+    let [lost, restored] =
+        ["no majority of the nodes is in reach", "a majority of the nodes is in reach again"];
     for index in 1..3 {
         cluster.node(index).signal(Signal::STOP);
     }
     let node = cluster.node(0);
-    node.wait_log(gone);
-    assert!(!node.log().contains(back));
+    node.wait_log(lost);
+    assert!(!node.log().contains(restored));
     for index in 1..3 {
         cluster.node(index).signal(Signal::CONT);
     }
-    node.wait_log(back);
-    for text in [gone, back] {
+    node.wait_log(restored);
+    for text in [lost, restored] {
         assert_eq!(node.log().matches(text).count(), 1, "{}", node.log());
     }
 }
 
 #[test]
-fn an_operator_sees_the_cluster() {
+fn status_and_replace_commands_work_on_a_cluster() {
     let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let admin = cluster.node(leader).admin_addr().to_string();
-    wait_until("all nodes are heard", PATIENCE, || cluster.says(leader, "\"role\":\"leader\""));
+    wait_until("the node reports the leader role", PATIENCE, || cluster.says(leader, "\"role\":\"leader\""));
     let (success, page) = run(&["status", "--admin", &admin]);
     assert!(success && page.contains("leader") && page.contains("voter"), "{page}");
     let (success, json) = run(&["status", "--admin", &admin, "--json"]);
@@ -158,15 +151,15 @@ fn an_operator_sees_the_cluster() {
     assert_eq!(json["mode"], "cluster");
     let metric = cluster.node(leader).metric("ticketing_leading");
     assert_eq!(metric, Some(1.0));
-    // Any node can be asked.
+    // Any node accepts the request.
     for index in 0..3 {
         let admin = cluster.node(index).admin_addr().to_string();
-        wait_until("it may be replaced", PATIENCE, || run(&["replace", "b", "--admin", &admin]).0);
-        let (success, said) = run(&["replace", "z", "--admin", &admin]);
-        assert!(!success && said.contains("no node"), "{said}");
+        wait_until("the replacement is allowed", PATIENCE, || run(&["replace", "b", "--admin", &admin]).0);
+        let (success, text) = run(&["replace", "z", "--admin", &admin]);
+        assert!(!success && text.contains("no node"), "{text}");
         for name in ["", "a/b", "a b"] {
-            let (success, said) = run(&["replace", name, "--admin", &admin]);
-            assert!(!success && said.contains("is no name for a node"), "{said}");
+            let (success, text) = run(&["replace", name, "--admin", &admin]);
+            assert!(!success && text.contains("is no name for a node"), "{text}");
         }
     }
 }
@@ -179,13 +172,13 @@ fn nothing_is_replaced_while_another_node_is_down() {
     cluster.kill(down);
     let name = ["a", "b", "c"][up];
     let admin = cluster.node(leader).admin_addr().to_string();
-    wait_until("the leader misses it", PATIENCE, || {
-        let (success, said) = run(&["replace", name, "--admin", &admin]);
-        !success && said.contains("another node is down")
+    wait_until("the leader detects the outage", PATIENCE, || {
+        let (success, text) = run(&["replace", name, "--admin", &admin]);
+        !success && text.contains("another node is down")
     });
 }
 
-/// Restarts one node after the other in this way; what was held before is held after.
+/// Performs a rolling restart with `restart`, and checks that a held lock survives.
 fn roll(restart: impl Fn(&mut Cluster, usize)) {
     let mut cluster = Cluster::start(3, false);
     let token = Raw::open(cluster.node(cluster.leader()).addr()).take("held", 1, 250);
@@ -197,15 +190,15 @@ fn roll(restart: impl Fn(&mut Cluster, usize)) {
 }
 
 #[test]
-fn when_a_node_is_ready_the_next_one_may_die() {
+fn rolling_restart_can_proceed_once_a_node_is_ready() {
     roll(|cluster, index| {
         cluster.restart(index);
-        wait_until("it is ready", PATIENCE, || cluster.node(index).admin_get("/readyz").0 == 200);
+        wait_until("the node is ready", PATIENCE, || cluster.node(index).admin_get("/readyz").0 == 200);
     });
 }
 
 #[test]
-fn a_node_that_is_told_to_stop_lets_the_last_one_come_back_before() {
+fn stopping_node_waits_for_the_previous_one_to_rejoin() {
     roll(|cluster, index| {
         let mut server = cluster.nodes[index].take().unwrap();
         server.signal(Signal::TERM);
@@ -215,9 +208,9 @@ fn a_node_that_is_told_to_stop_lets_the_last_one_come_back_before() {
     });
 }
 
-/// Its peers wait for it then, and memory that is touched for the first time is slow.
+/// Peers wait for the node during initialization, and touching new memory is slow.
 #[test]
-fn to_become_a_node_takes_little_memory() {
+fn initialization_uses_little_memory() {
     let cluster = Cluster::blank(3, false);
     let before = cluster.node(0).usage().rss;
     assert!(cluster.init().0);
@@ -226,7 +219,7 @@ fn to_become_a_node_takes_little_memory() {
 }
 
 #[test]
-fn whoever_has_initialised_a_cluster_is_served() {
+fn cluster_serves_as_soon_as_init_returns() {
     for _ in 0..3 {
         let cluster = Cluster::blank(3, false);
         assert!(cluster.init().0);
@@ -236,43 +229,43 @@ fn whoever_has_initialised_a_cluster_is_served() {
 }
 
 #[test]
-fn a_cluster_is_initialised_with_the_file_of_a_node() {
+fn init_accepts_a_node_config_file() {
     let cluster = Cluster::blank(3, false);
-    let folder = tempfile::tempdir().unwrap();
-    let (file, secret) = (folder.path().join("server.toml"), folder.path().join("peer-secret"));
+    let directory = tempfile::tempdir().unwrap();
+    let (file, secret) = (directory.path().join("server.toml"), directory.path().join("peer-secret"));
     let (file, secret) = (file.to_str().unwrap(), secret.to_str().unwrap());
     std::fs::write(secret, PEER_SECRET).unwrap();
-    let (success, said) = run(&["init", "--config", file]);
-    assert!(!success && said.contains(file), "{said}");
+    let (success, text) = run(&["init", "--config", file]);
+    assert!(!success && text.contains(file), "{text}");
 
     let settings = format!(
         "slot = 'a'\ncluster = '{}'\npeer-secret-file = '{secret}'\nadmin = '127.0.0.1:0'",
         cluster.slots()
     );
     std::fs::write(file, settings).unwrap();
-    let (success, said) = run(&["init", "--restart-grace", "0", "--config", file]);
-    assert!(success && said.contains("initialised cluster"), "{said}");
-    let (success, said) = run(&["--config", file, "init"]);
-    assert!(!success && said.contains("already"), "{said}");
+    let (success, text) = run(&["init", "--restart-grace", "0", "--config", file]);
+    assert!(success && text.contains("initialised cluster"), "{text}");
+    let (success, text) = run(&["--config", file, "init"]);
+    assert!(!success && text.contains("already"), "{text}");
 }
 
 #[test]
-fn a_list_with_another_address_of_a_node_initialises_nothing() {
+fn init_rejects_a_mismatched_member_list() {
     let cluster = Cluster::blank(3, false);
     let client = cluster.node(1).addr().to_string();
     let slots = cluster.slots().replace(&client, "127.0.0.1:1");
     let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
     command.args(["init", "--cluster", &slots]).env("TICKETING_PEER_SECRET", PEER_SECRET);
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("node b") && said.contains(&client), "{said}");
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && text.contains("node b") && text.contains(&client), "{text}");
     assert!(cluster.init().0, "nothing was changed");
 }
 
 #[test]
-fn the_peer_secret_is_no_client_secret() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
+fn peer_secret_must_differ_from_the_client_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("token");
     let slots = "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6";
     let node = || {
         let server = Server::builder().arg("--client-secret-file").arg(&file);
@@ -280,21 +273,21 @@ fn the_peer_secret_is_no_client_secret() {
         server.args(["--peer-listen", "127.0.0.1:0", "--slot", "a", "--cluster", slots])
     };
     std::fs::write(&file, PEER_SECRET).unwrap();
-    let (status, said) = node().try_start().unwrap_err();
-    assert!(!status.success() && said.contains("secret of their own"), "{said}");
-    assert!(!said.contains(PEER_SECRET), "{said}");
+    let (status, text) = node().try_start().unwrap_err();
+    assert!(!status.success() && text.contains("use a separate secret"), "{text}");
+    assert!(!text.contains(PEER_SECRET), "{text}");
 
-    // Nor does it become one later.
+    // A reload applies the same check.
     std::fs::write(&file, "a client secret of many bytes").unwrap();
     let server = node().start();
     std::fs::write(&file, PEER_SECRET).unwrap();
     server.signal(Signal::HUP);
     server.wait_log("reload failed");
-    assert!(server.log().contains("secret of their own"), "{}", server.log());
+    assert!(server.log().contains("use a separate secret"), "{}", server.log());
 }
 
 #[test]
-fn durable_nodes_come_back_as_themselves_after_all_were_killed() {
+fn durable_nodes_keep_their_ids_and_locks_after_all_are_killed() {
     let mut cluster = Cluster::steady(3, true);
     let leader = cluster.leader();
     let mut raw = Raw::open(cluster.node(leader).addr());
@@ -313,12 +306,12 @@ fn durable_nodes_come_back_as_themselves_after_all_were_killed() {
 }
 
 #[test]
-fn a_peer_with_another_secret_stays_outside() {
+fn peer_with_a_wrong_secret_is_rejected() {
     let cluster = Cluster::blank(3, false);
     let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
     command.args(["init", "--wait", "1", "--cluster", cluster.slots()]);
     let output = command.env("TICKETING_PEER_SECRET", "quite another secret").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("secret"), "{said}");
-    wait_until("the nodes say so", PATIENCE, || cluster.node(0).log().contains("secret"));
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && text.contains("secret"), "{text}");
+    wait_until("the node logs the rejection", PATIENCE, || cluster.node(0).log().contains("secret"));
 }

@@ -1,27 +1,23 @@
-//! A log that nobody takes costs nobody anything.
+//! A blocked or broken standard error does not affect the server.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 use ticketing_test_support::{PATIENCE, Raw, binary, wait_until};
 
 const SECRET: &str = "a client secret of many bytes";
 
-/// What the contract allows, and something for a busy machine.
-const STOPPED: Duration = Duration::from_secs(5 + 3);
-
-/// A server whose log does not tell where it listens.
-struct Silent {
+/// A server with a fixed port, because its log cannot be read.
+struct UnloggedServer {
     child: Child,
     address: SocketAddr,
-    /// Keeps the port from everybody who asks for any; the server takes it all the same.
+    /// Reserves the port against other port-0 binds. The server can still bind it.
     _port: Socket,
 }
 
-impl Silent {
+impl UnloggedServer {
     fn start(stderr: impl Into<Stdio>) -> Self {
         let port = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         port.set_reuse_address(true).unwrap();
@@ -35,7 +31,7 @@ impl Silent {
             .stderr(stderr)
             .spawn()
             .unwrap();
-        wait_until("it listens", PATIENCE, || std::net::TcpStream::connect(address).is_ok());
+        wait_until("the server listens", PATIENCE, || std::net::TcpStream::connect(address).is_ok());
         Self { child, address, _port: port }
     }
 
@@ -43,84 +39,78 @@ impl Silent {
         rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Opens a session, and sees a lock granted and released.
-    fn serves(&self) {
+    /// Opens a session, then acquires and releases a lock.
+    fn assert_serves(&self) {
         let mut raw = Raw::open_with(self.address, SECRET.as_bytes(), false);
         raw.take_turn("k");
     }
 
-    /// Everything that makes a server write a line.
-    fn provoke(&self) {
-        self.serves();
-        // Refused, which is logged where it happens.
-        let mut stranger = Raw::connect(self.address);
-        stranger.read_greeting();
-        stranger.send(b"no proof\n");
-        stranger.expect_error("auth_failed");
+    /// Triggers each kind of event that the server logs.
+    fn trigger_log_lines(&self) {
+        self.assert_serves();
+        // The connection's task logs this rejection.
+        let mut unauthenticated = Raw::connect(self.address);
+        unauthenticated.read_greeting();
+        unauthenticated.send(b"no proof\n");
+        unauthenticated.expect_error("auth_failed");
         self.signal(rustix::process::Signal::HUP);
-        self.serves();
+        self.assert_serves();
     }
 
-    fn stops(mut self) {
-        let start = Instant::now();
+    fn assert_stops(mut self) {
         self.signal(rustix::process::Signal::TERM);
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                assert!(status.success(), "{status}");
-                return;
-            }
-            assert!(start.elapsed() < STOPPED, "it does not end");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait_until("the server exits", PATIENCE, || self.child.try_wait().unwrap().is_some());
+        let status = self.child.wait().unwrap();
+        assert!(status.success(), "{status}");
     }
 }
 
-impl Drop for Silent {
+impl Drop for UnloggedServer {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 #[test]
-fn a_full_disk_under_the_log_stops_nothing() {
-    let server = Silent::start(File::options().write(true).open("/dev/full").unwrap());
-    server.provoke();
-    server.stops();
+fn full_log_device_does_not_affect_the_server() {
+    let server = UnloggedServer::start(File::options().write(true).open("/dev/full").unwrap());
+    server.trigger_log_lines();
+    server.assert_stops();
 }
 
 #[test]
-fn a_reader_of_the_log_that_goes_away_stops_nothing() {
+fn closed_log_pipe_does_not_affect_the_server() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let server = Silent::start(writer);
-    server.provoke();
-    server.stops();
+    let server = UnloggedServer::start(writer);
+    server.trigger_log_lines();
+    server.assert_stops();
 
     let (reader, writer) = std::io::pipe().unwrap();
-    let server = Silent::start(writer);
-    server.provoke();
+    let server = UnloggedServer::start(writer);
+    server.trigger_log_lines();
     drop(reader);
-    server.provoke();
-    server.stops();
+    server.trigger_log_lines();
+    server.assert_stops();
 }
 
 #[test]
-fn a_reader_of_the_log_that_stalls_stops_nothing() {
+fn stalled_log_reader_does_not_affect_the_server() {
     let (_reader, writer) = std::io::pipe().unwrap();
-    let server = Silent::start(writer);
-    // At debug each of them is worth two lines, and a pipe holds a few hundred.
+    let server = UnloggedServer::start(writer);
+    // Each session logs two debug lines, and a pipe holds a few hundred.
     for _ in 0..2000 {
         drop(Raw::open_with(server.address, SECRET.as_bytes(), false));
     }
-    server.provoke();
-    server.stops();
+    server.trigger_log_lines();
+    server.assert_stops();
 }
 
-/// A server that cannot start says so, if anybody listens, and ends in any case.
+/// A failed start exits even if its error cannot be written.
 #[test]
-fn a_start_that_fails_ends_without_a_log_too() {
+fn failed_start_exits_without_a_working_log() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let status = Command::new(binary("ticketing-server", "ticketing-server"))
         .args(["--listen", &taken.local_addr().unwrap().to_string()])

@@ -1,10 +1,11 @@
-//! The real process: settings, signals, restarts, rotation, admin pages.
+//! Tests of the server process: settings, signals, restarts, credential rotation and the admin API.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod admin;
 mod cluster;
 mod locks;
 mod log;
+mod monitoring;
 mod package;
 mod paths;
 mod released_names;

@@ -1,8 +1,8 @@
-//! Programs in Rust that use the names of the first release.
+//! Rust programs that use the names of the first release still compile and work.
 
 use ticketing_cluster::{Cluster, Stage, Standing};
 use ticketing_engine::{Config, Decider, Engine, Office, Place, Replica};
-use ticketing_server::config::{Secrets, TokenSource};
+use ticketing_server::config::{Operation, Secrets, TokenSource};
 use ticketing_server::{
     BadToken, ClientTokens, Config as ServerConfig, ConfigError, CredentialsError, OPERATOR_HEADER, Options,
     Server, StartError,
@@ -50,8 +50,16 @@ fn an_epoch_can_be_called_an_office() {
     assert!(matches!(replica.place(), Place { first_token: 100, .. }));
 }
 
-// It is enough that these compile.
+// These only need to compile.
 const _: Option<ticketing_server::PeerConfigError> = None;
+const _: fn(Operation) = |operation| match operation {
+    Operation::Init(_)
+    | Operation::Status { .. }
+    | Operation::Replace { .. }
+    | Operation::Transfer { .. }
+    | Operation::FinishUpgrade { .. }
+    | Operation::Dev { .. } => {}
+};
 const _: fn(&Cluster) -> tokio::sync::watch::Receiver<Standing> = Cluster::standing;
 const _: fn(&Cluster, Office) = Cluster::renounce;
 const _: () = assert!(matches!(Stage::QuorumLost, Stage::Over));

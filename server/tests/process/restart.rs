@@ -1,4 +1,4 @@
-//! What a restart keeps.
+//! The state that survives a restart.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod disk_faults;
@@ -7,19 +7,22 @@ use rustix::process::Signal;
 use ticketing_test_support::{Raw, Reply, Server};
 
 #[test]
-fn what_a_restart_forgets_is_said_plainly() {
+fn startup_log_states_the_durability() {
     let server = Server::start(&[]);
-    assert!(server.log().contains("a restart forgets who holds what"));
-    let folder = tempfile::tempdir().unwrap();
-    let server = Server::builder().data_dir(folder.path()).start();
-    assert!(!server.log().contains("forgets") && server.log().contains("on disk before it is told"));
+    assert!(server.log().contains("locks are in memory only"));
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::builder().data_dir(directory.path()).start();
+    assert!(
+        !server.log().contains("in memory only")
+            && server.log().contains("fsynced before they are acknowledged")
+    );
 }
 
 #[test]
-fn a_stop_in_order_is_no_error() {
-    let folder = tempfile::tempdir().unwrap();
+fn graceful_shutdown_logs_no_error() {
+    let directory = tempfile::tempdir().unwrap();
     for _ in 0..5 {
-        let mut server = Server::builder().data_dir(folder.path()).start();
+        let mut server = Server::builder().data_dir(directory.path()).start();
         server.signal(Signal::TERM);
         assert!(server.wait_exit().success());
         assert!(!server.log().contains("ERROR"), "{}", server.log());
@@ -27,9 +30,9 @@ fn a_stop_in_order_is_no_error() {
 }
 
 #[test]
-fn with_a_data_directory_locks_are_held_over_a_restart_and_what_was_released_is_free() {
-    let folder = tempfile::tempdir().unwrap();
-    let builder = Server::builder().data_dir(folder.path());
+fn data_directory_preserves_grants_and_releases() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Server::builder().data_dir(directory.path());
     let server = builder.start();
     let mut raw = Raw::open(server.addr());
     let held = raw.take("held", 1, 250);
@@ -45,7 +48,7 @@ fn with_a_data_directory_locks_are_held_over_a_restart_and_what_was_released_is_
     let next = raw.take("freed", 5, 10);
     assert!(next > brief, "token {next} after {brief}");
     raw.give_back("held", held);
-    // Its lease has gone on, and ends.
+    // The recovered lease still expires.
     raw.acquire("brief", 6, 10, 10);
     raw.expect_granted("brief", 6);
 }

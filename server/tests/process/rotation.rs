@@ -1,4 +1,4 @@
-//! Token and certificate change without a restart.
+//! Rotation of secrets and certificates without a restart.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -17,14 +17,14 @@ const NEW: &str = "the new secret of many bytes";
 
 fn is_accepted(server: &Server, secret: &str) -> bool {
     let greeted = Raw::connect(server.addr()).greet(secret.as_bytes(), false);
-    assert!(greeted.as_ref().err().is_none_or(|said| said.contains("auth_failed")), "{greeted:?}");
+    assert!(greeted.as_ref().err().is_none_or(|message| message.contains("auth_failed")), "{greeted:?}");
     greeted.is_ok()
 }
 
 #[test]
 fn a_secret_is_rotated_without_losing_a_session() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("secret");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("secret");
     fs::write(&file, format!("{OLD}\n")).unwrap();
     let server = Server::builder().arg("--client-secret-file").arg(&file).start();
     let mut early = Raw::open_with(server.addr(), OLD.as_bytes(), false);
@@ -32,18 +32,20 @@ fn a_secret_is_rotated_without_losing_a_session() {
     assert!(is_accepted(&server, OLD) && !is_accepted(&server, NEW) && !is_accepted(&server, ""));
 
     fs::write(&file, format!("{OLD}\n{NEW}\n")).unwrap();
-    assert!(!is_accepted(&server, NEW), "a file counts when it is asked for");
+    assert!(!is_accepted(&server, NEW), "the file is read only on SIGHUP");
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
     assert!(is_accepted(&server, OLD) && is_accepted(&server, NEW));
 
-    // A file that makes no sense changes nothing.
+    // An invalid file changes nothing.
     for (number, bad) in
         (1..).zip(["", "short\n", "three secrets, which are\nmore than there should\nbe in one file\n"])
     {
         fs::write(&file, bad).unwrap();
         server.signal(Signal::HUP);
-        wait_until("it is told", PATIENCE, || server.log().matches("reload failed").count() == number);
+        wait_until("the failure is logged", PATIENCE, || {
+            server.log().matches("reload failed").count() == number
+        });
         assert!(is_accepted(&server, OLD) && is_accepted(&server, NEW));
     }
     assert!(server.log().contains(file.to_str().unwrap()));
@@ -56,30 +58,32 @@ fn a_secret_is_rotated_without_losing_a_session() {
     early.give_back("k", held);
 }
 
-/// As `cat new >> secret` does where the last line of the file has no end.
+/// `cat new >> secret` does this if the file lacks a trailing newline.
 #[test]
-fn a_secret_that_was_appended_without_a_line_end_shuts_nobody_out() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("secret");
+fn concatenated_secrets_are_rejected_on_reload() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("secret");
     fs::write(&file, OLD).unwrap();
     let server = Server::builder().arg("--client-secret-file").arg(&file).start();
     for (number, joined) in (1..).zip([format!("{OLD}{NEW}\n"), format!("{NEW}{OLD}")]) {
         fs::write(&file, &joined).unwrap();
         server.signal(Signal::HUP);
-        wait_until("it is told", PATIENCE, || server.log().matches("reload failed").count() == number);
+        wait_until("the failure is logged", PATIENCE, || {
+            server.log().matches("reload failed").count() == number
+        });
         assert!(is_accepted(&server, OLD) && !is_accepted(&server, &joined));
     }
     let log = server.log();
-    assert!(log.contains("Each needs a line of its own") && !log.contains("reloaded"), "{log}");
+    assert!(log.contains("each secret on its own line") && !log.contains("reloaded"), "{log}");
 
-    // One that leaked is replaced at once.
+    // A leaked secret can be replaced in one step.
     fs::write(&file, NEW).unwrap();
     server.signal(Signal::HUP);
-    wait_until("it is replaced", PATIENCE, || is_accepted(&server, NEW));
+    wait_until("the new secret is active", PATIENCE, || is_accepted(&server, NEW));
     assert!(!is_accepted(&server, OLD));
 }
 
-/// Whether a client that trusts this authority completes the TLS handshake: only then can it send.
+/// Whether a client with this configuration completes the TLS handshake, which it must do to send.
 fn trusts(server: &Server, config: &Arc<ClientConfig>) -> bool {
     Raw::connect_tls(server.addr(), "localhost", Arc::clone(config)).try_send(b"\n").is_ok()
 }
@@ -96,7 +100,7 @@ fn a_certificate_is_rotated_without_losing_a_session() {
     let trusted = || [&old, &new].map(|authority| trusts(&server, &authority.client_config()));
     assert_eq!(trusted(), [true, false]);
 
-    // The new certificate with the old key does not fit, and the old pair stays.
+    // The new certificate does not match the old key, so the old pair stays active.
     fs::copy(&next.certificate, &identity.certificate).unwrap();
     server.signal(Signal::HUP);
     server.wait_log("reload failed");
@@ -109,7 +113,7 @@ fn a_certificate_is_rotated_without_losing_a_session() {
     early.give_back("k", held);
 }
 
-/// A node of a cluster whose other nodes are silent, for as long as the listeners are there.
+/// A cluster node whose peers never respond, while the returned listeners are open.
 fn node(identity: &Identity, ca: &Path) -> (Server, [TcpListener; 2]) {
     let peers = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [b, c] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
@@ -122,50 +126,50 @@ fn node(identity: &Identity, ca: &Path) -> (Server, [TcpListener; 2]) {
 }
 
 #[test]
-fn a_node_takes_no_certificate_that_its_own_ca_refuses() {
+fn reload_rejects_a_certificate_that_the_node_ca_does_not_trust() {
     let (old, new) = (Authority::new(), Authority::new());
     let identity = old.issue("node", &["127.0.0.1"]);
     let next = new.issue("node", &["127.0.0.1"]);
     let [old, new] = [&old, &new].map(|authority| fs::read_to_string(authority.root_file()).unwrap());
-    let folder = tempfile::tempdir().unwrap();
-    let ca = folder.path().join("nodes.pem");
+    let directory = tempfile::tempdir().unwrap();
+    let ca = directory.path().join("nodes.pem");
     fs::write(&ca, &old).unwrap();
     let (server, _peers) = node(&identity, &ca);
 
     fs::copy(&next.certificate, &identity.certificate).unwrap();
     fs::copy(&next.key, &identity.key).unwrap();
     let both = format!("{old}{new}");
-    for (number, (roots, said)) in
+    for (number, (roots, message)) in
         (1..).zip([(&old, "reload failed"), (&both, "reloaded"), (&old, "reload failed"), (&new, "reloaded")])
     {
         fs::write(&ca, roots).unwrap();
         server.signal(Signal::HUP);
-        wait_until(said, PATIENCE, || server.log().matches("reload").count() == number);
+        wait_until(message, PATIENCE, || server.log().matches("reload").count() == number);
         let log = server.log();
-        assert!(log.lines().rfind(|line| line.contains("reload")).unwrap().contains(said), "{log}");
+        assert!(log.lines().rfind(|line| line.contains("reload")).unwrap().contains(message), "{log}");
     }
     assert!(server.log().contains("add the new CA to that file on every node first"), "{}", server.log());
 }
 
-/// The other nodes may go by another CA, so it starts.
+/// The node still starts, because its peers may trust a different CA.
 #[test]
-fn a_node_that_its_own_ca_refuses_says_so_at_the_start() {
+fn untrusted_peer_certificate_is_logged_at_startup() {
     let (own, other) = (Authority::new(), Authority::new());
     let identity = own.issue("node", &["127.0.0.1"]);
     let (server, _peers) = node(&identity, &other.root_file());
-    server.wait_log("does not vouch for it");
+    server.wait_log("not trusted by");
     let log = server.log();
-    let told = log.lines().find(|line| line.contains("does not vouch for it")).unwrap();
+    let warning = log.lines().find(|line| line.contains("not trusted by")).unwrap();
     for file in [&identity.certificate, &other.root_file()] {
-        assert!(told.contains("WARN") && told.contains(file.to_str().unwrap()), "{told}");
+        assert!(warning.contains("WARN") && warning.contains(file.to_str().unwrap()), "{warning}");
     }
-    // It is told again as long as it is so, and no more when it is mended.
+    // The warning stops once the CA file is fixed.
     fs::copy(own.root_file(), other.root_file()).unwrap();
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
     server.signal(Signal::HUP);
-    wait_until("it is reloaded twice", PATIENCE, || server.log().matches("reloaded").count() == 2);
-    assert_eq!(server.log().matches("does not vouch for it").count(), 1, "{}", server.log());
+    wait_until("two reloads", PATIENCE, || server.log().matches("reloaded").count() == 2);
+    assert_eq!(server.log().matches("not trusted by").count(), 1, "{}", server.log());
 }
 
 fn make_pipe(path: &Path) {
@@ -173,11 +177,11 @@ fn make_pipe(path: &Path) {
     assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
 }
 
-/// A pipe that nobody writes to would never end, and neither would /dev/zero.
+/// Reading a pipe without a writer, or /dev/zero, would never finish.
 #[test]
-fn a_file_that_has_no_end_holds_nobody_up() {
-    let folder = tempfile::tempdir().unwrap();
-    let secret = folder.path().join("secret");
+fn reload_rejects_special_files_without_blocking() {
+    let directory = tempfile::tempdir().unwrap();
+    let secret = directory.path().join("secret");
     fs::write(&secret, OLD).unwrap();
     let authority = Authority::new();
     let identity = authority.issue("server", &["localhost"]);
@@ -195,7 +199,7 @@ fn a_file_that_has_no_end_holds_nobody_up() {
             }
             let before = failures(&server);
             server.signal(Signal::HUP);
-            wait_until("it is told", PATIENCE, || failures(&server) > before);
+            wait_until("the failure is logged", PATIENCE, || failures(&server) > before);
             let log = server.log();
             let line = log.lines().last().unwrap();
             assert!(line.contains("no regular file") && line.contains(path.to_str().unwrap()), "{line}");
@@ -213,9 +217,9 @@ fn a_file_that_has_no_end_holds_nobody_up() {
 }
 
 #[test]
-fn a_server_does_not_start_with_a_file_that_has_no_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let pipe = folder.path().join("pipe");
+fn startup_rejects_special_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("pipe");
     make_pipe(&pipe);
     let authority = Authority::new();
     let identity = authority.issue("server", &["localhost"]);
@@ -244,49 +248,52 @@ fn a_server_does_not_start_with_a_file_that_has_no_end() {
     }
 }
 
-/// The HTTP status of an admin page, asked for under a name that only a proxy would use.
-fn asked(server: &Server, path: &str, password: Option<&str>) -> u16 {
+/// The HTTP status of an admin request with a host name that only a proxy would use.
+fn status_of(server: &Server, path: &str, password: Option<&str>) -> u16 {
     let credentials = password.map(|password| BASE64_STANDARD.encode(format!("anybody:{password}")));
     let credentials = credentials.map(|it| format!("authorization: Basic {it}\r\n")).unwrap_or_default();
     let mut page = TcpStream::connect(server.admin_addr()).unwrap();
     page.set_read_timeout(Some(PATIENCE)).unwrap();
     write!(page, "GET {path} HTTP/1.0\r\nhost: locks.example\r\n{credentials}\r\n").unwrap();
-    let mut answer = String::new();
-    page.read_to_string(&mut answer).unwrap();
-    assert_eq!(answer.contains("www-authenticate: Basic"), answer.contains(" 401 "), "{answer}");
-    answer.split(' ').nth(1).unwrap().parse().unwrap()
+    let mut response = String::new();
+    page.read_to_string(&mut response).unwrap();
+    assert_eq!(response.contains("www-authenticate: Basic"), response.contains(" 401 "), "{response}");
+    response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 #[test]
-fn the_admin_address_asks_for_the_secret_of_its_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("admin-secret");
+fn admin_api_requires_its_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("admin-secret");
     fs::write(&file, format!("{OLD}\r\n")).unwrap();
     let server = Server::builder().admin().arg("--admin-secret-file").arg(&file).start();
     for path in ["/healthz", "/readyz"] {
-        assert_eq!(asked(&server, path, None), 200, "{path}");
+        assert_eq!(status_of(&server, path, None), 200, "{path}");
     }
     for path in ["/", "/status", "/metrics", "/locks", "/locks/k", "/events"] {
-        assert_eq!(asked(&server, path, None), 401, "{path}");
-        assert_eq!(asked(&server, path, Some("")), 401, "{path}");
-        assert_eq!(asked(&server, path, Some(NEW)), 401, "{path}");
+        assert_eq!(status_of(&server, path, None), 401, "{path}");
+        assert_eq!(status_of(&server, path, Some("")), 401, "{path}");
+        assert_eq!(status_of(&server, path, Some(NEW)), 401, "{path}");
         let expected = if path == "/locks/k" { 404 } else { 200 };
-        assert_eq!(asked(&server, path, Some(OLD)), expected, "{path}");
+        assert_eq!(status_of(&server, path, Some(OLD)), expected, "{path}");
     }
 
     fs::write(&file, format!("{NEW}\n")).unwrap();
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
-    assert_eq!((asked(&server, "/locks", Some(OLD)), asked(&server, "/locks", Some(NEW))), (401, 200));
+    assert_eq!(
+        (status_of(&server, "/locks", Some(OLD)), status_of(&server, "/locks", Some(NEW))),
+        (401, 200)
+    );
 }
 
 #[test]
-fn the_secret_of_the_clients_is_none_for_operators() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
+fn admin_secret_must_differ_from_the_client_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("token");
     fs::write(&file, OLD).unwrap();
-    let refused = Server::builder().admin().arg("--client-token-file").arg(&file);
-    let (status, log) = refused.arg("--admin-secret-file").arg(&file).try_start().unwrap_err();
+    let builder = Server::builder().admin().arg("--client-token-file").arg(&file);
+    let (status, log) = builder.arg("--admin-secret-file").arg(&file).try_start().unwrap_err();
     assert_eq!(status.code(), Some(1));
     assert!(log.contains("every client could release"), "{log}");
 }

@@ -1,4 +1,4 @@
-//! Flags, environment and file, and what the server says about bad ones.
+//! Flags, environment variables and the config file, and the errors for invalid ones.
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,7 +9,7 @@ use ticketing_test_support::{Raw, Server, binary};
 const SECRET: &str = "a secret of many bytes";
 const SECRET_WORD: &str = "k3Jt9xQ2mZ7wP4vL";
 
-/// Runs the binary to its end.
+/// Runs the binary to completion.
 fn run(args: &[&str], env: &[(&str, &str)]) -> Output {
     let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETING_"))
@@ -19,8 +19,8 @@ fn run(args: &[&str], env: &[(&str, &str)]) -> Output {
     command.args(args).envs(env.iter().copied()).output().unwrap()
 }
 
-/// What a refused start says.
-fn refusal(code: i32, args: &[&str], env: &[(&str, &str)]) -> String {
+/// The error output of a failed start.
+fn start_error(code: i32, args: &[&str], env: &[(&str, &str)]) -> String {
     let output = run(args, env);
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(code), "{text}");
@@ -30,13 +30,19 @@ fn refusal(code: i32, args: &[&str], env: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn help_teaches() {
+fn help_has_headings_and_examples() {
     let output = run(&["--help"], &[]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success());
-    for part in
-        ["Examples:", "--client-secret-file client-secret", "127.0.0.1:5225", "TICKETING_DATA_DIR", "SIGHUP"]
-    {
+    for part in [
+        "Client connections:",
+        "Resource limits:",
+        "Examples:",
+        "--client-secret-file client-secret",
+        "127.0.0.1:5225",
+        "TICKETING_DATA_DIR",
+        "SIGHUP",
+    ] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
 }
@@ -48,24 +54,24 @@ fn the_page_of_settings_can_be_printed() {
     assert!(String::from_utf8(output.stdout).unwrap().contains("| `--max-held` | `TICKETING_MAX_HELD` |"));
 }
 
-/// Compose files and units pass variables on that nobody has set.
+/// Compose files and systemd units pass unset variables as empty strings.
 #[test]
-fn a_variable_that_is_set_to_nothing_is_named() {
+fn empty_variable_is_named_in_the_error() {
     for name in ticketing_inputs::SERVER_VARIABLES {
-        let text = refusal(2, &[], &[(name, "")]);
+        let text = start_error(2, &[], &[(name, "")]);
         assert!(text.contains(name), "{name}: {text}");
     }
-    // Where a flag says it, the variable does not count.
+    // A flag overrides the variable, so the variable is not validated.
     let output =
         run(&["--advertise", "no address", "--listen", "127.0.0.1:0"], &[("TICKETING_ADVERTISE", "")]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("\"no address\""));
 }
 
-/// As they stand in the settings of earlier releases.
+/// Configurations of earlier releases use these names.
 #[test]
 fn the_client_secret_has_older_names() {
-    let folder = tempfile::tempdir().unwrap();
-    let [secret, settings] = ["secret", "server.toml"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [secret, settings] = ["secret", "server.toml"].map(|name| directory.path().join(name));
     fs::write(&secret, SECRET).unwrap();
     fs::write(&settings, format!("client-token-file = {secret:?}")).unwrap();
     for server in [
@@ -79,23 +85,23 @@ fn the_client_secret_has_older_names() {
         assert!(Raw::connect(server.addr()).greet(b"", false).is_err(), "{}", server.log());
         assert!(!server.log().contains("has no effect"), "{}", server.log());
     }
-    let text = refusal(2, &[], &[("TICKETING_CLIENT_TOKEN", "short")]);
+    let text = start_error(2, &[], &[("TICKETING_CLIENT_TOKEN", "short")]);
     assert!(text.contains("TICKETING_CLIENT_TOKEN: a secret has 5 bytes"), "{text}");
 }
 
-/// It came along when the secret was pasted, and no client has it.
+/// Such a character is usually a copy-and-paste accident that clients do not share.
 #[test]
-fn a_character_in_a_secret_that_nobody_sees_is_told() {
+fn invisible_character_in_a_secret_is_logged() {
     let server = Server::builder().secret("a secret\u{a0}of many bytes").start();
-    server.wait_log("character 9 of it cannot be seen: U+00A0");
+    server.wait_log("U+00A0");
     assert!(!server.log().contains("many bytes"), "{}", server.log());
     let server = Server::builder().secret(SECRET).start();
-    assert!(!server.log().contains("cannot be seen"), "{}", server.log());
+    assert!(!server.log().contains("invisible character"), "{}", server.log());
 }
 
-/// Clients have other names for the same.
+/// Clients use different names for similar settings.
 #[test]
-fn a_variable_of_another_name_is_told_that_of_the_server() {
+fn misnamed_variable_gets_a_suggestion() {
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     for (name, value, meant) in [
         ("TICKETING_ADDRESS", "0.0.0.0:5225", "TICKETING_LISTEN"),
@@ -114,16 +120,16 @@ fn a_variable_of_another_name_is_told_that_of_the_server() {
 
 #[test]
 fn a_secret_is_never_a_flag_and_never_in_a_message() {
-    let text = refusal(2, &["--client-token", "flag-secret-of-many-bytes"], &[]);
+    let text = start_error(2, &["--client-token", "flag-secret-of-many-bytes"], &[]);
     assert!(text.contains("--client-token"), "{text}");
-    let text = refusal(2, &[], &[("TICKETING_CLIENT_SECRET", "env-secret")]);
+    let text = start_error(2, &[], &[("TICKETING_CLIENT_SECRET", "env-secret")]);
     assert!(text.contains("at least 16") && !text.contains("env-secret"), "{text}");
 
     let server = Server::builder().secret(SECRET).args(["--log-level", "trace"]).admin().start();
-    let mut stranger = Raw::connect(server.addr());
-    stranger.read_greeting();
-    stranger.send("wrong\n");
-    stranger.expect_error("auth_failed");
+    let mut unauthenticated = Raw::connect(server.addr());
+    unauthenticated.read_greeting();
+    unauthenticated.send("wrong\n");
+    unauthenticated.expect_error("auth_failed");
     let session = Raw::open_with(server.addr(), SECRET.as_bytes(), true);
     let pages = ["/metrics", "/status"].map(|page| server.admin_get(page).1).concat();
     let command = fs::read_to_string(format!("/proc/{}/cmdline", server.pid().as_raw_pid())).unwrap();
@@ -133,16 +139,16 @@ fn a_secret_is_never_a_flag_and_never_in_a_message() {
 }
 
 #[test]
-fn a_start_that_is_refused_says_why() {
-    let folder = tempfile::tempdir().unwrap();
+fn failed_start_reports_its_cause() {
+    let directory = tempfile::tempdir().unwrap();
     let [file, pipe] =
-        ["server.toml", "pipe"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+        ["server.toml", "pipe"].map(|name| directory.path().join(name).to_str().unwrap().to_owned());
     fs::write(&file, "threads = 1\n\nmax-holt = 3\n").unwrap();
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = &*listener.local_addr().unwrap().to_string();
     let no_tls = ["--tls-cert", "no-such-chain.pem", "--tls-key", "no-such-key.pem"];
-    for (code, args, env, told) in [
+    for (code, args, env, expected) in [
         (2, &["--no-such-flag"][..], &[][..], &["--no-such-flag"][..]),
         (2, &["--max-connections", "many"], &[], &["--max-connections"]),
         (2, &["--max-held", "abc"], &[("TICKETING_MAX_HELD", "5")], &["--max-held"]),
@@ -155,18 +161,18 @@ fn a_start_that_is_refused_says_why() {
         (1, &no_tls, &[], &["--tls-cert", "no-such-chain.pem"]),
         (2, &["--config", "no-such-settings.toml"], &[], &["no-such-settings.toml"]),
         (2, &["--config", &file], &[], &["server.toml", "line 3", "max-hold"]),
-        // Nobody writes to it, and it is not waited for.
+        // A pipe without a writer times out.
         (2, &["--config", &pipe], &[], &["pipe", "cannot be read"]),
         (1, &["--listen", taken], &[], &["--listen", taken, "another port"]),
         (1, &["--listen", "127.0.0.1:0", "--admin", taken], &[], &["--admin", taken]),
     ] {
-        let text = refusal(code, args, env);
-        assert!(told.iter().all(|part| text.contains(part)), "{told:?}: {text}");
+        let text = start_error(code, args, env);
+        assert!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}");
     }
 }
 
 #[test]
-fn other_machines_are_served_with_a_token_or_where_that_is_asked_for() {
+fn remote_listener_starts_with_a_secret_or_explicit_opt_out() {
     let everywhere = || Server::builder().listen("0.0.0.0:0".parse().unwrap());
     drop(everywhere().secret(SECRET).start());
     drop(everywhere().arg("--insecure-no-auth").start());
@@ -174,8 +180,8 @@ fn other_machines_are_served_with_a_token_or_where_that_is_asked_for() {
 
 #[test]
 fn flag_over_environment_over_file_over_default() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("server.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("server.toml");
     fs::write(&file, "max-held = 3\nmax-waiters = 3\nmax-tombstones = 3\n").unwrap();
     let server = Server::builder()
         .admin()

@@ -1,4 +1,4 @@
-//! Many clients at a time, with one thread that serves and with several.
+//! Concurrent clients, with one server thread and with several.
 
 use std::collections::HashSet;
 use std::thread;
@@ -9,7 +9,7 @@ const CLIENTS: u64 = 8;
 const ROUNDS: u64 = 200;
 
 #[test]
-fn every_request_is_answered_and_no_token_is_given_twice() {
+fn every_request_gets_a_response_and_tokens_are_unique() {
     for threads in ["1", "4"] {
         let server = Server::builder().admin().args(["--threads", threads]).start();
         let tokens = thread::scope(|scope| {
@@ -20,12 +20,12 @@ fn every_request_is_answered_and_no_token_is_given_twice() {
         });
         assert_eq!(tokens.len() as u64, CLIENTS * ROUNDS);
         assert_eq!(tokens.iter().collect::<HashSet<_>>().len(), tokens.len());
-        // Answers leave before the numbers of their turn are published.
-        wait_until("nobody waits", PATIENCE, || server.metric("ticketing_waiters") == Some(0.0));
+        // Responses are sent before the statistics of their iteration are published.
+        wait_until("no waiters remain", PATIENCE, || server.metric("ticketing_waiters") == Some(0.0));
     }
 }
 
-/// All clients want the same key and one of their own, in one segment.
+/// Acquires a shared key and a private key, both in one TCP segment.
 fn contend(addr: std::net::SocketAddr, client: u64) -> Vec<u64> {
     let mut raw = Raw::open(addr);
     let own = format!("own{client}");
@@ -36,8 +36,8 @@ fn contend(addr: std::net::SocketAddr, client: u64) -> Vec<u64> {
         let mut released = 0;
         while released < 2 {
             let reply = raw.read();
-            if let Reply::Granted { token, owner: told, key } = reply {
-                assert_eq!(told, owner);
+            if let Reply::Granted { token, owner: granted_owner, key } = reply {
+                assert_eq!(granted_owner, owner);
                 tokens.push(token);
                 raw.release(&key, token);
             } else {

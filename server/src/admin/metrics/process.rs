@@ -1,4 +1,4 @@
-//! The process itself, under the names that Prometheus has for every process. Linux tells it.
+//! The standard Prometheus process metrics, read from `/proc` on Linux.
 
 use std::fmt::{self, Write as _};
 use std::fs;
@@ -6,18 +6,18 @@ use std::fs;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-/// In which the kernel counts for programs, whatever it uses itself.
+/// `USER_HZ`, which does not depend on the kernel's internal tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds what the system tells of this process. What it does not tell is left out.
+/// Appends the process metrics. Unavailable values are omitted.
 pub(super) fn write(page: &mut String) -> fmt::Result {
-    // The recorder counts in whole numbers.
+    // Written directly, because the recorder's counters are integers.
     let usage = [
-        ("process_start_time_seconds", "gauge", "Start of the process, in seconds since 1970.", start()),
-        ("process_cpu_seconds_total", "counter", "Processor time that was used.", Some(cpu_seconds())),
-        ("process_resident_memory_bytes", "gauge", "Memory that is in use.", resident_bytes()),
+        ("process_start_time_seconds", "gauge", "Process start time, as a Unix timestamp.", start()),
+        ("process_cpu_seconds_total", "counter", "Total CPU time.", Some(cpu_seconds())),
+        ("process_resident_memory_bytes", "gauge", "Resident memory size.", resident_bytes()),
         ("process_open_fds", "gauge", "Open file descriptors.", open_files()),
-        ("process_max_fds", "gauge", "Limit of open file descriptors.", most_files()),
+        ("process_max_fds", "gauge", "Limit of open file descriptors.", max_files()),
     ];
     for (name, kind, help, value) in usage {
         if let Some(value) = value {
@@ -29,7 +29,7 @@ pub(super) fn write(page: &mut String) -> fmt::Result {
 
 fn start() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is the name of the program, in parentheses; the start is the 22nd.
+    // Field 2 is the program name in parentheses; field 22 is the start time.
     let ticks = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse::<f64>().ok()?;
     Some(field("/proc/stat", "btime ")? + ticks / TICKS_PER_SECOND)
 }
@@ -44,16 +44,16 @@ fn resident_bytes() -> Option<f64> {
 }
 
 fn open_files() -> Option<f64> {
-    // One of them reads the folder.
+    // Excludes the descriptor that reads the directory.
     Some(fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as f64)
 }
 
-/// `None`: as many as it wants.
-fn most_files() -> Option<f64> {
+/// `None` if there is no limit.
+fn max_files() -> Option<f64> {
     getrlimit(Resource::Nofile).current.map(|files| files as f64)
 }
 
-/// The number behind this name, at the beginning of a line.
+/// The number in the line that starts with `name`.
 fn field(path: &str, name: &str) -> Option<f64> {
     let text = fs::read_to_string(path).ok()?;
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,4 +1,4 @@
-//! The page itself: one answer with its style and its script inside, which nothing else may join.
+//! The status page's HTML: one response with inline style and script, and a policy that allows nothing else.
 
 use std::sync::LazyLock;
 
@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 const STYLE: &str = include_str!("page.css");
 
-/// One script: the first files define what the last ones use.
+/// Concatenated in dependency order.
 const SCRIPT: &str = concat!(
     include_str!("script/text.js"),
     include_str!("script/charts.js"),
@@ -22,10 +22,11 @@ const SCRIPT: &str = concat!(
 static PAGE: LazyLock<String> =
     LazyLock::new(|| include_str!("page.html").replace("/*style*/", STYLE).replace("/*script*/", SCRIPT));
 
-static REFUSAL: LazyLock<String> = LazyLock::new(|| include_str!("refusal.html").replace("/*style*/", STYLE));
+static FORBIDDEN: LazyLock<String> =
+    LazyLock::new(|| include_str!("forbidden.html").replace("/*style*/", STYLE));
 
-/// Nothing but this style and this script runs; the script reaches this address alone, and can make
-/// no markup out of text.
+/// The content security policy. It allows only this style and script, restricts connections to this
+/// origin, and prevents the script from turning text into markup.
 static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     let hash = |text: &str| BASE64_STANDARD.encode(Sha256::digest(text));
     let policy = format!(
@@ -35,7 +36,7 @@ static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
         hash(SCRIPT),
         hash(STYLE),
     );
-    // It has no character that a header may not have.
+    // The policy contains only valid header characters.
     HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
 });
 
@@ -44,10 +45,10 @@ pub(crate) fn page() -> impl IntoResponse {
     (headers(), Html(PAGE.as_str()))
 }
 
-/// The page for those who are told no names of locks, and why.
-pub(crate) fn refusal(why: &str) -> impl IntoResponse {
+/// The page for callers that may not see lock details, with the reason.
+pub(crate) fn forbidden(why: &str) -> impl IntoResponse {
     let why = why.replace('&', "&amp;").replace('<', "&lt;");
-    (headers(), Html(REFUSAL.replace("{why}", why.trim())))
+    (headers(), Html(FORBIDDEN.replace("{why}", why.trim())))
 }
 
 fn headers() -> [(header::HeaderName, HeaderValue); 6] {
@@ -55,10 +56,10 @@ fn headers() -> [(header::HeaderName, HeaderValue); 6] {
         (header::CONTENT_SECURITY_POLICY, POLICY.clone()),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
-        // For browsers that do not know the policy's word for it.
+        // For browsers without `frame-ancestors`.
         (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        // The next request comes on a connection that has all its time before it.
+        // Connections have a limited lifetime, so the next request should start on a new one.
         (header::CONNECTION, HeaderValue::from_static("close")),
     ]
 }
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn style_and_script_are_inside_as_the_policy_names_them() {
+    fn policy_hashes_match_the_inline_style_and_script() {
         for (tag, text) in [("style", STYLE), ("script", SCRIPT)] {
             let (_, rest) = PAGE.split_once(&format!("<{tag}")).unwrap();
             let (inside, _) = rest.split_once(&format!("</{tag}>")).unwrap();
@@ -77,6 +78,6 @@ mod tests {
             assert!(POLICY.to_str().unwrap().contains(&format!("{tag}-src 'sha256-{hash}';")), "{POLICY:?}");
         }
         assert!(!POLICY.to_str().unwrap().contains("unsafe"), "{POLICY:?}");
-        assert!(REFUSAL.contains(STYLE) && !REFUSAL.contains("<script"));
+        assert!(FORBIDDEN.contains(STYLE) && !FORBIDDEN.contains("<script"));
     }
 }

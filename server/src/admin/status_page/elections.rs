@@ -1,4 +1,4 @@
-//! Who led when, as this node saw it. Noted when it changes, so also while nobody watches.
+//! The leader changes that this node has observed. They are recorded even while the page is closed.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,37 +7,37 @@ use std::time::{Instant, SystemTime};
 use serde::Serialize;
 use ticketing_cluster::{Cluster, Leader, NodeId};
 
-use crate::admin::moment::unix_millis;
+use crate::admin::timestamp::unix_millis;
 
-/// So many are told.
-const REMEMBERED: usize = 10;
+/// The number of elections to keep.
+const CAPACITY: usize = 10;
 
-/// A node began to lead.
+/// A node became the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Election {
-    /// When this node heard of it, in milliseconds since 1970.
+    /// When this node learned of it, as Unix time in milliseconds.
     at_ms: u64,
     term: u64,
     node: NodeId,
-    /// Its slot; empty: it is none of the members that this node knows.
+    /// The leader's member name; empty if this node does not know the member.
     slot: String,
-    /// For how long no leader was known before.
+    /// How long no leader was known before this election.
     leaderless_ms: Option<u64>,
 }
 
-/// The last elections, the latest first.
+/// The most recent elections, newest first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Elections(Arc<Mutex<Noted>>);
+pub(crate) struct Elections(Arc<Mutex<ElectionLog>>);
 
 #[derive(Debug, Default)]
-struct Noted {
+struct ElectionLog {
     last: VecDeque<Election>,
-    /// Since when no leader has been known.
+    /// The start of the current period without a known leader.
     leaderless: Option<Instant>,
 }
 
 impl Elections {
-    /// Notes them as long as the node lives.
+    /// Records elections until the cluster stops.
     pub(crate) async fn follow(self, cluster: Cluster) {
         let mut state = cluster.state();
         loop {
@@ -47,7 +47,7 @@ impl Elections {
                 let members = status.voters.iter().chain(&status.learners);
                 members.into_iter().find(|member| member.node == node).map(|member| member.slot.clone())
             };
-            self.note(leader.as_ref(), status.term, slot);
+            self.record(leader.as_ref(), status.term, slot);
             if state.changed().await.is_err() {
                 return;
             }
@@ -58,19 +58,19 @@ impl Elections {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).last.iter().cloned().collect()
     }
 
-    fn note(&self, leader: Option<&Leader>, term: u64, slot: impl Fn(NodeId) -> Option<String>) {
-        let mut noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn record(&self, leader: Option<&Leader>, term: u64, slot: impl Fn(NodeId) -> Option<String>) {
+        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Leader { node, .. }) = leader else {
-            noted.leaderless.get_or_insert_with(Instant::now);
+            log.leaderless.get_or_insert_with(Instant::now);
             return;
         };
-        let leaderless = noted.leaderless.take();
-        if noted.last.front().is_some_and(|last| (last.node, last.term) == (*node, term)) {
+        let leaderless = log.leaderless.take();
+        if log.last.front().is_some_and(|last| (last.node, last.term) == (*node, term)) {
             return;
         }
-        // What was before the first leader is the start of this process.
-        let leaderless = leaderless.filter(|_| !noted.last.is_empty());
-        noted.last.push_front(Election {
+        // The time before the first leader is process startup, not an outage.
+        let leaderless = leaderless.filter(|_| !log.last.is_empty());
+        log.last.push_front(Election {
             at_ms: unix_millis(SystemTime::now()),
             term,
             node: *node,
@@ -78,7 +78,7 @@ impl Elections {
             leaderless_ms: leaderless
                 .map(|since| u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)),
         });
-        noted.last.truncate(REMEMBERED);
+        log.last.truncate(CAPACITY);
     }
 }
 
@@ -87,29 +87,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_leader_is_noted_once_and_few_are_remembered() {
+    fn each_election_is_recorded_once_and_history_is_bounded() {
         let elections = Elections::default();
         let name = |node: NodeId| Some(format!("slot{node}"));
-        let note = |node: Option<NodeId>, term| {
+        let record = |node: Option<NodeId>, term| {
             let leader = node.map(|node| Leader { node, client: "127.0.0.1:1".into() });
-            elections.note(leader.as_ref(), term, name);
+            elections.record(leader.as_ref(), term, name);
         };
-        note(None, 0);
-        note(Some(1), 1);
-        note(Some(1), 1);
+        record(None, 0);
+        record(Some(1), 1);
+        record(Some(1), 1);
         assert_eq!(elections.last().len(), 1);
-        assert_eq!(elections.last()[0].leaderless_ms, None, "it had only just begun");
+        assert_eq!(elections.last()[0].leaderless_ms, None, "startup is not an outage");
 
-        note(None, 1);
-        note(Some(2), 2);
-        // Again the same node, which had lost its leadership.
-        note(Some(2), 3);
-        let told = elections.last();
-        let told = told.iter().map(|one| (one.slot.as_str(), one.term, one.leaderless_ms.is_some()));
-        assert_eq!(told.collect::<Vec<_>>(), [("slot2", 3, false), ("slot2", 2, true), ("slot1", 1, false)]);
+        record(None, 1);
+        record(Some(2), 2);
+        // The same node is re-elected.
+        record(Some(2), 3);
+        let recorded = elections.last();
+        let recorded = recorded.iter().map(|one| (one.slot.as_str(), one.term, one.leaderless_ms.is_some()));
+        assert_eq!(
+            recorded.collect::<Vec<_>>(),
+            [("slot2", 3, false), ("slot2", 2, true), ("slot1", 1, false)]
+        );
 
-        (4..100).for_each(|term| note(Some(term), term));
-        assert_eq!(elections.last().len(), REMEMBERED);
+        (4..100).for_each(|term| record(Some(term), term));
+        assert_eq!(elections.last().len(), CAPACITY);
         assert_eq!(elections.last()[0].term, 99);
     }
 }

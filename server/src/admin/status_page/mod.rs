@@ -1,7 +1,6 @@
-//! The status page: what a person sees of this server in a browser.
+//! The status page for browsers.
 //!
-//! The page and its events name locks and clients, so they are for those whom
-//! [`Caller::check`] lets through.
+//! The page and its events contain keys and client names, so they require [`Caller::check`].
 
 mod document;
 mod elections;
@@ -23,10 +22,10 @@ use crate::admin::status_page::elections::Elections;
 use crate::admin::status_page::history::History;
 use crate::admin::status_page::live::Live;
 
-/// Told to one page too many, which then asks less often.
+/// The event for a viewer over the limit. It also slows down that viewer's polling.
 const TOO_MANY: &str = "retry: 5000\nevent: full\ndata: \n\n";
 
-/// The routes of the page. From here on elections and counters are noted.
+/// Returns the page's routes, and starts recording elections and counters.
 pub(crate) fn router(admin: &Admin) -> Router<Admin> {
     let elections = Elections::default();
     if let Some(cluster) = admin.cluster.as_ref().filter(|_| admin.has_peers) {
@@ -42,19 +41,19 @@ pub(crate) fn router(admin: &Admin) -> Router<Admin> {
 async fn page(ConnectInfo(caller): ConnectInfo<Caller>, headers: HeaderMap) -> Response {
     match caller.check(&headers) {
         Ok(()) => document::page().into_response(),
-        Err((status, why)) => (status, document::refusal(&why)).into_response(),
+        Err((status, why)) => (status, document::forbidden(&why)).into_response(),
     }
 }
 
-/// `GET /events`: one event, as soon as there is a new one. No connection to the admin address may live
-/// for long, so the browser comes back for each, as it does after any event stream that ends.
+/// `GET /events`: responds with one event as soon as a new one exists. Admin connections are
+/// short-lived, so the browser reconnects for each event, as it does whenever an event stream ends.
 async fn events(
     State(live): State<Arc<Live>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
 ) -> Response {
-    if let Err(refusal) = caller.check(&headers) {
-        return refusal.into_response();
+    if let Err(error_response) = caller.check(&headers) {
+        return error_response.into_response();
     }
     let seen = headers.get("last-event-id").and_then(|number| number.to_str().ok()?.parse().ok());
     let event = live.next(seen).await.map_or_else(|| TOO_MANY.into(), |event| event.text);

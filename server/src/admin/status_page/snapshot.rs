@@ -1,4 +1,4 @@
-//! What the status page is told: the whole state of this server, each second anew.
+//! The data of the status page: the server's complete state, sent once per second.
 
 use std::borrow::Cow;
 use std::time::SystemTime;
@@ -11,43 +11,43 @@ use crate::admin::certificates::{Certificate, certificates};
 use crate::admin::forced_releases::ForcedRelease;
 use crate::admin::limits::{Limit, limits};
 use crate::admin::members::Members;
-use crate::admin::moment::unix_millis;
-use crate::admin::selection::Unseen;
+use crate::admin::selection::ReadError;
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Election;
-use crate::admin::status_page::history::{Charts, History, Refused};
+use crate::admin::status_page::history::{Charts, History, RejectionCount};
+use crate::admin::timestamp::unix_millis;
 use crate::admin::warnings::warnings;
 use crate::driver::Report;
 
-/// What the page is told each second.
+/// One update of the status page.
 #[derive(Debug, Serialize)]
 pub(crate) struct Snapshot {
-    /// By the clock of this machine, in milliseconds since 1970.
+    /// Unix time in milliseconds, by this machine's clock.
     pub(crate) at_ms: u64,
     pub(crate) version: &'static str,
     pub(crate) uptime_seconds: u64,
-    /// What keeps this server from granting locks, or from knowing who does.
+    /// The reason why this server is not ready.
     pub(crate) obstacle: Option<Cow<'static, str>>,
-    /// What may soon keep locks from being granted.
+    /// Conditions that may soon prevent grants.
     pub(crate) warnings: Vec<String>,
     /// Whether this server grants locks itself.
     pub(crate) decides: bool,
-    /// `None`: it serves alone.
+    /// `None` for a standalone server.
     pub(crate) cluster: Option<Members>,
     pub(crate) locks: Locks,
     pub(crate) charts: Charts,
     pub(crate) limits: Vec<Limit>,
     pub(crate) certificates: Vec<Certificate>,
-    pub(crate) refusals: Vec<Refused>,
-    /// What operators have freed here, the latest first.
+    pub(crate) refusals: Vec<RejectionCount>,
+    /// Recent forced releases on this server, newest first.
     pub(crate) forced_releases: Vec<ForcedRelease>,
     pub(crate) elections: Vec<Election>,
 }
 
-/// The locks that matter most, as `/locks` tells of them.
+/// The top locks in each sort order, in the format of `/locks`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Locks {
-    /// Why there are none here.
+    /// The reason why the lists are empty, if the locks could not be read.
     pub(crate) unseen: Option<&'static str>,
     pub(crate) longest_queues: Vec<Value>,
     pub(crate) oldest: Vec<Value>,
@@ -55,22 +55,22 @@ pub(crate) struct Locks {
 }
 
 impl Locks {
-    pub(crate) fn unseen(why: Unseen) -> Self {
+    pub(crate) fn unseen(why: ReadError) -> Self {
         let why = match why {
-            Unseen::Elsewhere => "elsewhere",
-            Unseen::Overdue => "overdue",
+            ReadError::NotLeader => "elsewhere",
+            ReadError::Timeout => "overdue",
         };
         Self { unseen: Some(why), ..Self::default() }
     }
 
-    /// How many wait for the lock for which most wait.
+    /// The largest number of waiters for one key.
     fn longest_queue(&self) -> u64 {
         self.longest_queues.first().and_then(|lock| lock["waiters"].as_u64()).unwrap_or(0)
     }
 }
 
 impl Snapshot {
-    /// `status`: that of the log, if there is one.
+    /// `status` is the cluster status, if this server has a log.
     pub(crate) fn of(
         admin: &Admin,
         report: &Report,
@@ -94,7 +94,7 @@ impl Snapshot {
             certificates,
             locks,
             charts: history.charts(),
-            refusals: history.refusals(),
+            refusals: history.rejections(),
             forced_releases: admin.forced.last(),
             elections,
         }

@@ -15,10 +15,10 @@ use crate::client::requests::Requests;
 use crate::client::scratch::READ_BYTES;
 use crate::config::Limits;
 use crate::status::Leader;
-use crate::testing::{acquire, answer, config, key, release, request, shared_with};
+use crate::testing::{acquire, config, key, release, request, response, shared_with};
 
-/// A session, with the test in the place of both the client and the driver.
-struct Bench {
+/// A session for which the test acts as both the client and the driver.
+struct Fixture {
     client: DuplexStream,
     driver: mpsc::Receiver<Message>,
     mailbox: Arc<Mailbox>,
@@ -27,14 +27,14 @@ struct Bench {
     session: JoinHandle<()>,
 }
 
-const MORE: usize = 1 << 20;
+const AMPLE_CAPACITY: usize = 1 << 20;
 
-impl Bench {
+impl Fixture {
     fn start() -> Self {
-        Self::with(MORE, Extension::Off, |_| {})
+        Self::with(AMPLE_CAPACITY, Extension::Off, |_| {})
     }
 
-    /// `room`: bytes that fit between the session and the client.
+    /// `room` is the capacity of the stream between the session and the client.
     fn with(room: usize, extension: impl Into<Extensions>, change: impl Fn(&mut Limits)) -> Self {
         let config = config();
         let mut limits = config.limits;
@@ -70,7 +70,7 @@ impl Bench {
         }
     }
 
-    /// The connection says this, and nothing after it.
+    /// Expects exactly these bytes, followed by EOF.
     async fn expect_end(mut self, bytes: &[u8]) -> mpsc::Receiver<Message> {
         let mut got = Vec::new();
         self.client.read_to_end(&mut got).await.unwrap();
@@ -87,17 +87,16 @@ impl Bench {
         requests
     }
 
-    /// The driver hears that the client sends nothing more, and all that was
-    /// decided for it has been told.
+    /// Acts as the driver: receives the half-close and marks the connection as settled.
     async fn settle_half_closed(&mut self) {
         let message = self.driver.recv().await.unwrap();
         let Message::HalfClosed(mailbox) = message else { panic!("{message:?}") };
         mailbox.settled().into_iter().for_each(std::task::Waker::wake);
     }
 
-    /// The driver's turn: answers, then the batch is done.
-    fn answer(&self, answers: &[Answer<'_>]) -> Vec<UndeliveredGrant> {
-        let mut open = self.mailbox.answers(None);
+    /// Acts as the driver: adds the responses and finishes the batch.
+    fn respond(&self, answers: &[Answer<'_>]) -> Vec<UndeliveredGrant> {
+        let mut open = self.mailbox.writer(None);
         let lost = answers.iter().filter_map(|&answer| open.push(answer).err()).collect();
         let wakers = [open.done(), self.mailbox.served()];
         wakers.into_iter().flatten().for_each(std::task::Waker::wake);
@@ -105,7 +104,7 @@ impl Bench {
     }
 }
 
-/// Lets the session do what it can do without time going on.
+/// Lets the session run without advancing the clock.
 async fn settle() {
     for _ in 0..8 {
         tokio::task::yield_now().await;
@@ -117,64 +116,64 @@ fn granted(token: u64) -> Answer<'static> {
 }
 
 fn granted_frame(token: u64) -> Vec<u8> {
-    answer(ServerFrame::Granted { token, owner: token, key: key("k") })
+    response(ServerFrame::Granted { token, owner: token, key: key("k") })
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_arrive_together_are_one_batch_and_so_are_their_answers() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[acquire(1, 0, "k"), b"\n\n".to_vec(), release(9, "k")].concat()).await;
-    let requests = bench.requests().await;
+async fn requests_from_one_read_are_batched() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[acquire(1, 0, "k"), b"\n\n".to_vec(), release(9, "k")].concat()).await;
+    let requests = fixture.requests().await;
     let seen = requests.iter(false).collect::<Vec<_>>();
     assert!(matches!(seen[0], Request::Acquire { wait_secs: 0, lease_secs: 10, owner: 1, key: b"k", .. }));
     assert_eq!(seen[1], Request::Release { token: 9, key: b"k" });
-    bench.answer(&[granted(1), Answer::NotHeld { token: 9, key: b"k" }]);
-    bench.expect(&granted_frame(1)).await;
-    bench.expect(&answer(ServerFrame::NotHeld { token: 9, key: key("k") })).await;
+    fixture.respond(&[granted(1), Answer::NotHeld { token: 9, key: b"k" }]);
+    fixture.expect(&granted_frame(1)).await;
+    fixture.expect(&response(ServerFrame::NotHeld { token: 9, key: key("k") })).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_second_batch_waits_until_the_first_is_done() {
-    let mut bench = Bench::start();
-    bench.send(&acquire(1, 0, "k")).await;
-    bench.requests().await;
-    bench.send(&acquire(2, 0, "k")).await;
+    let mut fixture = Fixture::start();
+    fixture.send(&acquire(1, 0, "k")).await;
+    fixture.requests().await;
+    fixture.send(&acquire(2, 0, "k")).await;
     advance(Duration::from_secs(1)).await;
-    assert!(bench.driver.try_recv().is_err(), "there was a batch with the driver already");
-    bench.answer(&[granted(1)]);
-    assert_eq!(bench.requests().await.len(), 1);
+    assert!(fixture.driver.try_recv().is_err(), "the first batch is still at the driver");
+    fixture.respond(&[granted(1)]);
+    assert_eq!(fixture.requests().await.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frame_has_five_seconds_from_its_first_byte_however_it_trickles() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
+async fn frame_times_out_five_seconds_after_its_first_byte() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
     let start = Instant::now();
     for byte in &acquire(1, 0, "key")[..4] {
-        bench.send(&[*byte]).await;
+        fixture.send(&[*byte]).await;
         advance(Duration::from_millis(1_249)).await;
     }
-    assert!(!bench.session.is_finished());
-    bench.expect_end(b"Eframe_timeout\n").await;
+    assert!(!fixture.session.is_finished());
+    fixture.expect_end(b"Eframe_timeout\n").await;
     assert_eq!(start.elapsed().as_secs(), 5);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_clock_of_a_frame_starts_anew_with_the_next_frame() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
+async fn frame_timeout_restarts_for_each_frame() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
     let frame = release(1, "k");
-    let (begin, end) = frame.split_at(3);
-    bench.send(begin).await;
+    let (head, tail) = frame.split_at(3);
+    fixture.send(head).await;
     advance(Duration::from_secs(4)).await;
     let start = Instant::now();
-    bench.send(&[end, begin].concat()).await;
-    bench.requests().await;
-    bench.answer(&[Answer::Released { token: 1, key: b"k" }]);
-    bench
+    fixture.send(&[tail, head].concat()).await;
+    fixture.requests().await;
+    fixture.respond(&[Answer::Released { token: 1, key: b"k" }]);
+    fixture
         .expect_end(
-            &[&answer(ServerFrame::Released { token: 1, key: key("k") })[..], b"Eframe_timeout\n"].concat(),
+            &[&response(ServerFrame::Released { token: 1, key: key("k") })[..], b"Eframe_timeout\n"].concat(),
         )
         .await;
     assert_eq!(start.elapsed().as_secs(), 5);
@@ -182,132 +181,132 @@ async fn the_clock_of_a_frame_starts_anew_with_the_next_frame() {
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_connection_stays_open_and_keep_alives_are_ignored() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
     for _ in 0..100 {
-        bench.send(b"\n\n\n").await;
+        fixture.send(b"\n\n\n").await;
         advance(Duration::from_secs(60)).await;
     }
     let mut nothing = [0];
-    let read = timeout(Duration::from_secs(3600), bench.client.read(&mut nothing)).await;
-    assert!(read.is_err(), "an idle server says nothing");
-    assert!(bench.driver.try_recv().is_err());
+    let read = timeout(Duration::from_secs(3600), fixture.client.read(&mut nothing)).await;
+    assert!(read.is_err(), "an idle server sends nothing");
+    assert!(fixture.driver.try_recv().is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_a_request_is_pending_the_server_shows_that_it_lives() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
+async fn server_sends_keep_alives_while_a_request_is_pending() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
     advance(Duration::from_secs(100)).await;
     let start = Instant::now();
-    bench.send(&acquire(1, 60, "k")).await;
-    bench.requests().await;
-    bench.answer(&[]);
+    fixture.send(&acquire(1, 60, "k")).await;
+    fixture.requests().await;
+    fixture.respond(&[]);
     for seconds in [2, 4, 6] {
-        bench.expect(b"\n").await;
+        fixture.expect(b"\n").await;
         assert_eq!(start.elapsed().as_secs(), seconds);
     }
-    // More requests are no sign of the server's life.
+    // Further requests do not reset the keep-alive timer.
     advance(Duration::from_secs(1)).await;
-    bench.send(&acquire(2, 60, "k")).await;
-    bench.requests().await;
-    bench.answer(&[]);
-    bench.expect(b"\n").await;
+    fixture.send(&acquire(2, 60, "k")).await;
+    fixture.requests().await;
+    fixture.respond(&[]);
+    fixture.expect(b"\n").await;
     assert_eq!(start.elapsed().as_secs(), 8);
-    // An answer is.
+    // A response resets it.
     advance(Duration::from_secs(1)).await;
-    bench.answer(&[granted(1)]);
-    bench.expect(&granted_frame(1)).await;
-    bench.expect(b"\n").await;
+    fixture.respond(&[granted(1)]);
+    fixture.expect(&granted_frame(1)).await;
+    fixture.expect(b"\n").await;
     assert_eq!(start.elapsed().as_secs(), 11);
-    bench.answer(&[granted(2)]);
-    bench.expect(&granted_frame(2)).await;
+    fixture.respond(&[granted(2)]);
+    fixture.expect(&granted_frame(2)).await;
     let mut nothing = [0];
-    assert!(timeout(Duration::from_secs(60), bench.client.read(&mut nothing)).await.is_err());
+    assert!(timeout(Duration::from_secs(60), fixture.client.read(&mut nothing)).await.is_err());
 }
 
 /// As when a forked child holds the socket of a dead process open.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_waits_and_gives_no_more_signs_of_life_is_given_up() {
-    let (one, sign) = (|owner| acquire(owner, 250, "k"), || b"\n".to_vec());
+async fn waiting_client_is_disconnected_when_its_keep_alives_stop() {
+    let (one, keep_alive) = (|owner| acquire(owner, 250, "k"), || b"\n".to_vec());
     for reads in [
-        vec![[one(1), sign()].concat()],
-        vec![one(1), sign()],
-        vec![one(1), [sign(), one(2)].concat()],
-        vec![[one(1), sign(), one(2)].concat()],
+        vec![[one(1), keep_alive()].concat()],
+        vec![one(1), keep_alive()],
+        vec![one(1), [keep_alive(), one(2)].concat()],
+        vec![[one(1), keep_alive(), one(2)].concat()],
     ] {
-        let mut bench = Bench::start();
-        bench.expect(b"Lme:1\n").await;
+        let mut fixture = Fixture::start();
+        fixture.expect(b"Lme:1\n").await;
         for read in reads {
-            bench.send(&read).await;
+            fixture.send(&read).await;
             if read.len() > 1 {
-                bench.requests().await;
-                bench.answer(&[]);
+                fixture.requests().await;
+                fixture.respond(&[]);
             }
         }
         let start = Instant::now();
-        assert!(matches!(bench.driver.recv().await, Some(Message::Closed(ConnId(1)))));
+        assert!(matches!(fixture.driver.recv().await, Some(Message::Closed(ConnId(1)))));
         assert_eq!(start.elapsed().as_secs(), 10);
-        assert_eq!(bench.shared.counters.silent.get(), 1);
-        bench.session.await.unwrap();
+        assert_eq!(fixture.shared.counters.silent.get(), 1);
+        fixture.session.await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_waits_and_gives_signs_of_life_stays() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[acquire(1, 250, "k"), b"\n".to_vec()].concat()).await;
-    bench.requests().await;
-    bench.answer(&[]);
+async fn waiting_client_with_keep_alives_stays_connected() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[acquire(1, 250, "k"), b"\n".to_vec()].concat()).await;
+    fixture.requests().await;
+    fixture.respond(&[]);
     for _ in 0..30 {
         advance(Duration::from_millis(9_900)).await;
-        bench.send(b"\n").await;
-        assert!(!bench.session.is_finished());
+        fixture.send(b"\n").await;
+        assert!(!fixture.session.is_finished());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_says_nothing_where_a_client_never_gave_signs_of_life_or_does_not_wait() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    // While nothing was pending: clients do that for other reasons.
-    bench.send(b"\n").await;
-    bench.send(b"\n\n").await;
-    bench.send(&[b"\n".to_vec(), acquire(1, 250, "k")].concat()).await;
-    bench.requests().await;
-    bench.answer(&[]);
+async fn silence_is_allowed_without_prior_keep_alives_or_pending_requests() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    // Keep-alives without a pending request serve other purposes, and do not enable monitoring.
+    fixture.send(b"\n").await;
+    fixture.send(b"\n\n").await;
+    fixture.send(&[b"\n".to_vec(), acquire(1, 250, "k")].concat()).await;
+    fixture.requests().await;
+    fixture.respond(&[]);
     advance(Duration::from_secs(250)).await;
     settle().await;
-    assert!(!bench.session.is_finished(), "it never gave signs of life");
+    assert!(!fixture.session.is_finished(), "the client never sent a keep-alive while waiting");
 
-    bench.send(b"\n").await;
+    fixture.send(b"\n").await;
     advance(Duration::from_secs(9)).await;
-    bench.answer(&[granted(1)]);
+    fixture.respond(&[granted(1)]);
     advance(Duration::from_secs(3600)).await;
     settle().await;
-    assert!(!bench.session.is_finished(), "it waits for nothing");
-    assert!(bench.driver.try_recv().is_err());
+    assert!(!fixture.session.is_finished(), "no request is pending");
+    assert!(fixture.driver.try_recv().is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_is_not_read_is_not_blamed_for_its_silence() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[acquire(1, 250, "k"), b"\n".to_vec()].concat()).await;
-    bench.requests().await;
-    // The driver is busy with it.
+async fn silence_does_not_count_while_reading_is_paused() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[acquire(1, 250, "k"), b"\n".to_vec()].concat()).await;
+    fixture.requests().await;
+    // The batch is still at the driver.
     advance(Duration::from_secs(60)).await;
     settle().await;
-    assert!(!bench.session.is_finished());
-    bench.answer(&[]);
+    assert!(!fixture.session.is_finished());
+    fixture.respond(&[]);
     let start = Instant::now();
-    assert!(matches!(bench.driver.recv().await, Some(Message::Closed(ConnId(1)))));
+    assert!(matches!(fixture.driver.recv().await, Some(Message::Closed(ConnId(1)))));
     assert_eq!(start.elapsed().as_secs(), 10);
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_to_the_frames_before_a_bad_one_leave_before_its_reason() {
+async fn responses_to_earlier_frames_precede_a_protocol_error() {
     for (bad, reason) in [
         (&b"x"[..], "bad_op"),
         (&request(ticketing_protocol::ClientFrame::Cancel { owner: 1, key: key("k") }), "bad_op"),
@@ -315,241 +314,242 @@ async fn answers_to_the_frames_before_a_bad_one_leave_before_its_reason() {
         (b"R\0\0\0\0\0\0\0\0two words\n", "bad_key"),
         (&[b'R'; 193], "line_too_long"),
     ] {
-        let mut bench = Bench::start();
-        bench.expect(b"Lme:1\n").await;
-        bench.send(&[&acquire(1, 0, "k"), bad, &acquire(2, 0, "k")].concat()).await;
-        assert_eq!(bench.requests().await.len(), 1, "nothing behind the bad frame counts");
-        bench.answer(&[granted(1)]);
+        let mut fixture = Fixture::start();
+        fixture.expect(b"Lme:1\n").await;
+        fixture.send(&[&acquire(1, 0, "k"), bad, &acquire(2, 0, "k")].concat()).await;
+        assert_eq!(fixture.requests().await.len(), 1, "requests after the invalid frame are ignored");
+        fixture.respond(&[granted(1)]);
         let end = [granted_frame(1), format!("E{reason}\n").into()].concat();
-        let mut driver = bench.expect_end(&end).await;
+        let mut driver = fixture.expect_end(&end).await;
         assert!(matches!(driver.recv().await, Some(Message::Closed(ConnId(1)))));
-        assert!(driver.recv().await.is_none(), "the grant may have arrived: it stays");
+        assert!(driver.recv().await.is_none(), "the grant may have arrived: it stays held");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_client_sent_before_it_closed_is_served() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[acquire(1, 0, "k"), acquire(2, 60, "k")].concat()).await;
-    bench.client.shutdown().await.unwrap();
-    assert_eq!(bench.requests().await.len(), 2);
-    assert!(bench.driver.try_recv().is_err(), "the end comes after what was sent before it");
-    bench.answer(&[granted(1)]);
+async fn requests_before_a_half_close_are_served() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[acquire(1, 0, "k"), acquire(2, 60, "k")].concat()).await;
+    fixture.client.shutdown().await.unwrap();
+    assert_eq!(fixture.requests().await.len(), 2);
+    assert!(fixture.driver.try_recv().is_err(), "the close waits for earlier requests");
+    fixture.respond(&[granted(1)]);
     let start = Instant::now();
-    bench.settle_half_closed().await;
-    let mut driver = bench.expect_end(&granted_frame(1)).await;
+    fixture.settle_half_closed().await;
+    let mut driver = fixture.expect_end(&granted_frame(1)).await;
     assert!(start.elapsed() < Duration::from_secs(2));
     assert!(matches!(driver.recv().await, Some(Message::Closed(ConnId(1)))));
     assert!(driver.recv().await.is_none());
 }
 
-/// With a log, the batch is through long before its answers are there.
+/// With a log, the driver finishes a batch long before its responses are ready.
 #[tokio::test(start_paused = true)]
-async fn what_was_decided_before_the_end_is_told_once_it_is_committed() {
+async fn closing_session_waits_for_decided_requests_to_commit() {
     let bad_frame: (&[u8], &[u8]) = (b"?", b"Ebad_op\n");
     for (last, reason) in [bad_frame, (b"", b"")] {
-        let mut bench = Bench::start();
-        bench.expect(b"Lme:1\n").await;
-        bench.send(&[&acquire(1, 0, "k"), last].concat()).await;
+        let mut fixture = Fixture::start();
+        fixture.expect(b"Lme:1\n").await;
+        fixture.send(&[&acquire(1, 0, "k"), last].concat()).await;
         if last.is_empty() {
-            bench.client.shutdown().await.unwrap();
+            fixture.client.shutdown().await.unwrap();
         }
-        bench.requests().await;
-        bench.answer(&[]);
-        let message = bench.driver.recv().await.unwrap();
+        fixture.requests().await;
+        fixture.respond(&[]);
+        let message = fixture.driver.recv().await.unwrap();
         let Message::HalfClosed(mailbox) = message else { panic!("{message:?}") };
         advance(Duration::from_secs(1)).await;
         settle().await;
-        assert!(bench.driver.try_recv().is_err(), "it waits for the log");
-        bench.answer(&[granted(1)]);
+        assert!(fixture.driver.try_recv().is_err(), "the session waits for the commit");
+        fixture.respond(&[granted(1)]);
         mailbox.settled().into_iter().for_each(std::task::Waker::wake);
-        bench.expect_end(&[&granted_frame(1), reason].concat()).await;
+        fixture.expect_end(&[&granted_frame(1), reason].concat()).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_is_held_up_does_not_keep_a_connection_that_ends() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[&acquire(1, 0, "k"), &b"?"[..]].concat()).await;
-    bench.requests().await;
-    bench.answer(&[]);
+async fn stalled_log_does_not_block_a_close() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[&acquire(1, 0, "k"), &b"?"[..]].concat()).await;
+    fixture.requests().await;
+    fixture.respond(&[]);
     let start = Instant::now();
-    bench.expect_end(b"Ebad_op\n").await;
-    assert_eq!(start.elapsed(), SETTLING);
+    fixture.expect_end(b"Ebad_op\n").await;
+    assert_eq!(start.elapsed(), SETTLE_TIMEOUT);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_driver_that_is_held_up_does_not_keep_a_connection_that_ends() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.send(&[&acquire(1, 0, "k"), &b"?"[..]].concat()).await;
-    bench.requests().await;
-    let (start, mailbox) = (Instant::now(), Arc::clone(&bench.mailbox));
-    bench.expect_end(b"Ebad_op\n").await;
-    assert_eq!(start.elapsed(), SETTLING);
-    let late = mailbox.answers(None).push(granted(7));
+async fn stalled_driver_does_not_block_a_close() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.send(&[&acquire(1, 0, "k"), &b"?"[..]].concat()).await;
+    fixture.requests().await;
+    let (start, mailbox) = (Instant::now(), Arc::clone(&fixture.mailbox));
+    fixture.expect_end(b"Ebad_op\n").await;
+    assert_eq!(start.elapsed(), SETTLE_TIMEOUT);
+    let late = mailbox.writer(None).push(granted(7));
     assert_eq!(
         late,
         Err(UndeliveredGrant { token: 7, key: b"k"[..].into() }),
-        "a grant that comes too late is given back"
+        "a grant after the close is undelivered"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn grants_that_never_left_are_given_back_when_the_client_is_gone() {
-    // The frames of two grants and a bit fit in.
+async fn unsent_grants_are_returned_on_disconnect() {
+    // Room for two grants and one more byte.
     let room = b"Lme:1\n".len() + 2 * granted_frame(1).len() + 1;
-    let mut bench = Bench::with(room, Extension::Off, |_| {});
-    bench.send(&acquire(1, 0, "k")).await;
-    bench.requests().await;
-    bench.answer(&[1, 2, 3, 4, 5].map(granted));
+    let mut fixture = Fixture::with(room, Extension::Off, |_| {});
+    fixture.send(&acquire(1, 0, "k")).await;
+    fixture.requests().await;
+    fixture.respond(&[1, 2, 3, 4, 5].map(granted));
     settle().await;
-    drop(bench.client);
-    let messages = [bench.driver.recv().await, bench.driver.recv().await];
+    drop(fixture.client);
+    let messages = [fixture.driver.recv().await, fixture.driver.recv().await];
     assert!(matches!(messages[0], Some(Message::Closed(ConnId(1)))));
     let Some(Message::Undelivered(lost)) = &messages[1] else { panic!("{messages:?}") };
-    // One byte of the third had left.
+    // One byte of the third grant was sent.
     assert_eq!(lost.iter().map(|grant| grant.token).collect::<Vec<_>>(), [4, 5]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_read_is_not_read_and_then_given_up() {
-    let mut bench = Bench::with(40, Extension::On, |limits| limits.unread_output = 100);
-    bench.send(&acquire(1, 0, "k")).await;
-    bench.requests().await;
-    // 27 bytes each: one and a bit leave, the rest is more than the cap.
-    bench.answer(&[1, 2, 3, 4, 5, 6].map(granted));
-    bench.send(&acquire(2, 0, "k")).await;
+async fn client_that_does_not_read_is_paused_and_then_disconnected() {
+    let mut fixture = Fixture::with(40, Extension::On, |limits| limits.unread_output = 100);
+    fixture.send(&acquire(1, 0, "k")).await;
+    fixture.requests().await;
+    // 27 bytes each: one frame and part of the next are sent, and the rest exceeds the limit.
+    fixture.respond(&[1, 2, 3, 4, 5, 6].map(granted));
+    fixture.send(&acquire(2, 0, "k")).await;
     let start = Instant::now();
     advance(Duration::from_millis(4_900)).await;
-    assert!(bench.driver.try_recv().is_err(), "it is not read");
-    assert_eq!(bench.shared.counters.output_pauses.get(), 1);
-    assert!(matches!(bench.driver.recv().await, Some(Message::Closed(_))));
+    assert!(fixture.driver.try_recv().is_err(), "reading is paused");
+    assert_eq!(fixture.shared.counters.output_pauses.get(), 1);
+    assert!(matches!(fixture.driver.recv().await, Some(Message::Closed(_))));
     assert_eq!(start.elapsed().as_secs(), 5);
-    let Some(Message::Undelivered(lost)) = bench.driver.recv().await else { panic!("grants were lost") };
+    let Some(Message::Undelivered(lost)) = fixture.driver.recv().await else { panic!("grants were lost") };
     assert_eq!(lost.iter().map(|grant| grant.token).collect::<Vec<_>>(), [3, 4, 5, 6]);
-    // Whoever reads after all finds whole frames and the reason.
+    // A client that resumes reading gets complete frames, then the reason.
     let frames = [1, 2].map(|token| {
-        answer(ServerFrame::GrantedUntil { token, owner: token, ends_ms: 10_000, key: key("k") })
+        response(ServerFrame::GrantedUntil { token, owner: token, ends_ms: 10_000, key: key("k") })
     });
-    bench.expect_end(&[b"Lme:1\n", &frames.concat()[..], b"Eoverloaded\n"].concat()).await;
+    fixture.expect_end(&[b"Lme:1\n", &frames.concat()[..], b"Eoverloaded\n"].concat()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_reads_slowly_is_not_given_up() {
-    let mut bench = Bench::with(40, Extension::Off, |limits| limits.unread_output = 100);
-    bench.send(&acquire(1, 0, "k")).await;
-    bench.requests().await;
-    bench.answer(&(1..20).map(granted).collect::<Vec<_>>());
-    bench.expect(b"Lme:1\n").await;
+async fn slow_reader_stays_connected() {
+    let mut fixture = Fixture::with(40, Extension::Off, |limits| limits.unread_output = 100);
+    fixture.send(&acquire(1, 0, "k")).await;
+    fixture.requests().await;
+    fixture.respond(&(1..20).map(granted).collect::<Vec<_>>());
+    fixture.expect(b"Lme:1\n").await;
     for token in 1..20 {
         advance(Duration::from_secs(3)).await;
-        bench.expect(&granted_frame(token)).await;
+        fixture.expect(&granted_frame(token)).await;
     }
-    bench.send(&release(1, "k")).await;
-    assert_eq!(bench.requests().await.len(), 1, "below the cap it is read again");
+    fixture.send(&release(1, "k")).await;
+    assert_eq!(fixture.requests().await.len(), 1, "reading resumes below the limit");
 }
 
 #[tokio::test(start_paused = true)]
 async fn back_pressure_is_not_a_stalled_frame() {
     for completes in [true, false] {
-        let mut bench = Bench::with(40, Extension::Off, |limits| limits.unread_output = 100);
-        bench.expect(b"Lme:1\n").await;
+        let mut fixture = Fixture::with(40, Extension::Off, |limits| limits.unread_output = 100);
+        fixture.expect(b"Lme:1\n").await;
         let frame = release(1, "k");
-        let (begin, end) = frame.split_at(3);
-        bench.send(&[&acquire(1, 0, "k"), begin].concat()).await;
-        bench.requests().await;
-        bench.answer(&(1..20).map(granted).collect::<Vec<_>>());
+        let (head, tail) = frame.split_at(3);
+        fixture.send(&[&acquire(1, 0, "k"), head].concat()).await;
+        fixture.requests().await;
+        fixture.respond(&(1..20).map(granted).collect::<Vec<_>>());
         for token in 1..20 {
             if token < 10 {
                 advance(Duration::from_secs(3)).await;
             }
-            bench.expect(&granted_frame(token)).await;
+            fixture.expect(&granted_frame(token)).await;
         }
         settle().await;
         let start = Instant::now();
         if completes {
             advance(Duration::from_millis(4_900)).await;
-            bench.send(end).await;
-            assert_eq!(bench.requests().await.len(), 1);
+            fixture.send(tail).await;
+            assert_eq!(fixture.requests().await.len(), 1);
         } else {
-            bench.expect_end(b"Eframe_timeout\n").await;
+            fixture.expect_end(b"Eframe_timeout\n").await;
             assert_eq!(start.elapsed().as_secs(), 5);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_keep_alives_is_read_in_small_doses() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
+async fn keep_alive_flood_is_throttled() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
     let flood = vec![b'\n'; 10 * READ_BYTES];
-    bench.send(&[&flood[..], &acquire(1, 0, "k")].concat()).await;
+    fixture.send(&[&flood[..], &acquire(1, 0, "k")].concat()).await;
     let start = Instant::now();
-    assert_eq!(bench.requests().await.len(), 1);
+    assert_eq!(fixture.requests().await.len(), 1);
     assert!(start.elapsed() >= 9 * FLOOD_PAUSE, "{:?}", start.elapsed());
     assert!(start.elapsed() <= Duration::from_millis(50), "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn over_the_limit_of_requests_in_flight_it_is_not_read() {
-    let mut bench = Bench::with(MORE, Extension::On, |limits| limits.engine.in_flight_per_connection = 2);
-    bench.expect(b"Lme:1\n").await;
+async fn reading_pauses_at_the_in_flight_limit() {
+    let mut fixture =
+        Fixture::with(AMPLE_CAPACITY, Extension::On, |limits| limits.engine.in_flight_per_connection = 2);
+    fixture.expect(b"Lme:1\n").await;
     let place = request(ticketing_protocol::ClientFrame::Place { owner: 1, key: key("k") });
-    bench.send(&[&place[..], &place].concat()).await;
-    bench.requests().await;
-    // As a cluster would, for want of a commit.
-    bench.answer(&[]);
-    bench.send(&place).await;
+    fixture.send(&[&place[..], &place].concat()).await;
+    fixture.requests().await;
+    // No responses yet, as in a cluster before the commit.
+    fixture.respond(&[]);
+    fixture.send(&place).await;
     advance(Duration::from_secs(1)).await;
-    assert!(bench.driver.try_recv().is_err());
-    assert_eq!(bench.shared.counters.in_flight_pauses.get(), 1);
-    bench.answer(&[Answer::Place { owner: 1, place: 0, waiters: 0, key: b"k" }]);
-    assert_eq!(bench.requests().await.len(), 1);
+    assert!(fixture.driver.try_recv().is_err());
+    assert_eq!(fixture.shared.counters.in_flight_pauses.get(), 1);
+    fixture.respond(&[Answer::Place { owner: 1, place: 0, waiters: 0, key: b"k" }]);
+    assert_eq!(fixture.requests().await.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_server_stops_everybody_is_told() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    bench.stop.take().unwrap().send(()).unwrap();
-    bench.expect_end(b"Eshutting_down\n").await;
+async fn shutdown_notifies_the_client() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    fixture.stop.take().unwrap().send(()).unwrap();
+    fixture.expect_end(b"Eshutting_down\n").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_driver_can_end_a_connection() {
-    let mut bench = Bench::start();
-    bench.send(&[acquire(1, 0, "k"), acquire(2, 0, "k")].concat()).await;
-    bench.requests().await;
-    bench.answer(&[granted(1), Answer::CloseUnknown]);
-    bench.expect_end(&[b"Lme:1\n", &granted_frame(1)[..]].concat()).await;
+async fn driver_can_close_a_connection() {
+    let mut fixture = Fixture::start();
+    fixture.send(&[acquire(1, 0, "k"), acquire(2, 0, "k")].concat()).await;
+    fixture.requests().await;
+    fixture.respond(&[granted(1), Answer::CloseUnknown]);
+    fixture.expect_end(&[b"Lme:1\n", &granted_frame(1)[..]].concat()).await;
 
-    let mut bench = Bench::start();
-    bench.send(&acquire(1, 0, "k")).await;
-    bench.requests().await;
-    bench.answer(&[Answer::CloseOverloaded]);
-    bench.expect_end(b"Lme:1\nEoverloaded\n").await;
+    let mut fixture = Fixture::start();
+    fixture.send(&acquire(1, 0, "k")).await;
+    fixture.requests().await;
+    fixture.respond(&[Answer::CloseOverloaded]);
+    fixture.expect_end(b"Lme:1\nEoverloaded\n").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_behind_the_reason_is_swallowed_but_not_for_ever() {
-    let mut bench = Bench::with(1 << 16, Extension::Off, |_| {});
-    bench.expect(b"Lme:1\n").await;
+async fn input_after_an_error_is_discarded_for_a_bounded_time() {
+    let mut fixture = Fixture::with(1 << 16, Extension::Off, |_| {});
+    fixture.expect(b"Lme:1\n").await;
     // Without a line feed: one frame that is far too long.
-    bench.send(&vec![b'A'; 10 << 20]).await;
-    bench.expect(b"Eline_too_long\n").await;
+    fixture.send(&vec![b'A'; 10 << 20]).await;
+    fixture.expect(b"Eline_too_long\n").await;
     let start = Instant::now();
-    bench.session.await.unwrap();
-    assert_eq!(start.elapsed(), LINGER, "a client that does not close is closed");
+    fixture.session.await.unwrap();
+    assert_eq!(start.elapsed(), LINGER, "the server closes after the linger timeout");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_is_told_when_the_leader_changes_and_when_the_cluster_ends() {
-    let mut bench = Bench::start();
-    bench.expect(b"Lme:1\n").await;
-    let lead = |leader| bench.shared.status.send_modify(|status| status.leader = leader);
+async fn client_is_notified_of_leader_changes_and_cluster_loss() {
+    let mut fixture = Fixture::start();
+    fixture.expect(b"Lme:1\n").await;
+    let lead = |leader| fixture.shared.status.send_modify(|status| status.leader = leader);
     lead(Leader::Remote("other:1".into()));
     settle().await;
     lead(Leader::Remote("other:1".into()));
@@ -557,7 +557,7 @@ async fn a_client_is_told_when_the_leader_changes_and_when_the_cluster_ends() {
     lead(Leader::Unknown);
     settle().await;
     lead(Leader::Local);
-    bench.expect(b"Lother:1\nL\nLme:1\n").await;
-    bench.shared.status.send_modify(|status| status.domain = None);
-    bench.expect(b"Enot_active\n").await;
+    fixture.expect(b"Lother:1\nL\nLme:1\n").await;
+    fixture.shared.status.send_modify(|status| status.domain = None);
+    fixture.expect(b"Enot_active\n").await;
 }

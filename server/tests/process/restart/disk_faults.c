@@ -69,7 +69,6 @@ static int sync_with(int (*real)(int), int fd) {
     int fails = failing && ++syncs == atol(failing);
     trace(fails ? "fail" : "sync", 0, 0, path);
     if (!fails) return real(fd);
-    alarm(2); /* Bounds the run: the process is of no further use. */
     errno = EIO;
     return -1;
 }

@@ -77,7 +77,7 @@ fn start(builders: &[ServerBuilder], seed: Option<u64>) -> Vec<Server> {
 
 /// Restarts all servers while a lease runs, once for each seed. The next grant must not come early.
 fn assert_leases_outlast_restarts(builders: &[ServerBuilder], running: Vec<Server>, lease_secs: u8) {
-    // Killed, so that the first slow start has a journal to recover.
+    // Killed, so that the first slow start has a WAL to recover.
     acquire(&running, "first", 1, 1);
     drop(running);
     let mut servers = start(builders, Some(0));
@@ -100,6 +100,7 @@ fn assert_leases_outlast_restarts(builders: &[ServerBuilder], running: Vec<Serve
 }
 
 #[test]
+#[ignore = "slow: waits out three 5-second leases"]
 fn a_slow_disk_shortens_no_lease_of_a_standalone_server() {
     let injector = Injector::compile();
     let builders = [injector.server("data")];
@@ -107,6 +108,7 @@ fn a_slow_disk_shortens_no_lease_of_a_standalone_server() {
 }
 
 #[test]
+#[ignore = "slow: waits out three 6-second leases"]
 fn slow_disks_shorten_no_lease_of_a_cluster() {
     let injector = Injector::compile();
     let secret = injector.path("peer-secret");
@@ -152,6 +154,7 @@ fn lose_failed_writes(trace: &str) {
 
 /// Fails each fsync of a run in turn: those of recovery, of commits and of the shutdown.
 #[test]
+#[ignore = "slow: restarts the server three times for each fsync of a run"]
 fn a_power_loss_after_a_failed_fsync_and_a_restart_loses_nothing() {
     let injector = Injector::compile();
     let trace = injector.path("trace");

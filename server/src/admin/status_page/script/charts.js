@@ -1,21 +1,21 @@
 
-// Charts: how much happened in each of the last seconds, and how long it took.
+// Throughput and latency charts.
 
-/** The least time that a chart shows, in seconds: a line of two moments says nothing. */
-const LEAST_SPAN = 60;
+/** The minimum time span of a chart, in seconds. A line with only a few samples is misleading. */
+const MIN_SPAN = 60;
 
 const WIDTH = 300;
 const HEIGHT = 64;
 
 const inMillis = (time) => (time === null ? '–' : `${count(time)} ms`);
 
-/** Draws all that the server tells of; `ago` says when it looked. */
+/** Draws all charts. `ago` holds the age of each sample in seconds. */
 function drawCharts({ ago, rates, times }) {
   const charts = byId('charts');
   const all = [
-    ...rates.map(({ what, line }) => ({ what, line, now: count(line.at(-1) ?? 0), beside: '', shown: count })),
+    ...rates.map(({ what, line }) => ({ what, line, now: count(line.at(-1) ?? 0), detail: '', shown: count })),
     ...times.map(({ what, line, half, most }) => {
-      return { what, line, now: inMillis(half), beside: `99 %: ${inMillis(most)}`, shown: inMillis };
+      return { what, line, now: inMillis(half), detail: `median; p99 ${inMillis(most)}`, shown: inMillis };
     }),
   ];
   while (charts.children.length < all.length) charts.append(newChart());
@@ -28,25 +28,25 @@ function newChart() {
   const svg = svgElement('svg', { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', 'aria-hidden': 'true' });
   svg.append(svgElement('path', { class: 'area' }), svgElement('path', {}));
   const row = (...names) => {
-    const made = element('p', '', { className: 'row' });
-    made.append(...names.map((className) => element('span', '', { className })));
-    return made;
+    const created = element('p', '', { className: 'row' });
+    created.append(...names.map((className) => element('span', '', { className })));
+    return created;
   };
-  figure.append(element('figcaption', ''), row('now', 'beside'), svg, row('since', 'peak', 'end'));
+  figure.append(element('figcaption', ''), row('now', 'detail'), svg, row('since', 'peak', 'end'));
   return figure;
 }
 
-function drawChart(figure, { what, line, now, beside, shown }, ago) {
+function drawChart(figure, { what, line, now, detail, shown }, ago) {
   const known = line.filter((value) => value !== null);
-  const span = Math.max(LEAST_SPAN, ago[0] ?? 0);
+  const span = Math.max(MIN_SPAN, ago[0] ?? 0);
   const [area, stroke] = figure.querySelectorAll('path');
   const runs = steps(ago, line, span, Math.max(0.01, ...known));
   stroke.setAttribute('d', runs.map(({ path }) => path).join(''));
-  area.setAttribute('d', runs.map(({ path, begin }) => `${path}V${HEIGHT}H${begin}Z`).join(''));
+  area.setAttribute('d', runs.map(({ path, start }) => `${path}V${HEIGHT}H${start}Z`).join(''));
   const texts = {
     figcaption: what,
     '.now': now,
-    '.beside': beside,
+    '.detail': detail,
     '.since': `${Math.round(span / 60)} min ago`,
     '.peak': known.length ? `peak ${shown(Math.max(...known))}` : '',
     '.end': 'now',
@@ -54,21 +54,21 @@ function drawChart(figure, { what, line, now, beside, shown }, ago) {
   Object.entries(texts).forEach(([where, text]) => setText(figure.querySelector(where), text));
 }
 
-/** The line as steps, since each value holds from one look to the next; without one it is interrupted. */
+/** Draws steps, because each value covers one sampling interval. A missing value leaves a gap. */
 function steps(ago, line, span, most) {
   const x = (at) => (WIDTH * (1 - ago[at] / span)).toFixed(1);
   const runs = [];
   line.forEach((value, at) => {
     if (value === null) return;
     const y = (HEIGHT - 1 - (value / most) * (HEIGHT - 3)).toFixed(1);
-    if (at === 0 || line[at - 1] === null) runs.push({ begin: x(at), path: `M${x(at)},${y}` });
+    if (at === 0 || line[at - 1] === null) runs.push({ start: x(at), path: `M${x(at)},${y}` });
     runs.at(-1).path += `V${y}H${x(at + 1)}`;
   });
   return runs;
 }
 
 function svgElement(tag, attributes) {
-  const made = document.createElementNS('http://www.w3.org/2000/svg', tag);
-  Object.entries(attributes).forEach(([name, value]) => made.setAttribute(name, value));
-  return made;
+  const created = document.createElementNS('http://www.w3.org/2000/svg', tag);
+  Object.entries(attributes).forEach(([name, value]) => created.setAttribute(name, value));
+  return created;
 }

@@ -1,36 +1,36 @@
 
-// Locks: those that matter most, those that are looked for, and one with all that is known of it.
+// The lock tables, the search, and the details of one lock.
 
-/** After the last key stroke, in milliseconds: each search goes through all locks. */
-const TYPING = 250;
+/** The search debounce delay, in milliseconds. Each search scans all locks. */
+const DEBOUNCE_MS = 250;
 
-/** Who holds a lock, or waits for it. */
-function who({ client, client_name }) {
-  if (client === null) return 'a client that this server has not seen';
+/** Describes a holder or waiter. */
+function clientLabel({ client, client_name }) {
+  if (client === null) return 'unknown client';
   return client_name === null ? client : `${visible(client_name)} at ${client}`;
 }
 
-/** The lock that is shown, and whether it was held when last looked at. */
+/** The selected key, and whether it was held at the last refresh. */
 let shown = null;
 let isHeld = false;
-/** The tokens of the grant that is shown, and of the one that was shown before, if there was one. */
+/** The tokens of the displayed grant and of the previous one, if any. */
 let grant = null;
 let grantBefore = null;
-/** What is still asked for: a newer question makes it void. */
-const asked = { search: new AbortController(), lock: new AbortController() };
+/** The requests in flight. A newer request of the same kind aborts the older one. */
+const inFlight = { search: new AbortController(), lock: new AbortController() };
 
-function drawTops({ longest_queues, oldest, ending_first }) {
+function drawTopLocks({ longest_queues, oldest, ending_first }) {
   const held = (lock) => duration(lock.held_seconds);
   const waiting = (lock) => count(lock.waiters);
   const waited = longest_queues.filter((lock) => lock.waiters > 0);
-  fill('queues', waited.map((lock) => lockRow(lock, waiting, held)), 'Nobody waits for a lock.');
-  fill('oldest', oldest.map((lock) => lockRow(lock, held, leaseLeft)), 'No lock is held.');
-  fill('ending', ending_first.map((lock) => lockRow(lock, leaseLeft, waiting)), 'No lock is held.');
+  fill('queues', waited.map((lock) => lockRow(lock, waiting, held)), 'No waiters.');
+  fill('oldest', oldest.map((lock) => lockRow(lock, held, leaseLeft)), 'No locks held.');
+  fill('ending', ending_first.map((lock) => lockRow(lock, leaseLeft, waiting)), 'No locks held.');
 }
 
 function lockRow(lock, ...columns) {
   const link = element('a', visible(lock.key), { href: hashOf(lock.key), className: 'name', dir: 'ltr' });
-  const title = titled(link, who(lock));
+  const title = titled(link, clientLabel(lock));
   return { key: `${lock.token} ${lock.key}`, cells: [title, ...columns.map((column) => column(lock))] };
 }
 
@@ -38,38 +38,38 @@ const leaseLeft = (lock) => (lock.lease_left_seconds === null ? '–' : duration
 
 const hashOf = (key) => `#lock=${encodeURIComponent(key)}`;
 
-/** The newest answer to this kind of question; `null`: there was a newer question. */
-async function ask(kind, path) {
-  asked[kind].abort();
-  const { signal } = (asked[kind] = new AbortController());
+/** Fetches `path`. Returns `null` if a newer request of this kind superseded it. */
+async function fetchLatest(kind, path) {
+  inFlight[kind].abort();
+  const { signal } = (inFlight[kind] = new AbortController());
   try {
-    const answer = await fetch(path, { signal });
-    const text = await answer.text();
-    if (answer.ok) return { found: JSON.parse(text) };
-    return { status: answer.status, problem: text.trim() };
+    const response = await fetch(path, { signal });
+    const text = await response.text();
+    if (response.ok) return { found: JSON.parse(text) };
+    return { status: response.status, problem: text.trim() };
   } catch (error) {
-    return signal.aborted ? null : { status: 0, problem: `the server does not answer: ${error.message}` };
+    return signal.aborted ? null : { status: 0, problem: `the server is unreachable: ${error.message}` };
   }
 }
 
-/** Shows the locks whose names begin with what was typed. */
+/** Shows the locks whose keys start with the search text. */
 async function search() {
   const prefix = byId('find').value.trim();
   const table = byId('found');
   if (!prefix) {
-    asked.search.abort();
+    inFlight.search.abort();
     table.hidden = true;
     setText(byId('count'), '');
     return;
   }
-  const answer = await ask('search', `/locks?sort=queue&limit=50&prefix=${encodeURIComponent(prefix)}`);
-  if (!answer) return;
-  const { locks, next } = answer.found ?? { locks: [] };
-  const found = `${next ? 'More than ' : ''}${count(locks.length)} held ${locks.length === 1 ? 'lock begins' : 'locks begin'} with this`;
-  setText(byId('count'), answer.problem ?? (locks.length ? found : 'No lock whose name begins with this is held'));
-  // The one is shown by itself.
+  const response = await fetchLatest('search', `/locks?sort=queue&limit=50&prefix=${encodeURIComponent(prefix)}`);
+  if (!response) return;
+  const { locks, next } = response.found ?? { locks: [] };
+  const found = `${next ? 'More than ' : ''}${count(locks.length)} held ${locks.length === 1 ? 'lock matches' : 'locks match'}`;
+  setText(byId('count'), response.problem ?? (locks.length ? found : 'No held lock matches'));
+  // A single match opens directly.
   table.hidden = locks.length < 2;
-  setText(table.caption, `Locks whose names begin with ${visible(prefix)}`);
+  setText(table.caption, `Keys that start with ${visible(prefix)}`);
   fill('found', locks.map((lock) => lockRow(lock, (of) => count(of.waiters), (of) => duration(of.held_seconds), leaseLeft)), '');
   const exact = locks.find((lock) => lock.key === prefix) ?? (locks.length === 1 ? locks[0] : null);
   if (exact) {
@@ -78,7 +78,7 @@ async function search() {
   }
 }
 
-/** Shows the lock that the address of this page names, if it names one. */
+/** Shows the lock that the URL fragment names, if any. */
 function showNamed() {
   showLock(new URLSearchParams(location.hash.slice(1)).get('lock'));
 }
@@ -98,40 +98,40 @@ function showLock(key) {
   refreshLock();
 }
 
-/** Asks for the lock that is shown, which may have another holder by now. */
+/** Refreshes the selected lock, whose holder may have changed. */
 async function refreshLock() {
   const key = shown;
-  // The server drops the space, without which a browser takes `.` and `..` for folders.
-  const answer = key && isHeld && (await ask('lock', `/locks/${encodeURIComponent(key)}%20`));
-  if (!answer || key !== shown) return;
-  const lock = answer.found;
-  isHeld = answer.status !== 404;
+  // The trailing space stops the browser from normalizing `.` and `..`; the server removes it.
+  const response = key && isHeld && (await fetchLatest('lock', `/locks/${encodeURIComponent(key)}%20`));
+  if (!response || key !== shown) return;
+  const lock = response.found;
+  isHeld = response.status !== 404;
   byId('lock-held').hidden = !lock;
   if (lock && lock.token !== grant) {
-    // The reason was one to take it from somebody else.
+    // The reason applied to the previous holder.
     if (grant) byId('reason').value = '';
     [grant, grantBefore] = [lock.token, grant];
   }
-  const free = `${endOf(grant)}Nobody held it at ${clock(Date.now())}: it was free.`;
-  const passed = () => (grantBefore ? `${endOf(grantBefore) || 'It was handed on. '}It is held by ${who(lock)} now.` : '');
-  setText(byId('lock-state'), lock ? passed() : isHeld ? `Nothing is known of it: ${answer.problem}` : free);
+  const free = `${forcedReleaseNote(grant)}Not held as of ${clock(Date.now())}.`;
+  const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${clientLabel(lock)}.` : '');
+  setText(byId('lock-state'), lock ? passed() : isHeld ? `Cannot read this lock: ${response.problem}` : free);
   if (!lock) return;
-  setText(byId('holder'), who(lock));
+  setText(byId('holder'), clientLabel(lock));
   setText(byId('since'), `${clock(Date.now() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
-  setText(byId('left'), lock.lease_left_seconds === null ? 'it is being granted' : `${leaseLeft(lock)}, unless renewed`);
+  setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, unless renewed`);
   setText(byId('waiting'), count(lock.waiters));
   setText(byId('token'), lock.token);
   drawCommand();
   const waiting = lock.queue.slice(0, 10).map((waiter) => {
-    return { key: waiter.owner, cells: [who(waiter), duration(waiter.wait_left_seconds)] };
+    return { key: waiter.owner, cells: [clientLabel(waiter), duration(waiter.wait_left_seconds)] };
   });
-  fill('queue', waiting, 'Nobody waits for it.');
+  fill('queue', waiting, 'No waiters.');
 }
 
-/** What an operator did to a grant, if one did. */
-function endOf(token) {
-  const freed = last?.forced_releases.find((release) => release.key === shown && release.token === token);
-  return freed ? `It was freed by force at ${clock(freed.at_ms)} (${visible(freed.reason)}). ` : '';
+/** Describes the forced release of this grant, if there was one. */
+function forcedReleaseNote(token) {
+  const forced = last?.forced_releases.find((release) => release.key === shown && release.token === token);
+  return forced ? `Released by force at ${clock(forced.at_ms)} (${visible(forced.reason)}). ` : '';
 }
 
 function drawCommand() {
@@ -145,7 +145,7 @@ function drawForcedReleases(releases) {
   byId('forced').hidden = releases.length === 0;
   const rows = releases.map((release) => {
     const { at_ms, key, token, reason, by } = release;
-    return { key: token, cells: [titled(visible(key), who(release)), clock(at_ms), titled(visible(reason), by)] };
+    return { key: token, cells: [titled(visible(key), clientLabel(release)), clock(at_ms), titled(visible(reason), by)] };
   });
   fill('releases', rows, '');
 }
@@ -156,11 +156,11 @@ async function copyCommand() {
     await navigator.clipboard.writeText(byId('command').textContent);
     setText(button, 'Copied');
   } catch {
-    // A browser may forbid it: then one key stroke is left to do.
+    // The browser may deny clipboard access, so select the text for manual copying.
     getSelection().selectAllChildren(byId('command'));
-    setText(button, 'Selected: copy it');
+    setText(button, 'Selected: copy manually');
   }
-  setTimeout(() => setText(button, 'Copy the command'), 2000);
+  setTimeout(() => setText(button, 'Copy command'), 2000);
 }
 
 function followLocks() {
@@ -172,7 +172,7 @@ function followLocks() {
   });
   byId('find').addEventListener('input', () => {
     clearTimeout(typing);
-    typing = setTimeout(search, TYPING);
+    typing = setTimeout(search, DEBOUNCE_MS);
   });
   byId('reason').addEventListener('input', drawCommand);
   byId('copy').addEventListener('click', copyCommand);

@@ -1,44 +1,44 @@
 
-// The page as a whole: it hears of the server each second, and says plainly when it does not.
+// The entry point: receives a snapshot every second, and reports when the server is unreachable.
 
-/** Without news for so long, in milliseconds, the server counts as gone: it may be looking at very many locks. */
-const PATIENCE = 7000;
+/** The server counts as unreachable after this many milliseconds. A scan of many locks can take seconds. */
+const TIMEOUT_MS = 7000;
 
-/** So does one that ends so many connections in a row without a word; it ends each one after its word. */
-const FAILURES = 3;
+/** It also counts as unreachable after this many closes in a row without an event. One close per event is normal. */
+const MAX_FAILURES = 3;
 
-/** Between two tries to reach it again, in milliseconds. */
-const RETRY = 2000;
+/** The reconnect interval, in milliseconds. */
+const RETRY_MS = 2000;
 
 let events = null;
-/** What was last heard, and when. */
+/** The last snapshot, and when it arrived. */
 let last = null;
-let heardAt = performance.now();
+let receivedAt = performance.now();
 let failures = 0;
 
-/** Asks for events, but not while nobody sees the page. */
+/** Subscribes to events while the page is visible. */
 function follow() {
   events?.close();
   events = null;
   if (document.hidden) return;
   events = new EventSource('/events');
   events.addEventListener('full', () => {
-    hear();
-    say('care', 'Too many people have this page open.', 'It goes on as soon as one of them closes it.');
+    markReceived();
+    showNotice('warning', 'Too many viewers have this page open.', 'Updates resume when one of them closes it.');
   });
   events.onmessage = ({ data }) => {
-    hear();
+    markReceived();
     last = JSON.parse(data);
     draw(last);
   };
   events.onerror = () => {
     failures += 1;
-    if (failures === FAILURES) retry();
+    if (failures === MAX_FAILURES) retry();
   };
 }
 
-function hear() {
-  heardAt = performance.now();
+function markReceived() {
+  receivedAt = performance.now();
   failures = 0;
 }
 
@@ -47,72 +47,72 @@ function draw(server) {
   setText(byId('moment'), `as of ${clock(server.at_ms, { timeZoneName: 'short' })}`);
   const { unseen } = server.locks;
   byId('skip').hidden = byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
-  if (!unseen) drawTops(server.locks);
+  if (!unseen) drawTopLocks(server.locks);
   drawForcedReleases(server.forced_releases);
   drawCharts(server.charts);
   drawServer(server);
-  say(...verdict(server));
+  showNotice(...summarize(server));
   if (shown) refreshLock();
 }
 
-/** What an operator must know first: a state, one line, what to do, and what may soon be in the way. */
-function verdict(server) {
+/** The summary banner: its severity, headline, advice and warnings. */
+function summarize(server) {
   const { obstacle, decides, cluster, locks, warnings } = server;
   const leader = cluster?.members.find(({ health }) => health === 'leads');
-  if (obstacle) return ['bad', `This server grants nothing: ${obstacle}.`, leader && !decides ? whereabouts(leader) : '', warnings];
-  if (!decides && leader) return [warnings.length ? 'care' : 'well', `This node does not lead: ${leader.slot} does.`, whereabouts(leader), warnings];
-  if (!decides) return ['bad', 'No leader is known: nothing is granted until there is one.', '', warnings];
-  const grants = cluster ? 'This node leads, and grants locks.' : 'This server grants locks.';
-  const busy = locks.unseen ? 'It was too busy to tell of them: below stands what it told before.' : '';
-  return [busy || warnings.length ? 'care' : 'well', grants, busy, warnings];
+  if (obstacle) return ['error', `Not ready: ${obstacle}.`, leader && !decides ? leaderAdvice(leader) : '', warnings];
+  if (!decides && leader) return [warnings.length ? 'warning' : 'ok', `This node is a follower. The leader is ${leader.slot}.`, leaderAdvice(leader), warnings];
+  if (!decides) return ['error', 'No leader is known. No locks are granted until one is elected.', '', warnings];
+  const grants = cluster ? 'This node is the leader and is granting locks.' : 'This server is granting locks.';
+  const busy = locks.unseen ? 'The lock scan timed out, so the lock tables may be stale.' : '';
+  return [busy || warnings.length ? 'warning' : 'ok', grants, busy, warnings];
 }
 
-/** How to get to the page of another node. */
-function wayTo({ slot, client, admin }) {
-  const node = `Node ${slot}, which clients reach at ${client},`;
-  if (!admin) return `${node} has its page at its own --admin address, if it has one.`;
+/** Explains how to open another node's status page. */
+function directionsTo({ slot, client, admin }) {
+  const node = `Node ${slot} (client address ${client})`;
+  if (!admin) return `${node} serves its status page at its --admin address, if it has one.`;
   const host = client.replace(/:\d+$/, '');
-  if (/^(localhost$|127\.|\[::1\])/.test(host)) return `${node} has its page at http://${admin}/ on the same machine.`;
-  // Another port than this page has, which may have come through a tunnel, too.
+  if (/^(localhost$|127\.|\[::1\])/.test(host)) return `${node} serves its status page at http://${admin}/ on the same machine.`;
+  // Avoid this page's port, which may be a tunnel too.
   const port = location.port === '9226' ? 9225 : 9226;
   const tunnel = `ssh -L ${shellWord(`${port}:${admin}`)} ${shellWord(host.replace(/^\[|\]$/g, ''))}`;
-  return `${node} has its page at http://127.0.0.1:${port}/ once you have made a tunnel: ${tunnel}`;
+  return `${node} serves its status page at http://127.0.0.1:${port}/ through this tunnel: ${tunnel}`;
 }
 
-const whereabouts = (leader) => `The leader knows who holds what. ${wayTo(leader)}`;
+const leaderAdvice = (leader) => `Only the leader lists locks. ${directionsTo(leader)}`;
 
-/** A text in which the addresses of pages can be followed. */
+/** Turns the URLs in a text into links. */
 function linked(text) {
   return text.split(/(http:\/\/[\da-f.:[\]]+\/)/).map((part, at) => (at % 2 ? element('a', part, { href: part }) : part));
 }
 
-function say(state, headline, advice, warnings = []) {
+function showNotice(state, headline, advice, warnings = []) {
   byId('notice').dataset.state = state;
   setText(byId('headline'), headline);
   if (byId('advice').textContent !== advice) byId('advice').replaceChildren(...linked(advice));
   const list = byId('warnings');
-  const told = [...list.children].map(({ textContent }) => textContent);
-  // What does not change is not read out again.
-  if (told.join('\n') !== warnings.join('\n')) list.replaceChildren(...warnings.map((warning) => element('li', warning)));
+  const current = [...list.children].map(({ textContent }) => textContent);
+  // Unchanged warnings stay in place, so that screen readers do not repeat them.
+  if (current.join('\n') !== warnings.join('\n')) list.replaceChildren(...warnings.map((warning) => element('li', warning)));
 }
 
-/** Says that the server is gone, and tries to reach it again. */
+/** Reports that the server is unreachable, and reconnects. */
 function retry() {
   document.body.classList.add('gone');
   const others = last?.cluster?.members.filter(({ slot }) => slot !== last.cluster.own) ?? [];
   const since = last ? ` since ${clock(last.at_ms)}` : '';
-  const advice = ['One of the others may lead now.', ...others.map(wayTo)].join('\n');
-  say('bad', `The server has not answered${since}. This page goes on trying.`, others.length ? advice : '');
+  const advice = ['Another node may be the leader now.', ...others.map(directionsTo)].join('\n');
+  showNotice('error', `The server has not responded${since}. Reconnecting…`, others.length ? advice : '');
   follow();
 }
 
 followLocks();
 follow();
 setInterval(() => {
-  const isOverdue = performance.now() - heardAt > PATIENCE || failures >= FAILURES;
+  const isOverdue = performance.now() - receivedAt > TIMEOUT_MS || failures >= MAX_FAILURES;
   if (isOverdue && !document.hidden) retry();
-}, RETRY);
+}, RETRY_MS);
 document.addEventListener('visibilitychange', () => {
-  heardAt = performance.now();
+  receivedAt = performance.now();
   follow();
 });

@@ -1,9 +1,9 @@
 
-// Text: as people read it, and as a shell does.
+// Text formatting, shell quoting and table helpers.
 
 const byId = (id) => document.getElementById(id);
 
-/** Changes an element only if need be: what does not change is not read out again, and stays selected. */
+/** Skips no-op updates, so that screen readers do not repeat the text and selections survive. */
 function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -28,22 +28,22 @@ function clock(millis, options = {}) {
   return isToday ? time.toLocaleTimeString([], options) : time.toLocaleString([], options);
 }
 
-/** Small ones with decimals. */
+/** Formats a number. Small values get decimals. */
 const count = (number) => number.toLocaleString(undefined, { maximumFractionDigits: number < 1 ? 2 : number < 10 ? 1 : 0 });
 
-/** Characters that cannot be seen, or that turn the text around them; a plain blank is none. */
+/** Invisible and bidirectional control characters, except the plain space. */
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
 
-/** A name with everything in it to be seen. */
+/** Escapes the invisible characters in a name. */
 function visible(name) {
   return name.replace(HIDDEN, (hidden) => `\\u{${hidden.codePointAt(0).toString(16)}}`);
 }
 
-/** One word of a command line, whatever is in it. */
+/** Quotes any text as one shell word. */
 function shellWord(text) {
   if (/^[\w@%+=:,./-]+$/.test(text)) return text;
   if (text.search(HIDDEN) < 0) return `'${text.replaceAll("'", "'\\''")}'`;
-  // bash, zsh and ksh read this one; characters that cannot be seen are there as the numbers of their bytes.
+  // ANSI-C quoting (bash, zsh, ksh), with invisible characters as octal bytes.
   const numbers = (hidden) => {
     const bytes = [...new TextEncoder().encode(hidden)];
     return bytes.map((byte) => `\\${byte.toString(8).padStart(3, '0')}`).join('');
@@ -51,25 +51,25 @@ function shellWord(text) {
   return `$'${text.replace(/['\\]/g, '\\$&').replace(HIDDEN, numbers)}'`;
 }
 
-/** The command that ends this grant and no later one. */
+/** The command that releases this grant, and no later one. */
 function releaseCommand({ key, token }, reason) {
   const options = `--force --token ${token} --reason ${shellWord(reason)}${adminOption()}`;
   const name = shellWord(key);
   return /^-/.test(key) ? `ticketing release ${options} -- ${name}` : `ticketing release ${name} ${options}`;
 }
 
-/** Where this page comes from, if the command would look elsewhere. */
+/** The `--admin` option for this page's address, unless that is the default. */
 function adminOption() {
   const address = `${location.hostname.replace(/^localhost$/i, '127.0.0.1')}:${location.port || 80}`;
   return address === '127.0.0.1:9225' ? '' : ` --admin ${shellWord(address)}`;
 }
 
 /**
- * Shows rows in the body of a table. A row that was there before keeps its elements, so whoever
- * reads it or has the focus in it stays there.
+ * Renders rows into a table body. Existing rows keep their elements, so that focus and the
+ * screen reader's position are preserved.
  * @param {string} id of the table
- * @param {{key: string, cells: (string | Node)[]}[]} rows a node replaces that of the last time
- * @param {string} empty what is said if there are none
+ * @param {{key: string, cells: (string | Node)[]}[]} rows a `Node` cell replaces the previous one
+ * @param {string} empty the text for an empty table
  */
 function fill(id, rows, empty) {
   const body = byId(id).tBodies[0];
@@ -112,14 +112,14 @@ function emptyRow(columns) {
   return row;
 }
 
-/** An element with text in it. */
+/** Creates an element with text content. */
 function element(tag, text, properties = {}) {
-  const made = Object.assign(document.createElement(tag), properties);
-  made.textContent = text;
-  return made;
+  const created = Object.assign(document.createElement(tag), properties);
+  created.textContent = text;
+  return created;
 }
 
-/** What a row is about, and below it what is known of it. */
+/** A row title with a note below it. */
 function titled(title, note) {
   const both = document.createElement('div');
   both.append(title, element('span', note, { className: 'holder' }));

@@ -1,4 +1,4 @@
-//! Connections that break while grants are on their way: what may have left is not given back.
+//! Connections that fail while grants are being written. A grant that may have been sent must stay held.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use super::*;
 use crate::testing::shared;
 
-/// Takes so many more bytes, and then breaks.
+/// A stream that fails after it has accepted `takes` more bytes.
 struct Breaking {
     stream: DuplexStream,
     takes: Arc<AtomicUsize>,
@@ -52,14 +52,14 @@ impl AsyncWrite for Breaking {
     }
 }
 
-/// A stream that takes everything for now, the client's end, and how to change that.
+/// Returns the server's stream, the client's stream, and the byte budget, which starts unlimited.
 fn plain() -> (Breaking, DuplexStream, Arc<AtomicUsize>) {
     let takes = Arc::new(AtomicUsize::new(usize::MAX));
-    let (client, stream) = duplex(MORE);
+    let (client, stream) = duplex(AMPLE_CAPACITY);
     (Breaking { stream, takes: Arc::clone(&takes) }, client, takes)
 }
 
-/// Both ends of a connection under TLS.
+/// The two ends of a TLS connection.
 struct Tls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -96,18 +96,22 @@ impl Tls {
     }
 }
 
-/// What became of grants.
+/// The delivery outcome of a set of grants.
 #[derive(Debug, Default)]
-struct Fate {
-    /// Their tokens, as the client has read them.
+struct Delivery {
+    /// The tokens that the client received.
     arrived: Vec<u64>,
-    given_back: Vec<u64>,
-    /// Bytes that the stream took from the first grant on.
+    returned: Vec<u64>,
+    /// Bytes that the stream accepted, counted from the first grant.
     taken: usize,
 }
 
-/// Grants locks on a connection that breaks when it has taken so many more bytes.
-async fn grant<S, C>((stream, mut client, takes): (S, C, Arc<AtomicUsize>), grants: u64, cut: usize) -> Fate
+/// Grants locks on a connection that fails after `cut` more bytes.
+async fn grant<S, C>(
+    (stream, mut client, takes): (S, C, Arc<AtomicUsize>),
+    grants: u64,
+    cut: usize,
+) -> Delivery
 where
     S: Transport + Send + 'static,
     C: AsyncRead + Unpin,
@@ -123,7 +127,7 @@ where
     settle().await;
 
     takes.store(cut, Ordering::Relaxed);
-    let mut answers = mailbox.answers(None);
+    let mut answers = mailbox.writer(None);
     for token in 1..=grants {
         answers.push(granted(token)).unwrap();
     }
@@ -133,57 +137,57 @@ where
     drop(stop);
     session.await.unwrap();
 
-    let mut fate = Fate { taken, ..Fate::default() };
+    let mut delivery = Delivery { taken, ..Delivery::default() };
     while let Ok(message) = driver.try_recv() {
         if let Message::Undelivered(grants) = message {
-            fate.given_back.extend(grants.iter().map(|grant| grant.token));
+            delivery.returned.extend(grants.iter().map(|grant| grant.token));
         }
     }
     let mut bytes = Vec::new();
-    // Under TLS an end without a goodbye is an error, behind what arrived.
+    // EOF without TLS `close_notify` is an error, reported after the received data.
     let _ = client.read_to_end(&mut bytes).await;
     let read = Decoder::<ServerToClient>::new(Extension::Off).feed(&bytes, |frame| {
         if let ServerFrame::Granted { token, .. } = frame {
-            fate.arrived.push(token);
+            delivery.arrived.push(token);
         }
     });
     read.unwrap();
-    fate
+    delivery
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_plain_text_grants_are_given_back_of_which_no_byte_has_left() {
+async fn plain_tcp_returns_exactly_the_unsent_grants() {
     let frame = granted_frame(1).len();
     for cut in 0..3 * frame {
-        let fate = grant(plain(), 3, cut).await;
-        assert_eq!(fate.taken, cut);
-        assert_eq!(fate.arrived, (1..=cut / frame).map(|token| token as u64).collect::<Vec<_>>());
+        let delivery = grant(plain(), 3, cut).await;
+        assert_eq!(delivery.taken, cut);
+        assert_eq!(delivery.arrived, (1..=cut / frame).map(|token| token as u64).collect::<Vec<_>>());
         let begun = cut.div_ceil(frame) as u64;
-        assert_eq!(fate.given_back, (begun + 1..=3).collect::<Vec<_>>(), "after {cut} bytes");
+        assert_eq!(delivery.returned, (begun + 1..=3).collect::<Vec<_>>(), "after {cut} bytes");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_tls_nothing_is_given_back_that_may_be_in_a_record_that_has_begun() {
+async fn tls_returns_no_grant_from_a_partly_sent_record() {
     let tls = Tls::new();
     let whole = grant(tls.connect().await, 3, usize::MAX).await.taken;
     assert!(whole > 3 * granted_frame(1).len());
     for cut in 1..whole {
-        let fate = grant(tls.connect().await, 3, cut).await;
-        assert_eq!(fate.taken, cut);
-        assert_eq!(fate.given_back, [0; 0], "after {cut} of {whole} bytes");
+        let delivery = grant(tls.connect().await, 3, cut).await;
+        assert_eq!(delivery.taken, cut);
+        assert_eq!(delivery.returned, [0; 0], "after {cut} of {whole} bytes");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_tls_no_grant_is_given_back_that_has_arrived() {
+async fn tls_never_returns_a_grant_that_arrived() {
     let (tls, grants) = (Tls::new(), 2_000);
     let whole = grant(tls.connect().await, grants, usize::MAX).await.taken;
     let mut arrived = 0;
     for part in 1..20 {
-        let fate = grant(tls.connect().await, grants, whole * part / 20).await;
-        assert!(fate.given_back.iter().all(|token| !fate.arrived.contains(token)), "{part}/20");
-        arrived += fate.arrived.len();
+        let delivery = grant(tls.connect().await, grants, whole * part / 20).await;
+        assert!(delivery.returned.iter().all(|token| !delivery.arrived.contains(token)), "{part}/20");
+        arrived += delivery.arrived.len();
     }
     assert!(arrived > 0, "whole records arrived before the connection broke");
 }

@@ -4,11 +4,11 @@ use super::*;
 
 const ACK: &[u8] = b"C\0\0\0\0\0\0\0\0L\n";
 
-impl Bench {
+impl Fixture {
     async fn connected(extensions: Extensions) -> Self {
-        let mut bench = Self::with(MORE, extensions, |_| {});
-        bench.expect(b"Lme:1\n").await;
-        bench
+        let mut fixture = Self::with(AMPLE_CAPACITY, extensions, |_| {});
+        fixture.expect(b"Lme:1\n").await;
+        fixture
     }
 
     async fn set_leader(&self, leader: Leader) {
@@ -27,37 +27,37 @@ fn leaving() -> Leader {
 
 #[tokio::test(start_paused = true)]
 async fn a_transfer_waits_until_the_driver_has_every_request_before_the_acknowledgement() {
-    let mut bench = Bench::connected(Extensions::PLACES).await;
-    bench.set_leader(leaving()).await;
-    bench.expect(b"Lnext:1\n").await;
-    bench.send(ACK).await;
-    assert!(!bench.is_drained(), "that acknowledges the first notice");
-    assert!(bench.driver.try_recv().is_err(), "an acknowledgement is not a request");
+    let mut fixture = Fixture::connected(Extensions::PLACES).await;
+    fixture.set_leader(leaving()).await;
+    fixture.expect(b"Lnext:1\n").await;
+    fixture.send(ACK).await;
+    assert!(!fixture.is_drained(), "that acknowledges the first notice");
+    assert!(fixture.driver.try_recv().is_err(), "an acknowledgement is not a request");
 
-    bench.send(&[&acquire(1, 30, "k")[..], ACK].concat()).await;
-    assert!(matches!(bench.driver.try_recv(), Ok(Message::Requests(..))));
-    assert!(!bench.is_drained(), "the driver has not handled the acquire");
-    bench.mailbox.served().into_iter().for_each(std::task::Waker::wake);
+    fixture.send(&[&acquire(1, 30, "k")[..], ACK].concat()).await;
+    assert!(matches!(fixture.driver.try_recv(), Ok(Message::Requests(..))));
+    assert!(!fixture.is_drained(), "the driver has not handled the acquire");
+    fixture.mailbox.served().into_iter().for_each(std::task::Waker::wake);
     settle().await;
-    assert!(bench.is_drained());
+    assert!(fixture.is_drained());
 
-    bench.set_leader(Leader::Local).await;
-    bench.expect(b"Lme:1\n").await;
-    assert!(!bench.is_drained(), "the transfer was aborted");
+    fixture.set_leader(Leader::Local).await;
+    fixture.expect(b"Lme:1\n").await;
+    assert!(!fixture.is_drained(), "the transfer was aborted");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_respond_delays_a_transfer_for_a_bounded_time() {
     for (first, millis) in [(ACK, 600), (&b"\n"[..], 200)] {
-        let mut bench = Bench::connected(Extensions::PLACES).await;
-        bench.send(first).await;
-        bench.set_leader(leaving()).await;
+        let mut fixture = Fixture::connected(Extensions::PLACES).await;
+        fixture.send(first).await;
+        fixture.set_leader(leaving()).await;
         advance(Duration::from_millis(millis - 1)).await;
         settle().await;
-        assert!(!bench.is_drained());
+        assert!(!fixture.is_drained());
         advance(Duration::from_millis(2)).await;
         settle().await;
-        assert!(bench.is_drained());
+        assert!(fixture.is_drained());
     }
 }
 
@@ -69,12 +69,12 @@ async fn notices_depend_on_what_the_client_supports() {
         (Extensions::PLACES, ACK, b"Lnext:1\nL\nLother:1\n"),
     ];
     for (extensions, first, expected) in cases {
-        let mut bench = Bench::connected(extensions).await;
-        bench.send(first).await;
-        assert_eq!(bench.is_drained(), extensions == Extensions::FIRST);
+        let mut fixture = Fixture::connected(extensions).await;
+        fixture.send(first).await;
+        assert_eq!(fixture.is_drained(), extensions == Extensions::FIRST);
         for leader in [leaving(), Leader::Unknown, Leader::Remote("other:1".into())] {
-            bench.set_leader(leader).await;
+            fixture.set_leader(leader).await;
         }
-        bench.expect(expected).await;
+        fixture.expect(expected).await;
     }
 }

@@ -1,8 +1,8 @@
-//! Moments, as a page reads them.
+//! Timestamps for the admin API.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970; 0: the clock of this machine stands before that.
+/// Unix time in milliseconds, or 0 if the clock is set before 1970.
 pub(crate) fn unix_millis(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

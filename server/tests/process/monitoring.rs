@@ -1,5 +1,4 @@
-//! The dashboard and the alerts in `deploy/monitoring` ask for metrics that there are.
-#![allow(clippy::unwrap_used, reason = "a test")]
+//! The dashboard and alerts in `deploy/monitoring` use only metrics that exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,19 +10,19 @@ fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap()
 }
 
-/// The names of our metrics, and of those that every process has, in a text.
+/// The names of the Ticketing and process metrics in a text.
 fn metrics(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     words.filter(|word| word.starts_with("ticketing_") || word.starts_with("process_")).collect()
 }
 
-/// The metrics of a leader with a disk, which has heard its members, and of a server with a certificate.
+/// The metrics of a durable leader that has contact with its followers, and of a server with a certificate.
 fn offered() -> BTreeSet<String> {
     let cluster = Cluster::steady(3, true);
     let authority = Authority::new();
     let with_tls = Server::builder().tls(&authority.issue("server", &["localhost"])).admin().start();
     let leader = cluster.node(cluster.leader());
-    wait_until("the leader has heard the others", PATIENCE, || {
+    wait_until("the leader has contact with both followers", PATIENCE, || {
         leader.admin_get("/metrics").1.matches("ticketing_member_lag_entries{").count() == 2
     });
     let pages = [leader, &with_tls].map(|server| server.admin_get("/metrics").1);
@@ -32,19 +31,19 @@ fn offered() -> BTreeSet<String> {
 }
 
 #[test]
-fn every_metric_that_is_asked_for_is_on_the_page() {
+fn every_referenced_metric_is_exported() {
     let offered = offered();
     for path in ["deploy/monitoring/alerts.yml", "deploy/monitoring/grafana-dashboard.json"] {
         let text = read(path);
         let wanted = metrics(&text);
         assert!(wanted.len() > 10, "{path}: {wanted:?}");
         let missing: Vec<_> = wanted.into_iter().filter(|name| !offered.contains(*name)).collect();
-        assert!(missing.is_empty(), "{path} asks for what no server has: {missing:?}");
+        assert!(missing.is_empty(), "{path} uses metrics that no server exports: {missing:?}");
     }
 }
 
 #[test]
-fn every_alert_is_explained_and_tested_both_ways() {
+fn every_alert_is_documented_and_tested_firing_and_silent() {
     let (alerts, docs) = (read("deploy/monitoring/alerts.yml"), read("docs/alerts.md"));
     let tests = read("deploy/monitoring/alerts.test.yml");
     let names: Vec<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
@@ -53,10 +52,10 @@ fn every_alert_is_explained_and_tested_both_ways() {
         assert!(docs.contains(&format!("\n## {name}\n")), "docs/alerts.md has no section {name}");
         let link = format!("docs/alerts.md#{}\n", name.to_lowercase());
         assert!(alerts.contains(&link), "{name} does not link to its section");
-        assert!(tests.contains(&format!("alertname=\"{name}\"")), "{name} is never seen to fire");
+        assert!(tests.contains(&format!("alertname=\"{name}\"")), "{name} never fires in the rule tests");
     }
 
-    // With a metric that is missing there, an alert would be silent for that alone.
+    // An alert whose metric is missing from this test would stay silent for the wrong reason.
     let healthy = tests.split("- name: ").find(|test| test.starts_with("a healthy cluster\n")).unwrap();
     let missing: Vec<_> = metrics(&alerts).difference(&metrics(healthy)).copied().collect();
     assert!(missing.is_empty(), "the healthy cluster lacks {missing:?}");
