@@ -1,4 +1,4 @@
-//! `ticketing acquire` and `ticketing release`: a lock that outlives a process.
+//! `ticketing acquire` and `ticketing release`: hold a lock beyond the lifetime of one process.
 
 use std::borrow::Cow;
 
@@ -13,19 +13,19 @@ use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::signals::Signals;
 
-/// Acquires a lock, prints what was granted and leaves it held; the exit code.
+/// Acquires a lock, prints the grant and leaves the lock held. Returns the exit code.
 pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -> Result<u8, Failure> {
     runtime()?.block_on(async {
         let broker = connection.broker()?;
         let mut signals =
-            Signals::take().map_err(|error| Failure::system("signals cannot be handled", error))?;
+            Signals::install().map_err(|error| Failure::system("cannot install signal handlers", error))?;
         let options = AcquireOptions {
             wait: args.request.wait,
             lease: args.request.lease,
             min_remaining: args.request.min_remaining,
         };
         let result = match grant::wait_for(&broker, &args.key, options, &mut signals).await {
-            Ok(ticket) => hand_over(ticket, args.token_only, format).await,
+            Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
         };
         grant::close(&broker, &mut signals).await;
@@ -33,25 +33,25 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
     })
 }
 
-/// Prints what was granted. If nobody can read it, nobody could release the lock either.
-async fn hand_over(ticket: Ticket, token_only: bool, format: Format) -> Result<u8, Failure> {
+/// Prints the grant. Releases the lock if printing fails, because the caller would have no token to
+/// release it with.
+async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result<u8, Failure> {
     let text = match format {
         _ if token_only => ticket.token().to_string(),
-        Format::Human => for_people(&ticket),
-        Format::Json => for_programs(&ticket),
+        Format::Human => render_text(&ticket),
+        Format::Json => render_json(&ticket),
     };
     if let Err(error) = output::try_line(&text) {
         let (key, token) = (ticket.key().to_owned(), ticket.token());
-        // The failure to tell stays the news.
+        // Report the write error even if the release fails too.
         let _ = ticket.release().await;
-        return Err(Failure::system("the token could not be printed, so the lock was released", error)
-            .about(&key, token));
+        return Err(Failure::system("cannot print the token (lock released)", error).with_lock(&key, token));
     }
     let _ = ticket.detach();
     Ok(0)
 }
 
-fn for_people(ticket: &Ticket) -> String {
+fn render_text(ticket: &Ticket) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.add_row(["key", ticket.key()]);
@@ -66,16 +66,16 @@ fn for_people(ticket: &Ticket) -> String {
     table.trim_fmt()
 }
 
-/// A word as a shell takes it.
+/// Quotes a word for a POSIX shell.
 fn quoted(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+,".contains(c);
     if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', "'\\''")).into() }
 }
 
-fn for_programs(ticket: &Ticket) -> String {
+fn render_json(ticket: &Ticket) -> String {
     json!({
         "key": ticket.key(),
-        // As text: they do not fit the numbers of many JSON readers.
+        // Strings, because many JSON parsers cannot represent 64-bit integers.
         "token": ticket.token().to_string(),
         "owner": ticket.owner().to_string(),
         "domain": ticket.domain().map(|domain| domain.to_string()),
@@ -84,9 +84,9 @@ fn for_programs(ticket: &Ticket) -> String {
     .to_string()
 }
 
-/// Releases a lock by its token; the exit code.
+/// Releases a lock by token. Returns the exit code.
 pub(crate) fn release(args: &Release, connection: &Connection, format: Format) -> Result<u8, Failure> {
-    // The command line has asked for one; none was ever 0.
+    // clap requires --token unless --force is given. No valid token is 0.
     let token = args.token.unwrap_or_default();
     runtime()?.block_on(async {
         let broker = connection.broker()?;
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_can_be_pasted_into_a_shell() {
+    fn keys_are_shell_quoted() {
         assert_eq!(quoted("seat:12/row-a"), "seat:12/row-a");
         assert_eq!(quoted("$(reboot);"), "'$(reboot);'");
         assert_eq!(quoted("it's"), "'it'\\''s'");

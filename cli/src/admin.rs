@@ -1,4 +1,4 @@
-//! Questions to the admin addresses of the servers.
+//! Requests to the servers' admin API.
 
 use std::net::SocketAddr;
 
@@ -11,91 +11,100 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::runtime::runtime;
 
-/// A node that does not lead says so by this HTTP status.
-const ELSEWHERE: u16 = 421;
+/// HTTP status with which a node that is not the leader rejects a request.
+const NOT_LEADER: u16 = 421;
 
-/// What the server at an address answers, or else why it does not.
-pub(crate) type Answer<T> = (SocketAddr, Result<T, Failure>);
+/// An admin address and its response or error.
+pub(crate) type Response<T> = (SocketAddr, Result<T, Failure>);
 
 impl AdminAddresses {
-    /// The answer of the node that leads, or else why nobody answers.
-    pub(crate) fn ask(&self, method: &str, path: &str) -> Result<String, Failure> {
-        let answer = runtime()?.block_on(self.ask_leader(method, path))?;
-        Ok(answer.1)
+    /// Sends a request to the leader and returns the response body.
+    pub(crate) fn request(&self, method: &str, path: &str) -> Result<String, Failure> {
+        let response = runtime()?.block_on(self.request_leader(method, path))?;
+        Ok(response.1)
     }
 
-    /// What each of them answers. They are asked at once, after it is known who is there: so no answer grows
-    /// old while another one does not come.
-    pub(crate) fn ask_all<T: for<'a> Deserialize<'a>>(
+    /// Queries every address concurrently. All addresses are probed first, so that the responses do
+    /// not go stale while an unreachable server times out.
+    pub(crate) fn get_all<T: for<'a> Deserialize<'a>>(
         &self,
         path: &'static str,
-    ) -> Result<Vec<Answer<T>>, Failure> {
+    ) -> Result<Vec<Response<T>>, Failure> {
         let secret = self.secret()?;
         runtime()?.block_on(async {
-            let sought = self.addresses.iter().map(|&address| (address, tokio::spawn(reach(address))));
-            let mut found = Vec::new();
-            for (address, there) in sought.collect::<Vec<_>>() {
-                found.push((address, there.await.map_err(|error| Failure::system("a task", error))?));
-            }
-            let asked = found.into_iter().map(|(address, there)| {
-                let secret = secret.clone();
-                let answer = async move {
-                    there?;
-                    request(address, secret.as_ref(), "GET", path).await
-                };
-                (address, tokio::spawn(answer))
-            });
-            let mut answers = Vec::new();
-            for (address, answer) in asked.collect::<Vec<_>>() {
-                let answer = answer.await.map_err(|error| Failure::system("a task", error))?;
-                answers.push((
+            let probes = self.addresses.iter().map(|&address| (address, tokio::spawn(reach(address))));
+            let mut probed = Vec::new();
+            for (address, reachable) in probes.collect::<Vec<_>>() {
+                probed.push((
                     address,
-                    answer.map_err(|error| failure(&error)).and_then(|answer| read(&answer)),
+                    reachable.await.map_err(|error| Failure::system("admin request task failed", error))?,
                 ));
             }
-            Ok(answers)
+            let requests = probed.into_iter().map(|(address, reachable)| {
+                let secret = secret.clone();
+                let response = async move {
+                    reachable?;
+                    request(address, secret.as_ref(), "GET", path).await
+                };
+                (address, tokio::spawn(response))
+            });
+            let mut responses = Vec::new();
+            for (address, response) in requests.collect::<Vec<_>>() {
+                let response =
+                    response.await.map_err(|error| Failure::system("admin request task failed", error))?;
+                responses.push((
+                    address,
+                    response.map_err(|error| failure(&error)).and_then(|response| read(&response)),
+                ));
+            }
+            Ok(responses)
         })
     }
 
-    /// The secret that they ask for, if it is given.
+    /// Reads the admin secret, if one is configured.
     pub(crate) fn secret(&self) -> Result<Option<AdminSecret>, Failure> {
         let secret = self.secret_file.as_deref().map(AdminSecret::read).transpose();
         secret.map_err(|problem| Failure::new(Exit::Usage, problem))
     }
 
-    /// The same, and where that node was asked.
-    pub(crate) async fn ask_leader(&self, method: &str, path: &str) -> Result<(SocketAddr, String), Failure> {
+    /// Sends a request to the leader. Returns the leader's admin address and the response body.
+    pub(crate) async fn request_leader(
+        &self,
+        method: &str,
+        path: &str,
+    ) -> Result<(SocketAddr, String), Failure> {
         let secret = self.secret()?;
         let mut problem = None;
-        // In the order in which they turn out to be there: one that hangs holds nobody up.
-        let is_alone = self.addresses.len() == 1;
-        let seek = |&address| async move { (address, if is_alone { Ok(()) } else { reach(address).await }) };
-        let mut sought = self.addresses.iter().map(seek).collect::<JoinSet<_>>();
-        while let Some(found) = sought.join_next().await {
-            let (address, there) = found.map_err(|error| Failure::system("a task", error))?;
-            if let Err(error) = there {
+        // Try addresses in the order in which their probes complete, so a hung server delays nothing.
+        let is_single = self.addresses.len() == 1;
+        let probe =
+            |&address| async move { (address, if is_single { Ok(()) } else { reach(address).await }) };
+        let mut probes = self.addresses.iter().map(probe).collect::<JoinSet<_>>();
+        while let Some(probed) = probes.join_next().await {
+            let (address, reachable) =
+                probed.map_err(|error| Failure::system("admin request task failed", error))?;
+            if let Err(error) = reachable {
                 problem = problem.or(Some(error));
                 continue;
             }
             match request(address, secret.as_ref(), method, path).await {
-                Ok(answer) => return Ok((address, answer)),
-                Err(error @ AdminError::Refused { status, .. }) if status != ELSEWHERE => {
+                Ok(response) => return Ok((address, response)),
+                Err(error @ AdminError::Refused { status, .. }) if status != NOT_LEADER => {
                     return Err(failure(&error));
                 }
-                // Who names the leader knows more than who does not answer.
+                // A redirect to the leader is more useful to report than a connection error.
                 Err(error @ AdminError::Refused { .. }) => problem = Some(error),
                 Err(error) => problem = problem.or(Some(error)),
             }
         }
-        Err(problem.as_ref().map_or_else(|| Failure::new(Exit::Usage, "no admin address is named"), failure))
+        Err(problem.as_ref().map_or_else(|| Failure::new(Exit::Usage, "no admin address given"), failure))
     }
 }
 
-/// Reads the JSON of an answer.
-pub(crate) fn read<T: for<'a> Deserialize<'a>>(answer: &str) -> Result<T, Failure> {
-    serde_json::from_str(answer).map_err(|error| {
-        Failure::new(Exit::Unavailable, format!("the server's answer makes no sense: {error}"))
-    })
+/// Parses a JSON response.
+pub(crate) fn read<T: for<'a> Deserialize<'a>>(response: &str) -> Result<T, Failure> {
+    serde_json::from_str(response)
+        .map_err(|error| Failure::new(Exit::Unavailable, format!("invalid response from server: {error}")))
 }
 
 fn failure(error: &AdminError) -> Failure {
@@ -105,7 +114,7 @@ fn failure(error: &AdminError) -> Failure {
             400 => Exit::Usage,
             404 => Exit::NotHeld,
             401 | 403 => Exit::Auth,
-            ELSEWHERE => Exit::Busy,
+            NOT_LEADER => Exit::Busy,
             _ => Exit::Unavailable,
         },
     };
@@ -119,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nonsense_is_told_as_such() {
+    fn invalid_json_is_reported_as_unavailable() {
         assert!(read::<Value>("<html>").is_err_and(|failure| failure.code == Exit::Unavailable.code()));
     }
 }

@@ -1,4 +1,4 @@
-//! `ticketing bench`: how fast locks move, and whether they exclude.
+//! `ticketing bench`: measures throughput and latency, and checks mutual exclusion.
 
 mod workload;
 
@@ -15,40 +15,40 @@ use crate::output::{self, Format};
 use crate::runtime::runtime;
 use workload::{Outcome, Plan};
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One run, as programs read it.
+/// The result of a run, as printed in JSON.
 #[derive(Debug, Serialize)]
 struct Report {
     workload: String,
     tasks: usize,
     keys: usize,
-    /// Cycles that were completed.
+    /// Completed cycles.
     cycles: u64,
     secs: f64,
     cycles_per_sec: f64,
-    /// Of a whole cycle.
+    /// Latency of a whole cycle.
     p50_us: f64,
     p99_us: f64,
     max_us: f64,
-    /// Cycles that failed; the first failure ends the run.
+    /// Failed cycles. The first failure aborts the run.
     errors: u64,
     /// The first failure.
     error: Option<String>,
-    /// How often two tasks were seen inside one lock: must be 0.
+    /// Mutual exclusion violations. Must be 0.
     violations: u64,
 }
 
-/// Runs a workload and prints the result; the exit code.
+/// Runs a workload and prints the report. Returns the exit code.
 pub(crate) fn run(args: &Bench, connection: &Connection, format: Format) -> Result<u8, Failure> {
     let plan = plan(args);
     let runtime = runtime()?;
     let mut outcome = runtime.block_on(async {
         let broker = connection.broker()?;
-        broker.wait_ready(CONNECT_WITHIN).await?;
+        broker.wait_ready(CONNECT_TIMEOUT).await?;
         let outcome = workload::run(&broker, plan).await;
         broker.close().await;
-        outcome.map_err(|error| Failure::system("the measurement", error))
+        outcome.map_err(|error| Failure::system("cannot create the latency histogram", error))
     })?;
 
     let failure = outcome.first_error.take().map(Failure::from);
@@ -57,11 +57,14 @@ pub(crate) fn run(args: &Bench, connection: &Connection, format: Format) -> Resu
         ..Report::new(args.workload, plan, &outcome)
     };
     match format {
-        Format::Human => print_result(&report.for_people()),
+        Format::Human => print_result(&report.render_text()),
         Format::Json => print_result(&serde_json::json!(report).to_string()),
     }?;
     if report.violations > 0 {
-        output::note(&format!("two tasks were inside one lock (violations: {})", report.violations));
+        output::note(&format!(
+            "mutual exclusion violated: two tasks held the same lock (violations: {})",
+            report.violations
+        ));
         return Ok(Exit::Violation.code());
     }
     let Some(failure) = failure else { return Ok(0) };
@@ -104,7 +107,7 @@ impl Report {
         }
     }
 
-    fn for_people(&self) -> String {
+    fn render_text(&self) -> String {
         let mut table = Table::new();
         table.load_style(presets::UTF8_HORIZONTAL_ONLY);
         table.set_header([

@@ -1,4 +1,4 @@
-//! From flags and environment to a broker.
+//! Builds a client from flags and environment variables.
 
 use std::sync::Once;
 use std::{env, fs};
@@ -9,38 +9,38 @@ use ticketing_inputs::{Reader, Unknown, secrets, unknown_variables, variable};
 use crate::args::Connection;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::ignored_env::IgnoredVariable;
 use crate::output;
-use crate::unread::Unread;
 
 const SECRET_VARIABLE: &str = "TICKETING_CLIENT_SECRET";
 const SERVERS_VARIABLE: &str = "TICKETING_SERVERS";
 
-/// Asked where nothing is said, and how else it may be written.
+/// Equivalent spellings of the default server address.
 const DEFAULT_SERVER: [&str; 4] = ["127.0.0.1:5225", "localhost:5225", "127.0.0.1", "localhost"];
 
 impl Connection {
-    /// A broker for all servers; it connects in the background.
+    /// Creates a client for all servers. It connects in the background.
     pub(crate) fn broker(&self) -> Result<TicketBroker, Failure> {
         self.finish(TicketBroker::builder().addresses(&self.servers))
     }
 
-    /// A broker for one server, which stays with it whatever it says of others.
+    /// Creates a client that is pinned to one server and ignores leader hints.
     pub(crate) fn broker_for(&self, server: &str) -> Result<TicketBroker, Failure> {
         self.finish(TicketBroker::builder().address(server).only_configured(true))
     }
 
-    /// The address of each server, as it is written.
+    /// The server addresses as the user wrote them.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
         self.servers.iter().flat_map(|text| {
             let parts = text.trim_end();
             let parts = parts.strip_suffix(',').unwrap_or(parts).split(',').map(str::trim);
             let parts = parts.collect::<Vec<_>>();
-            // What is wrong with the list is told of the whole of it.
+            // Pass a malformed list on unsplit, so that the error quotes all of it.
             if parts.contains(&"") { vec![text.as_str()] } else { parts }
         })
     }
 
-    /// With all other settings as given.
+    /// Applies the remaining settings and builds the client.
     fn finish(&self, mut builder: Builder) -> Result<TicketBroker, Failure> {
         self.check_environment()?;
         if let Some(secret) = self.secret()? {
@@ -53,7 +53,7 @@ impl Connection {
             let domain = Domain::parse(domain).ok_or_else(|| {
                 Failure::new(
                     Exit::Usage,
-                    format!("--expect-domain {domain:?} is not a domain: it needs 32 hexadecimal digits"),
+                    format!("invalid --expect-domain {domain:?}: expected 32 hexadecimal digits"),
                 )
             })?;
             builder = builder.expect_domain(domain);
@@ -64,46 +64,50 @@ impl Connection {
         Ok(builder.build()?)
     }
 
-    /// Tells of variables that look like settings and are none. One that was to name the servers is an
-    /// error where this machine would be asked in their place.
+    /// Warns about environment variables that look like settings but have no effect. A misspelled
+    /// server list is an error if the client would otherwise fall back to localhost.
     fn check_environment(&self) -> Result<(), Failure> {
-        static TOLD: Once = Once::new();
+        static WARNED: Once = Once::new();
         let unknown = unknown_variables(Reader::Client, env::vars_os());
-        let names_others = |unknown: &&Unknown| {
+        let is_remote_server_list = |unknown: &&Unknown| {
             unknown.meant == SERVERS_VARIABLE
                 && env::var_os(&unknown.name).is_some_and(|value| !is_default(&value.to_string_lossy()))
         };
         if self.servers_by_default
-            && let Some(unknown) = unknown.iter().find(names_others)
+            && let Some(unknown) = unknown.iter().find(is_remote_server_list)
         {
-            let advice = "Nobody was asked: name the servers there, or with --server";
+            let advice = "No request was sent: set that variable or use --server";
             return Err(Failure::new(Exit::Usage, format!("{unknown} {advice}")));
         }
-        TOLD.call_once(|| {
-            // A CA or a name asks for TLS as well.
-            let is_of_use = |unread: &&Unread| unread.flag != "tls" || self.tls_options().is_none();
-            self.unread.iter().filter(is_of_use).for_each(|unread| output::note(&unread.to_string()));
+        WARNED.call_once(|| {
+            // --tls-ca and --tls-name imply --tls.
+            let is_relevant =
+                |ignored: &&IgnoredVariable| ignored.flag != "tls" || self.tls_options().is_none();
+            self.ignored_variables
+                .iter()
+                .filter(is_relevant)
+                .for_each(|ignored| output::note(&ignored.to_string()));
             unknown.iter().for_each(|unknown| output::note(&unknown.to_string()));
         });
         Ok(())
     }
 
     fn secret(&self) -> Result<Option<Secret>, Failure> {
-        let (source, written) = match (&self.secret_file, variable(SECRET_VARIABLE)) {
+        let (source, contents) = match (&self.secret_file, variable(SECRET_VARIABLE)) {
             (Some(path), _) => {
                 let source = format!("--secret-file {}", path.display());
-                let wrong = |error| Failure::new(Exit::Usage, format!("{source}: {error}"));
-                let written = fs::read(path).map_err(wrong)?;
-                (source, written)
+                let invalid = |error| Failure::new(Exit::Usage, format!("{source}: {error}"));
+                let contents = fs::read(path).map_err(invalid)?;
+                (source, contents)
             }
             (None, (name, Some(secret))) if !secret.is_empty() => {
                 (name.to_owned(), secret.into_encoded_bytes())
             }
             (None, _) => return Ok(None),
         };
-        let wrong = |problem| Failure::new(Exit::Usage, format!("{source}: {problem}"));
-        // The servers' file may name two secrets while one replaces the other: both are good.
-        Ok(secrets(&written).map_err(wrong)?.into_iter().next().map(Secret::from))
+        let invalid = |problem| Failure::new(Exit::Usage, format!("{source}: {problem}"));
+        // During rotation the servers' secret file holds two secrets, and either is accepted.
+        Ok(secrets(&contents).map_err(invalid)?.into_iter().next().map(Secret::from))
     }
 
     fn tls_options(&self) -> Option<TlsOptions> {

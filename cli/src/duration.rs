@@ -1,11 +1,11 @@
-//! Durations as people write them.
+//! Parses duration arguments.
 
 use std::time::Duration;
 
-/// Reads `30`, `1.5`, `250ms`, `30s`, `2m` or `1h`; a number alone means seconds.
-/// The error says what is accepted.
+/// Parses `30`, `1.5`, `250ms`, `30s`, `2m` or `1h`. A bare number is in seconds.
+/// The error lists the accepted forms.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    // No sign and no exponent, so no negative number, NaN or infinity either.
+    // Allowing only digits and dots rules out negative numbers, NaN and infinity.
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit_secs = match unit {
@@ -13,14 +13,14 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         "" | "s" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
-        _ => return Err(refusal()),
+        _ => return Err(invalid()),
     };
-    let number: f64 = number.parse().map_err(|_| refusal())?;
-    Duration::try_from_secs_f64(number * unit_secs).map_err(|_| refusal())
+    let number: f64 = number.parse().map_err(|_| invalid())?;
+    Duration::try_from_secs_f64(number * unit_secs).map_err(|_| invalid())
 }
 
-fn refusal() -> String {
-    "a duration is a number of seconds, or has a unit: 30, 1.5, 250ms, 30s, 2m, 1h".to_owned()
+fn invalid() -> String {
+    "expected a duration in seconds or with a unit: 30, 1.5, 250ms, 30s, 2m, 1h".to_owned()
 }
 
 #[cfg(test)]
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_accepted() {
+    fn accepts_valid_durations() {
         for (text, millis) in [
             ("0", 0),
             ("30", 30_000),
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused() {
+    fn rejects_invalid_durations() {
         for text in [
             "",
             ".",

@@ -1,46 +1,46 @@
-//! The exit codes of `ticketing` itself: one table for the code, the help and the manual.
+//! Exit codes of `ticketing` itself. The code, the help and the man pages share this table.
 //!
-//! They keep clear of what commands commonly return: small numbers, `sysexits`
-//! other than the two used here in their own meaning, 100 and 101 (package
-//! managers, a panic), 124 to 127 (`timeout`, shells), 128 and above (signals).
+//! The values avoid codes that commands commonly return: small numbers, `sysexits`
+//! (except the two used here with their standard meaning), 100 and 101 (package
+//! managers, Rust panics), 124 to 127 (`timeout`, shells), and 128 and above (signals).
 
 use clap::ValueEnum;
 use ticketing::ErrorKind;
 
-/// Why `ticketing` did not end well. What is said of each is for its user: the help shows it.
+/// Failure exit codes. The variants' doc comments appear in `--help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// the command line, or a value in it, is not valid; nothing was sent
+    /// invalid command line or value; no request was sent
     Usage = 64,
-    /// this machine refused something: a file, a pipe, a process
+    /// local system error (file, pipe or process)
     System = 71,
-    /// bench: two tasks were inside one lock at once
+    /// bench: two tasks held the same lock at the same time
     Violation = 80,
-    /// the wait ran out; the lock was not acquired
+    /// the wait timed out; the lock was not acquired
     Timeout = 102,
-    /// the server refused the request: a limit is reached, or it does not lead
+    /// the server rejected the request: limit reached, or not the leader
     Busy = 103,
-    /// no server could be reached within the wait; nothing was sent
+    /// no server was reachable within the wait; no request was sent
     NotConnected = 104,
-    /// the answer was lost: the lock may be held by nobody until its lease ends
+    /// the response was lost; the lock may stay held until its lease expires
     Indeterminate = 105,
-    /// the lease was about to end before the command, which was ended
+    /// the command was terminated because the lease was about to expire
     Lost = 106,
-    /// the lock came too late: too little of its lease was left
+    /// the grant arrived with too little of its lease remaining
     InsufficientLease = 107,
-    /// at the release the lock was no longer held under this token
+    /// the lock was no longer held with this token at release
     NotHeld = 108,
-    /// no answer to the release; the lock is free once its lease ends
+    /// no response to the release; the lock is released at lease expiry at the latest
     ReleaseUnconfirmed = 109,
-    /// the server refused the client secret
+    /// the server rejected the client secret
     Auth = 110,
-    /// the TLS connection could not be made, or the server's certificate not verified
+    /// the TLS handshake or certificate verification failed
     Tls = 111,
-    /// the server belongs to another fencing domain than expected
+    /// the server is not in the expected fencing domain
     WrongDomain = 112,
-    /// the client itself refused: too many requests, or the server lacks a feature
+    /// rejected by the client: too many pending requests, or the server lacks a feature
     Unavailable = 113,
     /// the command was found but could not be executed
     NotExecutable = 126,
@@ -53,24 +53,24 @@ impl Exit {
         self as u8
     }
 
-    /// The name in JSON output and in the manual.
+    /// The name used in JSON output and in the docs.
     pub(crate) fn name(self) -> String {
         self.to_possible_value().unwrap_or_default().get_name().to_owned()
     }
 
-    /// What to do about it, for the error message; empty where the error says it already.
+    /// A hint to append to the error message. Empty if the error already says what to do.
     pub(crate) fn advice(self) -> &'static str {
         ADVICE.iter().find(|(exit, _)| *exit == self).map_or("", |(_, advice)| advice)
     }
 }
 
 const ADVICE: [(Exit, &str); 7] = [
-    (Exit::Timeout, "wait longer (--wait), or try again later"),
-    (Exit::NotConnected, "check --server, and the server there"),
-    (Exit::Indeterminate, "nothing was run; try again once the lease asked for is over"),
-    (Exit::InsufficientLease, "ask for a longer lease (--lease)"),
-    (Exit::NotHeld, "check what the lock protects"),
-    (Exit::Auth, "check --secret-file or TICKETING_CLIENT_SECRET, and for --admin, --admin-secret-file"),
+    (Exit::Timeout, "increase --wait or retry later"),
+    (Exit::NotConnected, "check --server and that the server is running"),
+    (Exit::Indeterminate, "nothing was run; retry after the requested lease has expired"),
+    (Exit::InsufficientLease, "increase --lease"),
+    (Exit::NotHeld, "check the state of the protected resource"),
+    (Exit::Auth, "check --secret-file or TICKETING_CLIENT_SECRET (for --admin: --admin-secret-file)"),
     (Exit::Tls, "check --tls, --tls-ca and the name in --server"),
 ];
 
@@ -93,20 +93,20 @@ impl From<ErrorKind> for Exit {
     }
 }
 
-/// The exit code that stands for the end by a signal, as shells have it.
+/// The shell's exit code for termination by a signal: 128 + n.
 pub(crate) fn of_signal(signal: i32) -> u8 {
     128 + u8::try_from(signal).unwrap_or(127).min(127)
 }
 
-/// The table, as the help shows it.
+/// Renders the exit code table for `--help`.
 pub(crate) fn table() -> String {
-    let mut text = String::from("Exit codes:\n    0  success; for lock: that of the command\n");
+    let mut text = String::from("Exit codes:\n    0  success; for lock: the command's exit code\n");
     for exit in Exit::value_variants() {
         let value = exit.to_possible_value().unwrap_or_default();
         let meaning = value.get_help().map(ToString::to_string).unwrap_or_default();
         text += &format!("  {:3}  {}: {meaning}\n", exit.code(), value.get_name());
     }
-    text + "128+n  ended by signal n: the command, or ticketing while it waited"
+    text + "128+n  terminated by signal n: the command, or ticketing while waiting"
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_have_the_names_that_every_language_shares() {
+    fn exit_names_match_the_shared_error_kinds() {
         for kind in ErrorKind::ALL {
             let exit = Exit::from(kind);
             let is_grouped = [Exit::Usage, Exit::Unavailable].contains(&exit);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn signals_follow_the_shells() {
+    fn signal_exit_codes_follow_shell_convention() {
         assert_eq!((of_signal(2), of_signal(9), of_signal(64)), (130, 137, 192));
     }
 }

@@ -1,4 +1,4 @@
-//! How a failure is told: one line for people, one object for programs.
+//! Error reporting: one line of text, or one JSON object.
 
 use std::error::Error as _;
 use std::io;
@@ -9,7 +9,7 @@ use ticketing::TicketError;
 use crate::exit::{self, Exit};
 use crate::output::{self, Format};
 
-/// Why a command could not do what it was asked for.
+/// The error of a subcommand, with its exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: u8,
@@ -32,33 +32,33 @@ impl Failure {
         }
     }
 
-    /// This machine refused something.
+    /// A local system error.
     pub(crate) fn system(what: &str, error: impl std::fmt::Display) -> Self {
         Self::new(Exit::System, format!("{what}: {error}"))
     }
 
-    /// A signal ended `ticketing` before it was done.
+    /// A signal interrupted `ticketing` during `what`.
     pub(crate) fn interrupted(signal: i32, what: &str) -> Self {
         Self {
             code: exit::of_signal(signal),
             kind: "interrupted".to_owned(),
-            ..Self::new(Exit::System, format!("signal {signal} ended {what}"))
+            ..Self::new(Exit::System, format!("signal {signal} interrupted {what}"))
         }
     }
 
-    /// Says which lock it is about.
-    pub(crate) fn about(mut self, key: &str, token: u64) -> Self {
+    /// Attaches the lock's key and token.
+    pub(crate) fn with_lock(mut self, key: &str, token: u64) -> Self {
         self.key = Some(key.to_owned());
         self.token = Some(token);
         self
     }
 
-    /// The line for people, without the program's name.
+    /// The message, without the program name.
     pub(crate) fn message(&self) -> &str {
         &self.message
     }
 
-    /// Tells it: always a line on stderr; in JSON an object on stdout too.
+    /// Prints the message to stderr and, in JSON mode, an object to stdout.
     pub(crate) fn report(&self, format: Format) {
         output::note(&self.message);
         if format == Format::Json {
@@ -66,16 +66,16 @@ impl Failure {
         }
     }
 
-    /// Tells it on stderr only, where the standard output belongs to a command.
-    pub(crate) fn report_aside(&self, format: Format) {
+    /// Reports to stderr only, for use when stdout belongs to the child command.
+    pub(crate) fn report_to_stderr(&self, format: Format) {
         match format {
             Format::Human => output::note(&self.message),
-            Format::Json => output::aside(&self.to_json()),
+            Format::Json => output::stderr_line(&self.to_json()),
         }
     }
 
     fn to_json(&self) -> String {
-        // As text: a token does not fit the numbers of many JSON readers.
+        // Strings, because many JSON parsers cannot represent 64-bit integers.
         let number = |number: Option<u64>| number.map(|number| number.to_string());
         let mut object = json!({
             "error": self.kind,
@@ -93,20 +93,20 @@ impl Failure {
     }
 }
 
-/// Writes what a command is all about. A reader may leave early.
+/// Prints a subcommand's main output. A broken pipe is not an error.
 pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
     match output::try_line(text) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => written.map_err(|error| Failure::system("the result could not be printed", error)),
+        written => written.map_err(|error| Failure::system("cannot write the result", error)),
     }
 }
 
-/// An error with its causes, in one line.
+/// Formats an error and its causes on one line.
 pub(crate) fn chain(error: &TicketError) -> String {
     let mut text = match error.key() {
-        // Its own text names what a program can do about it.
+        // The library's message gives advice that applies only to API callers.
         Some(key) if error.is_indeterminate() => {
-            format!("lock {key:?}: the request was sent, but no server says what became of it")
+            format!("lock {key:?}: the request was sent, but its outcome is unknown")
         }
         _ => error.to_string(),
     };

@@ -1,4 +1,4 @@
-//! `ticketing forced-releases`: which locks operators have released by force.
+//! `ticketing forced-releases`: lists the locks that operators have force-released.
 
 use std::cmp::Reverse;
 
@@ -8,9 +8,9 @@ use serde_json::json;
 
 use crate::args::ForcedReleases;
 use crate::failure::{Failure, print_result};
-use crate::locks::{client, shown};
+use crate::locks::{client, escaped};
 use crate::output::{self, Format};
-use crate::times::moment;
+use crate::time_format::timestamp;
 
 #[derive(Debug, Deserialize)]
 struct Page {
@@ -28,19 +28,19 @@ struct ForcedRelease {
     by: String,
 }
 
-/// Prints those of all servers, the latest first; the exit code.
+/// Prints the forced releases of all servers, newest first. Returns the exit code.
 pub(crate) fn run(args: &ForcedReleases, format: Format) -> Result<u8, Failure> {
-    let answers = args.admin.ask_all::<Page>("/forced-releases")?;
-    let is_heard = answers.iter().any(|(_, answer)| answer.is_ok());
-    let (mut releases, mut heard) = (Vec::new(), Vec::new());
-    for (address, answer) in answers {
-        match answer {
+    let responses = args.admin.get_all::<Page>("/forced-releases")?;
+    let any_responded = responses.iter().any(|(_, response)| response.is_ok());
+    let (mut releases, mut responders) = (Vec::new(), Vec::new());
+    for (address, response) in responses {
+        match response {
             Ok(page) => {
                 releases.extend(page.forced_releases);
-                heard.push(address.to_string());
+                responders.push(address.to_string());
             }
-            Err(problem) if is_heard => {
-                output::note(&format!("those of {address} are missing: {}", problem.message()));
+            Err(problem) if any_responded => {
+                output::note(&format!("results from {address} are missing: {}", problem.message()));
             }
             Err(problem) => return Err(problem),
         }
@@ -49,7 +49,7 @@ pub(crate) fn run(args: &ForcedReleases, format: Format) -> Result<u8, Failure> 
     match format {
         Format::Json => print_result(&json!({ "forced_releases": releases }).to_string())?,
         Format::Human if releases.is_empty() => {
-            output::note(&format!("none was released by force at {} since its start", heard.join(", ")));
+            output::note(&format!("no forced releases on {} since startup", responders.join(", ")));
         }
         Format::Human => print_result(&table(&releases).to_string())?,
     }
@@ -59,14 +59,14 @@ pub(crate) fn run(args: &ForcedReleases, format: Format) -> Result<u8, Failure> 
 fn table(releases: &[ForcedRelease]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_HORIZONTAL_ONLY);
-    table.set_header(["when", "lock", "taken from", "reason", "asked for by", "token"]);
+    table.set_header(["time", "lock", "holder", "reason", "requested by", "token"]);
     for release in releases {
         let ForcedRelease { at_ms, key, token, client: address, client_name, reason, by } = release;
         table.add_row([
-            moment(*at_ms),
-            shown(key),
+            timestamp(*at_ms),
+            escaped(key),
             client(address.as_deref(), client_name.as_deref()),
-            shown(reason),
+            escaped(reason),
             by.clone(),
             token.clone(),
         ]);

@@ -1,5 +1,4 @@
-//! Waiting for a lock at the command line: signals end the wait, and on a
-//! terminal the place in the queue is shown.
+//! Waits for a grant. Signals cancel the wait, and a terminal shows the queue position.
 
 use std::convert::Infallible;
 use std::future;
@@ -11,25 +10,24 @@ use ticketing::{AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::held::{Held, listed};
+use crate::held_locks::{HeldLocks, format_keys};
 use crate::system::signals::Signals;
 
-/// A shorter wait is not worth a word.
+/// Shorter waits show no progress.
 const SHOW_AFTER: Duration = Duration::from_millis(500);
 const SHOW_EVERY: Duration = Duration::from_secs(1);
 
-/// Also without a wait, for so long another leader is waited for: most changes are quicker.
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+/// Minimum time to wait for a new leader, even with `--wait 0`. Most failovers are faster.
+const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
 
-/// How long after the wait a lost answer may still be cleared up.
-const SETTLING: Duration = Duration::from_secs(5);
+/// Extra time after the wait for resolving an indeterminate acquire.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Before a server that turned the request down is asked again; doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LAST_PAUSE: Duration = Duration::from_secs(1);
+/// Initial backoff after a server rejects the request. Doubles on each retry.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Acquires the lock: whatever is not a definite grant is an error. A signal that asks to
-/// end takes the request back.
+/// Acquires the lock. Anything but a confirmed grant is an error. A termination signal cancels the request.
 pub(crate) async fn wait_for(
     broker: &TicketBroker,
     key: &str,
@@ -37,29 +35,29 @@ pub(crate) async fn wait_for(
     signals: &mut Signals,
 ) -> Result<Ticket, Failure> {
     let attempt = async |options| acquire(broker, key, options).await;
-    unless_ended(queue(attempt, options), &format!("{key:?}"), signals).await
+    interruptible(queue(attempt, options), &format!("{key:?}"), signals).await
 }
 
-/// The same for one or several locks.
+/// Like [`wait_for`], for one or more locks.
 pub(crate) async fn wait_for_all(
     broker: &TicketBroker,
     keys: &[String],
     options: AcquireOptions,
     signals: &mut Signals,
-) -> Result<Held, Failure> {
+) -> Result<HeldLocks, Failure> {
     if let [key] = keys {
-        return wait_for(broker, key, options, signals).await.map(Held::One);
+        return wait_for(broker, key, options, signals).await.map(HeldLocks::One);
     }
-    let names = listed(keys);
+    let names = format_keys(keys);
     let attempt = async |options| {
         let acquire = broker.acquire_all_with(keys, options);
-        while_shown(acquire, async || format!("waiting for {names}")).await.map(Held::Several)
+        with_progress(acquire, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
-    unless_ended(queue(attempt, options), &names, signals).await
+    interruptible(queue(attempt, options), &names, signals).await
 }
 
-/// Dropping the wait at a signal is what takes the request back.
-async fn unless_ended<T>(
+/// Runs `wait` until a termination signal arrives. Dropping the future cancels the request.
+async fn interruptible<T>(
     wait: impl Future<Output = Result<T, Failure>>,
     names: &str,
     signals: &mut Signals,
@@ -67,22 +65,22 @@ async fn unless_ended<T>(
     tokio::select! {
         biased;
         result = wait => result,
-        signal = signals.asked_to_end() => {
+        signal = signals.next_termination() => {
             Err(Failure::interrupted(signal, &format!("the wait for {names}")))
         }
     }
 }
 
-/// Queues until the turn comes or the wait is over.
+/// Retries until the lock is granted or the wait times out.
 ///
-/// A server that stops, or a leader that is replaced, ends the places in its queue. The wait was
-/// promised by the command line, so this queues again for what is left of it.
+/// A server shutdown or leader change can drop queue entries. The user asked for the full wait, so
+/// this queues again for the remaining time.
 async fn queue<T: From<Ticket>>(
     attempt: impl AsyncFn(AcquireOptions) -> Result<T, TicketError>,
     options: AcquireOptions,
 ) -> Result<T, Failure> {
-    let until = Instant::now() + options.wait.max(LEAST_PATIENCE);
-    let mut pause = FIRST_PAUSE;
+    let deadline = Instant::now() + options.wait.max(MIN_FAILOVER_WAIT);
+    let mut backoff = INITIAL_BACKOFF;
     let mut wait = options.wait;
     loop {
         let error = match attempt(AcquireOptions { wait, ..options }).await {
@@ -90,41 +88,40 @@ async fn queue<T: From<Ticket>>(
             Err(error) => error,
         };
         let failure = if error.is_indeterminate() {
-            let went = "the server went away while this waited; nothing was acquired";
-            let went = format!("lock {:?}: {went}", error.key().unwrap_or_default());
-            if let Some(ticket) = clear_up(error, until + SETTLING).await? {
+            let message = "connection to the server lost while waiting; nothing was acquired";
+            let message = format!("lock {:?}: {message}", error.key().unwrap_or_default());
+            if let Some(ticket) = resolve_indeterminate(error, deadline + VERIFY_TIMEOUT).await? {
                 return Ok(ticket.into());
             }
-            Failure::new(Exit::Busy, went)
+            Failure::new(Exit::Busy, message)
         } else if error.is_busy() {
             error.into()
         } else {
             return Err(error.into());
         };
-        if Instant::now() + pause >= until {
+        if Instant::now() + backoff >= deadline {
             return Err(failure);
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LAST_PAUSE);
-        // A wait of 0 stays one: what is held by somebody else is not waited for.
-        wait = until.saturating_duration_since(Instant::now()).min(options.wait);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
+        // `--wait 0` stays 0: never wait for another holder.
+        wait = deadline.saturating_duration_since(Instant::now()).min(options.wait);
     }
 }
 
-/// Asks what became of an acquire whose answer was lost. `None`: it was not acquired, and never
-/// will be.
-async fn clear_up(error: TicketError, until: Instant) -> Result<Option<Ticket>, Failure> {
-    match error.verify(until.saturating_duration_since(Instant::now())).await {
+/// Resolves an acquire whose response was lost. `None` means that it was not granted and never will be.
+async fn resolve_indeterminate(error: TicketError, deadline: Instant) -> Result<Option<Ticket>, Failure> {
+    match error.verify(deadline.saturating_duration_since(Instant::now())).await {
         Ok(Verdict::Held(ticket)) => Ok(Some(ticket)),
         Ok(Verdict::NotAcquired) => Ok(None),
-        // It was granted so long ago that it has been given back.
-        Err(answer) if answer.is_insufficient_lease() => Ok(None),
-        Err(answer) if answer.is_unsupported() => Err(error.into()),
-        Err(answer) => Err(answer.into()),
+        // The grant was so old that the client has already released it.
+        Err(verify_error) if verify_error.is_insufficient_lease() => Ok(None),
+        Err(verify_error) if verify_error.is_unsupported() => Err(error.into()),
+        Err(verify_error) => Err(verify_error.into()),
     }
 }
 
-/// One place in the queue, shown on a terminal.
+/// Makes one acquire attempt and shows its queue position on a terminal.
 async fn acquire(broker: &TicketBroker, key: &str, options: AcquireOptions) -> Result<Ticket, TicketError> {
     let acquire = broker.acquire_with(key, options);
     let placement = acquire.placement();
@@ -132,14 +129,14 @@ async fn acquire(broker: &TicketBroker, key: &str, options: AcquireOptions) -> R
         Ok(place) if place.place > 0 => {
             format!("waiting for {key:?}: {} of {} in the queue", place.place, place.waiters)
         }
-        // Not queued yet, or a server that cannot tell.
+        // Not queued yet, or the server does not report positions.
         Ok(_) | Err(_) => format!("waiting for {key:?}"),
     };
-    while_shown(acquire, place).await
+    with_progress(acquire, place).await
 }
 
-/// Shows on a terminal what is waited for.
-async fn while_shown<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -> String) -> T {
+/// Shows a progress message on a terminal while `wait` is pending.
+async fn with_progress<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -> String) -> T {
     tokio::select! {
         biased;
         result = wait => result,
@@ -147,11 +144,11 @@ async fn while_shown<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -
     }
 }
 
-/// Closes the broker, which may still have to take something back. A signal cuts it short.
+/// Closes the client, which may still have requests to cancel. A termination signal aborts this.
 pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals) {
     tokio::select! {
         () = broker.close() => {}
-        _ = signals.asked_to_end() => {}
+        _ = signals.next_termination() => {}
     }
 }
 

@@ -1,31 +1,31 @@
-//! `ticketing`: the command line of the lock service.
+//! `ticketing`: the command-line client of the lock service.
 //!
-//! `args` says what can be asked for; one module for each command does it;
-//! `exit` and `failure` say how it ended.
+//! `args` defines the command line, each subcommand has its own module, and `exit` and
+//! `failure` define exit codes and error reporting.
 
 mod acquire;
 mod admin;
 mod args;
 mod bench;
 mod connect;
-mod documents;
 mod duration;
-mod ending;
 mod exit;
 mod failure;
 mod forced_releases;
+mod generate;
 mod grant;
-mod held;
+mod held_locks;
+mod ignored_env;
 mod lock;
 mod locks;
+mod outcome;
 mod output;
 mod ping;
 mod runtime;
 mod status;
 mod system;
-mod times;
+mod time_format;
 mod top;
-mod unread;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -41,17 +41,17 @@ use crate::output::Format;
 use crate::system::{guard, signals};
 
 fn main() -> ExitCode {
-    // Between processes of this program only, so no part of the command line.
+    // Internal entry point, deliberately absent from the clap definition.
     #[cfg(unix)]
     if std::env::args_os().nth(1).is_some_and(|first| first == guard::ARGUMENT) {
         guard::run();
         return ExitCode::SUCCESS;
     }
-    let found = arguments(Cli::command(), std::env::args_os());
-    let cli = match found.and_then(|found| Cli::read(&found)) {
+    let matches = arguments(Cli::command(), std::env::args_os());
+    let cli = match matches.and_then(|matches| Cli::read(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version come this way too, and are no error.
+            // clap also returns `--help` and `--version` as errors.
             let printed = error.print().and_then(|()| std::io::stdout().flush());
             return match printed {
                 _ if error.use_stderr() => Exit::Usage.code().into(),
@@ -63,18 +63,18 @@ fn main() -> ExitCode {
     log_to_stderr(cli.output.verbose);
     let code = run(&cli);
     #[cfg(unix)]
-    signals::end_as_interrupted(code);
-    // Commands of Windows end with larger numbers, too.
+    signals::reraise_interrupt(code);
+    // Windows exit codes can exceed 255.
     u8::try_from(code).map_or_else(|_| std::process::exit(code), ExitCode::from)
 }
 
-/// Runs the command; its exit code.
+/// Runs the subcommand. Returns the exit code.
 fn run(cli: &Cli) -> i32 {
-    // Of these the standard output is the command's, or takes a token and nothing else;
-    // so JSON must be asked for.
-    let is_taken =
+    // Here stdout belongs to the child command or carries only the token, so JSON requires an
+    // explicit `--json`.
+    let is_stdout_reserved =
         matches!(cli.command, Command::Lock(_) | Command::Acquire(Acquire { token_only: true, .. }));
-    let format = Format::choose(cli.output.json, is_taken || cli.output.human);
+    let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
     let result = match &cli.command {
         Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
@@ -87,8 +87,8 @@ fn run(cli: &Cli) -> i32 {
         Command::Top(top) => top::run(top, format),
         Command::Ping(ping) => ping::run(ping, &cli.connection, format),
         Command::Bench(bench) => bench::run(bench, &cli.connection, format),
-        Command::Completions(completions) => documents::completions(completions),
-        Command::Man(man) => documents::man(man),
+        Command::Completions(completions) => generate::completions(completions),
+        Command::Man(man) => generate::man(man),
     };
     let code = result.unwrap_or_else(|failure| {
         if !matches!(&cli.command, Command::Acquire(acquire) if !acquire.request.reports(&failure)) {
@@ -106,7 +106,7 @@ fn log_to_stderr(verbose: u8) {
         _ => "trace",
     };
     tracing_subscriber::fmt()
-        // It would tell them on the standard error, and panic if it cannot.
+        // Otherwise tracing reports write errors to stderr, and panics if that fails too.
         .log_internal_errors(false)
         .with_env_filter(EnvFilter::new(level))
         .with_ansi(std::io::stderr().is_terminal())

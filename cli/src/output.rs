@@ -1,44 +1,44 @@
-//! The only place that writes to the standard streams.
+//! Writes to stdout and stderr.
 //!
-//! Where a command did something to a lock, a reader that went away (a closed
-//! pipe) is no reason to fail: what was done stands, and the exit code tells it.
+//! After a subcommand has changed a lock, a closed pipe is not a failure: the change
+//! has happened, and the exit code reports it.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-/// For whom the output is.
+/// Output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Text for people.
+    /// Human-readable text.
     Human,
-    /// One JSON object a line for programs.
+    /// One JSON object per line.
     Json,
 }
 
 impl Format {
-    /// People sit at terminals; whatever else reads the standard output is a program.
+    /// Defaults to text on a terminal and to JSON elsewhere.
     pub(crate) fn choose(json: bool, human: bool) -> Self {
         if json || !(human || io::stdout().is_terminal()) { Self::Json } else { Self::Human }
     }
 }
 
-/// Writes a result to the standard output.
+/// Writes a line to stdout, ignoring errors.
 pub(crate) fn line(text: &str) {
     let _ = try_line(text);
 }
 
-/// Writes a result that somebody must read.
+/// Writes a line to stdout and flushes it.
 pub(crate) fn try_line(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     writeln!(stdout, "{text}")?;
     stdout.flush()
 }
 
-/// Writes a message to the standard error, under the name of the program.
+/// Writes a message to stderr, prefixed with the program name.
 pub(crate) fn note(message: &str) {
-    aside(&format!("ticketing: {message}"));
+    stderr_line(&format!("ticketing: {message}"));
 }
 
-/// Writes a line to the standard error.
-pub(crate) fn aside(text: &str) {
+/// Writes a line to stderr.
+pub(crate) fn stderr_line(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

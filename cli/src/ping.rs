@@ -1,4 +1,4 @@
-//! `ticketing ping`: what each server is, and how far away.
+//! `ticketing ping`: reports each server's role and round-trip time.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use ticketing::{ConnectionStatus, ErrorKind, TicketBroker, TicketError};
-use tokio::time::timeout;
+use tokio::time;
 
 use crate::args::{Connection, Ping};
 use crate::exit::Exit;
@@ -14,55 +14,55 @@ use crate::failure::{self, Failure, print_result};
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 
-/// No token is 0, so a release of it is always answered "not held" and changes nothing.
+/// No valid token is 0, so releasing it always returns "not held" and changes nothing.
 const NEVER_GRANTED: u64 = 0;
 const KEY: &str = "ticketing-ping";
 const ROUND_TRIPS: usize = 5;
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// For each server, before the answers of the others count. A packet that was lost is sent again after
-/// a second.
-const PATIENCE: Duration = Duration::from_millis(1500);
+/// Per-server timeout. Long enough for one TCP retransmission, which takes a second.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// What went wrong within this time has ended the first try, and is no note that it takes long.
-const SOON: Duration = Duration::from_millis(450);
+/// An error within this window means that the first connection attempt failed. A later one may only
+/// report that the attempt is slow.
+const FIRST_ATTEMPT_WINDOW: Duration = Duration::from_millis(450);
 
-/// For the polite end of a connection.
-const GOODBYE: Duration = Duration::from_millis(100);
+/// Time allowed for closing a connection gracefully.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize)]
 struct Server {
-    /// As it was given.
+    /// The address as the user wrote it.
     address: String,
-    /// With its port, as it is dialled.
+    /// The dialed address, including the port.
     #[serde(skip)]
-    dialled: String,
+    dialed: String,
     /// Whether a session could be opened.
     open: bool,
     domain: Option<String>,
     node: Option<u64>,
-    /// Null where the server did not say.
+    /// Null if the server did not report its role.
     leads: Option<bool>,
     extension: bool,
-    /// The median of a few; null where nothing could be asked.
+    /// Median of `ROUND_TRIPS` requests. Null if no request succeeded.
     round_trip_us: Option<u64>,
     error: Option<String>,
     #[serde(skip)]
     exit: Option<Exit>,
 }
 
-/// Tries every server at once and prints what was found; the exit code.
+/// Probes all servers concurrently and prints the results. Returns the exit code.
 pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Result<u8, Failure> {
     let start = Instant::now();
     let servers = runtime()?.block_on(async {
         let mut tasks = Vec::new();
         for address in connection.addresses() {
             let broker = connection.broker_for(address)?;
-            tasks.push(tokio::spawn(examine(address.to_owned(), broker, args.timeout)));
+            tasks.push(tokio::spawn(probe(address.to_owned(), broker, args.timeout)));
         }
         let mut servers = Vec::new();
         for task in tasks {
-            servers.push(task.await.map_err(|error| Failure::system("a server was not examined", error))?);
+            servers.push(task.await.map_err(|error| Failure::system("ping task failed", error))?);
         }
         if !servers.iter().any(Server::serves) {
             let left = args.timeout.saturating_sub(start.elapsed());
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Resul
         Ok::<_, Failure>(servers)
     })?;
     match format {
-        Format::Human => print_result(&for_people(&servers)),
+        Format::Human => print_result(&render_text(&servers)),
         Format::Json => print_result(&serde_json::json!({ "servers": servers }).to_string()),
     }?;
     if let Some(conflict) = conflict(&servers) {
@@ -82,40 +82,38 @@ pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Resul
     }
     let is_cluster = servers.iter().any(|server| server.open && server.node.is_some());
     output::note(if is_cluster {
-        "no server can serve: does a majority of the nodes run, and reach each other?"
+        "no server is available: check that a quorum of nodes is running and connected"
     } else {
-        "no server can serve"
+        "no server is available"
     });
     let exit = servers.iter().find_map(|server| server.exit).unwrap_or(Exit::NotConnected);
     Ok(exit.code())
 }
 
-/// Why a client must not have all of these in its list.
+/// Returns a warning if these servers must not share one client's address list.
 fn conflict(servers: &[Server]) -> Option<&'static str> {
     let domains = servers.iter().filter_map(|server| server.domain.as_deref()).collect::<BTreeSet<_>>();
-    let alone = servers.iter().filter(|server| server.leads == Some(true) && server.node.is_none());
+    let standalone = servers.iter().filter(|server| server.leads == Some(true) && server.node.is_none());
     if domains.len() > 1 {
+        Some("warning: these servers are in different fencing domains and grant the same locks independently")
+    } else if standalone.count() > 1 {
         Some(
-            "warning: these servers are of several fencing domains, and each grants the same locks by itself",
-        )
-    } else if alone.count() > 1 {
-        Some(
-            "warning: several of these serve alone: unless they are one server, each grants the same locks by itself",
+            "warning: multiple standalone servers: unless the addresses are aliases, they grant the same locks independently",
         )
     } else {
         None
     }
 }
 
-async fn examine(address: String, broker: TicketBroker, wait: Duration) -> Server {
+async fn probe(address: String, broker: TicketBroker, wait: Duration) -> Server {
     let start = Instant::now();
-    let patience = wait.min(PATIENCE);
-    // A node that follows opens sessions too, but is never ready to serve.
+    let timeout = wait.min(PROBE_TIMEOUT);
+    // A follower opens sessions but never becomes ready.
     let failure = tokio::select! {
         biased;
-        ready = broker.wait_ready(patience) => ready.err(),
+        ready = broker.wait_ready(timeout) => ready.err(),
         () = until(&broker, |status| status.open) => None,
-        () = until(&broker, |status| status.last_error.is_some() && start.elapsed() < SOON) => {
+        () = until(&broker, |status| status.last_error.is_some() && start.elapsed() < FIRST_ATTEMPT_WINDOW) => {
             broker.wait_ready(Duration::ZERO).await.err()
         }
     };
@@ -123,51 +121,51 @@ async fn examine(address: String, broker: TicketBroker, wait: Duration) -> Serve
     if let Some(failure) = failure {
         server.fail(&failure);
     } else if server.leads != Some(false) {
-        let patience = wait.saturating_sub(start.elapsed()).clamp(GOODBYE, PATIENCE);
+        let timeout = wait.saturating_sub(start.elapsed()).clamp(CLOSE_TIMEOUT, PROBE_TIMEOUT);
         let measured = tokio::select! {
             biased;
-            measured = measure(&broker, patience) => Some(measured),
-            // Another one was elected meanwhile.
+            measured = measure(&broker, timeout) => Some(measured),
+            // Another node has been elected in the meantime.
             () = until(&broker, |status| status.leads == Some(false)) => None,
-            () = tokio::time::sleep(patience) => None,
+            () = time::sleep(timeout) => None,
         };
         server = status_of(&broker, &address);
         match measured {
-            Some(measured) => server.take(&measured),
+            Some(measured) => server.record(&measured),
             None if server.leads == Some(false) => {}
-            // So it is during an election, and where the other nodes of a leader are gone.
+            // Happens during an election, or when the leader has lost its quorum.
             None => {
-                let majority = if server.node.is_some() { ": has it a majority of the nodes?" } else { "" };
-                server.error = Some(format!("no answer within {:.1} s{majority}", patience.as_secs_f64()));
+                let hint = if server.node.is_some() { ": the node may have no quorum" } else { "" };
+                server.error = Some(format!("no response within {:.1} s{hint}", timeout.as_secs_f64()));
             }
         }
     }
-    let _ = timeout(GOODBYE, broker.close()).await;
+    let _ = time::timeout(CLOSE_TIMEOUT, broker.close()).await;
     server
 }
 
-/// None of these serves. One may in a moment, after an election or a start; or one that follows
-/// names a leader that is not in the list. Clients wait for the one and go to the other, too.
+/// Waits for a leader when no listed server is serving. As for any client, an election or startup
+/// may complete, or a follower may point to a leader that is not in the list.
 async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec<Server>) {
-    // Why there is none, each server has told.
-    let measured = timeout(wait, async {
+    // Errors are ignored here: each server's entry already has its own.
+    let measured = time::timeout(wait, async {
         broker.wait_ready(wait).await.ok()?;
         Some(measure(&broker, wait).await)
     });
     let measured = measured.await.ok().flatten();
     let open = broker.connections().into_iter().filter(|status| status.open).collect::<Vec<_>>();
-    let answered =
+    let responder =
         [Some(true), None].iter().find_map(|leads| open.iter().position(|one| one.leads == *leads));
     for (index, status) in open.into_iter().enumerate() {
         let mut found = Server::from_status(status.address.clone(), Some(status));
-        if answered == Some(index)
+        if responder == Some(index)
             && let Some(measured) = &measured
         {
-            found.take(measured);
+            found.record(measured);
         }
-        match servers.iter_mut().find(|server| server.dialled == found.dialled) {
+        match servers.iter_mut().find(|server| server.dialed == found.dialed) {
             Some(server) => {
-                // Why it does not serve holds until it does, or follows.
+                // Keep the earlier error unless the server is now serving or is a follower.
                 if !found.serves() && found.leads != Some(false) {
                     found.error = found.error.or(server.error.take());
                     found.exit = found.exit.or(server.exit);
@@ -178,7 +176,7 @@ async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec
             None => servers.push(found),
         }
     }
-    let _ = timeout(GOODBYE, broker.close()).await;
+    let _ = time::timeout(CLOSE_TIMEOUT, broker.close()).await;
 }
 
 fn status_of(broker: &TicketBroker, address: &str) -> Server {
@@ -187,20 +185,20 @@ fn status_of(broker: &TicketBroker, address: &str) -> Server {
     Server::from_status(address.to_owned(), status)
 }
 
-/// Waits until this holds for the connection.
-async fn until(broker: &TicketBroker, holds: impl Fn(&ConnectionStatus) -> bool) {
-    while !broker.connections().iter().any(&holds) {
-        tokio::time::sleep(LOOK).await;
+/// Waits until a connection satisfies the predicate.
+async fn until(broker: &TicketBroker, predicate: impl Fn(&ConnectionStatus) -> bool) {
+    while !broker.connections().iter().any(&predicate) {
+        time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The round trip to the server that decides.
-async fn measure(broker: &TicketBroker, patience: Duration) -> Result<Duration, TicketError> {
+/// Measures the round-trip time to the leader.
+async fn measure(broker: &TicketBroker, timeout: Duration) -> Result<Duration, TicketError> {
     let start = Instant::now();
     loop {
         match round_trip(broker).await {
-            // An answer was lost with the former leader.
-            Err(failure) if failure.is_release_unconfirmed() && start.elapsed() < patience => {}
+            // The response was lost in a leader change.
+            Err(failure) if failure.is_release_unconfirmed() && start.elapsed() < timeout => {}
             measured => return measured,
         }
     }
@@ -208,10 +206,10 @@ async fn measure(broker: &TicketBroker, patience: Duration) -> Result<Duration, 
 
 async fn round_trip(broker: &TicketBroker) -> Result<Duration, TicketError> {
     let mut times = [Duration::ZERO; ROUND_TRIPS];
-    for time in &mut times {
+    for sample in &mut times {
         let start = Instant::now();
         match broker.release(KEY, NEVER_GRANTED).await {
-            Err(answer) if answer.kind() == ErrorKind::NotHeld => *time = start.elapsed(),
+            Err(error) if error.kind() == ErrorKind::NotHeld => *sample = start.elapsed(),
             Err(failure) => return Err(failure),
             Ok(()) => {}
         }
@@ -224,7 +222,7 @@ impl Server {
     fn from_status(address: String, status: Option<ConnectionStatus>) -> Self {
         Self {
             address,
-            dialled: status.as_ref().map(|status| status.address.clone()).unwrap_or_default(),
+            dialed: status.as_ref().map(|status| status.address.clone()).unwrap_or_default(),
             open: status.as_ref().is_some_and(|status| status.open),
             domain: status.as_ref().and_then(|status| status.domain).map(|domain| domain.to_string()),
             node: status.as_ref().and_then(|status| status.node),
@@ -240,9 +238,9 @@ impl Server {
         self.round_trip_us.is_some()
     }
 
-    fn take(&mut self, measured: &Result<Duration, TicketError>) {
+    fn record(&mut self, measured: &Result<Duration, TicketError>) {
         match measured {
-            Ok(time) => self.round_trip_us = u64::try_from(time.as_micros()).ok(),
+            Ok(rtt) => self.round_trip_us = u64::try_from(rtt.as_micros()).ok(),
             Err(failure) => self.fail(failure),
         }
     }
@@ -253,7 +251,7 @@ impl Server {
     }
 }
 
-fn for_people(servers: &[Server]) -> String {
+fn render_text(servers: &[Server]) -> String {
     let mut table = Table::new();
     table.load_style(presets::UTF8_HORIZONTAL_ONLY);
     table.set_header(["server", "state", "node", "round trip", "extension", "domain"]);
@@ -261,8 +259,8 @@ fn for_people(servers: &[Server]) -> String {
         let state = match (&server.error, server.open, server.leads) {
             (Some(error), ..) => error,
             (None, false, _) => "no connection",
-            (None, true, Some(true)) => "leads",
-            (None, true, Some(false)) => "follows",
+            (None, true, Some(true)) => "leader",
+            (None, true, Some(false)) => "follower",
             (None, true, None) => "open",
         };
         table.add_row([

@@ -1,13 +1,13 @@
-//! What runs the client.
+//! The async runtime.
 
 use tokio::runtime::{Builder, Runtime};
 
 use crate::failure::Failure;
 
-/// A runtime on this thread alone: one caller needs no more.
+/// Creates a single-threaded runtime, which is enough for one caller.
 pub(crate) fn runtime() -> Result<Runtime, Failure> {
     Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::system("no runtime could be started", error))
+        .map_err(|error| Failure::system("cannot start the async runtime", error))
 }

@@ -1,4 +1,4 @@
-//! `ticketing status`: whether each server grants locks, and how the members of a cluster keep up.
+//! `ticketing status`: reports server readiness and cluster member health.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use comfy_table::{Table, presets};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::admin::Answer;
+use crate::admin::Response;
 use crate::args::Status;
 use crate::exit::Exit;
 use crate::failure::{Failure, print_result};
 use crate::output::{self, Format};
-use crate::times::duration;
+use crate::time_format::duration;
 
-/// What a server tells of itself.
+/// A server's `/status` response.
 #[derive(Debug, Deserialize)]
 struct Server {
     version: String,
@@ -24,15 +24,15 @@ struct Server {
     locks: Locks,
     waiters: Waiters,
     cluster: Option<Cluster>,
-    /// How the members do; only the one that leads knows.
+    /// Member health. Only the leader reports it.
     #[serde(default)]
     members: Option<Vec<Health>>,
-    /// What may soon keep it from granting locks.
+    /// Conditions that may soon prevent the server from granting locks.
     #[serde(default)]
     warnings: Vec<String>,
 }
 
-/// How a member does, by the worst of the last half minute.
+/// A member's health, based on its worst values in the last 30 s.
 #[derive(Debug, Deserialize)]
 struct Health {
     node: u64,
@@ -76,7 +76,7 @@ struct Cluster {
     learners: Vec<Member>,
 }
 
-/// A node, as another one sees it. Only the one that leads knows how far the others are.
+/// A member as another node sees it. Only the leader knows replication progress.
 #[derive(Debug, Deserialize)]
 struct Member {
     node: u64,
@@ -88,68 +88,69 @@ struct Member {
     release: Option<String>,
 }
 
-/// Asks every server at once and prints what they are; the exit code.
+/// Queries all servers concurrently and prints their status. Returns the exit code.
 pub(crate) fn run(args: &Status, format: Format) -> Result<u8, Failure> {
-    let answers = args.admin.ask_all::<Value>("/status")?;
+    let responses = args.admin.get_all::<Value>("/status")?;
     let is_ready =
-        answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|server| server["ready"] == true));
+        responses.iter().any(|(_, response)| response.as_ref().is_ok_and(|server| server["ready"] == true));
     match format {
-        Format::Human => print_result(&for_people(&answers)),
+        Format::Human => print_result(&render_text(&responses)),
         Format::Json => {
-            let servers = answers.iter().map(|(address, answer)| {
-                json!({ "admin": address.to_string(), "status": answer.as_ref().ok(), "error": answer.as_ref().err().map(Failure::message) })
+            let servers = responses.iter().map(|(address, response)| {
+                json!({ "admin": address.to_string(), "status": response.as_ref().ok(), "error": response.as_ref().err().map(Failure::message) })
             });
             print_result(&json!({ "servers": servers.collect::<Vec<_>>() }).to_string())
         }
     }?;
     if is_ready {
         if format == Format::Human {
-            point_to_the_leader(args, &answers);
+            print_leader_hint(args, &responses);
         }
         return Ok(0);
     }
-    match answers.iter().find_map(|(_, answer)| answer.as_ref().err()) {
-        Some(problem) if answers.iter().all(|(_, answer)| answer.is_err()) => {
-            output::note("no server tells whether it grants locks");
+    match responses.iter().find_map(|(_, response)| response.as_ref().err()) {
+        Some(problem) if responses.iter().all(|(_, response)| response.is_err()) => {
+            output::note("no server returned its status");
             Ok(problem.code)
         }
         _ => {
-            output::note("no server grants locks");
+            output::note("no server is ready");
             Ok(Exit::Busy.code())
         }
     }
 }
 
-/// Where only followers were asked: they tell the leader's admin address to whoever asks for locks.
-fn point_to_the_leader(args: &Status, answers: &[Answer<Value>]) {
-    let mut servers = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+/// If only followers were queried, prints the leader's admin address, which followers return when
+/// they reject a lock listing.
+fn print_leader_hint(args: &Status, responses: &[Response<Value>]) {
+    let mut servers = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
     if servers.all(|server| server["cluster"]["serving"] == false)
-        && let Err(elsewhere) = args.admin.ask("GET", "/locks?limit=1")
+        && let Err(redirect) = args.admin.request("GET", "/locks?limit=1")
     {
-        output::note(elsewhere.message());
+        output::note(redirect.message());
     }
 }
 
-fn for_people(answers: &[Answer<Value>]) -> String {
+fn render_text(responses: &[Response<Value>]) -> String {
     let mut servers = Table::new();
     servers.load_style(presets::UTF8_HORIZONTAL_ONLY);
-    servers.set_header(["server", "grants locks", "role", "held", "waiting", "clients", "up for", "version"]);
+    servers.set_header(["server", "grants locks", "role", "held", "waiting", "clients", "uptime", "version"]);
     let (mut clusters, mut warnings) = (Vec::new(), Vec::new());
-    for (address, answer) in answers {
-        let server = match answer {
-            Ok(answer) => {
-                Server::deserialize(answer).map_err(|error| format!("its answer makes no sense: {error}"))
+    for (address, response) in responses {
+        let server = match response {
+            Ok(response) => {
+                Server::deserialize(response).map_err(|error| format!("invalid response: {error}"))
             }
             Err(problem) => Err(problem.message().to_owned()),
         };
         match server {
             Err(problem) => {
-                // Why is too long for a column.
+                // The error is too long for a table cell.
                 warnings.push(format!("{address}: {}", problem.trim_start_matches(&format!("{address}: "))));
                 servers.add_row([address.to_string(), "unknown".to_owned()]);
             }
             Ok(server) => {
-                let role = server.cluster.as_ref().map_or("alone", |cluster| &cluster.role);
+                let role = server.cluster.as_ref().map_or("standalone", |cluster| &cluster.role);
                 let name =
                     server.cluster.as_ref().map_or(String::new(), |cluster| format!(" ({})", cluster.slot));
                 warnings.extend(server.warnings.iter().map(|warning| format!("{address}{name}: {warning}")));
@@ -167,7 +168,7 @@ fn for_people(answers: &[Answer<Value>]) -> String {
             }
         }
     }
-    // A leader that was cut off still tells of the others, but in an earlier term.
+    // A partitioned leader still reports members, but with an older term.
     let cluster = clusters.iter().min_by_key(|(cluster, _)| {
         Reverse((cluster.term, cluster.voters.iter().any(|member| member.matched.is_some())))
     });
@@ -175,7 +176,7 @@ fn for_people(answers: &[Answer<Value>]) -> String {
     if let Some((cluster, health)) = cluster.filter(|(cluster, _)| cluster.voters.len() > 1) {
         page += &format!("\n\n{}", members(cluster, health));
         if !cluster.serving {
-            page += "\nHow they keep up, only the leader knows: name its admin address, too.";
+            page += "\nOnly the leader reports replication progress: add its address to --admin.";
         }
     }
     if !warnings.is_empty() {
@@ -185,57 +186,60 @@ fn for_people(answers: &[Answer<Value>]) -> String {
 }
 
 impl Server {
-    /// Whether it grants locks itself, or else why not.
+    /// Whether this server grants locks, with the reason if it does not.
     fn grants(&self) -> String {
         match (&self.obstacle, &self.cluster) {
             (Some(why), _) => format!("no: {why}"),
-            // A server alone may keep its locks in a log, and is then a cluster of one.
+            // A standalone server with a data directory reports itself as a one-node cluster.
             (None, Some(Cluster { serving: false, leader: Some(leader), .. })) => {
-                format!("no: {} does", leader.slot)
+                format!("no: leader is {}", leader.slot)
             }
             (None, _) => "yes".to_owned(),
         }
     }
 }
 
-/// How each member of a cluster keeps up, as one of them sees it.
+/// Renders member health and replication progress as one node sees them.
 fn members(cluster: &Cluster, health: &[Health]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_HORIZONTAL_ONLY);
     table.set_header([
         "node",
-        "",
-        "state",
-        "last heard of",
+        "role",
+        "health",
+        "last contact",
         "entries behind",
-        "release",
-        "clients reach it at",
+        "version",
+        "client address",
     ]);
     let last = cluster.voters.iter().filter_map(|member| member.matched).max();
     let leader = cluster.leader.as_ref().map(|leader| leader.node);
-    let kinds = [("votes", &cluster.voters), ("has no vote yet", &cluster.learners)];
+    let kinds = [("voter", &cluster.voters), ("learner", &cluster.learners)];
     for (kind, member) in
         kinds.iter().flat_map(|(kind, members)| members.iter().map(move |member| (kind, member)))
     {
         let health = health.iter().find(|health| health.node == member.node);
         let worst = health.and_then(|health| health.worst);
-        // What was worst says more than one look.
-        let at_worst = |now: String, worst: Option<String>| match worst {
-            Some(worst) => format!("{now}, at worst {worst}"),
+        // The recent worst value is more informative than a single sample.
+        let with_worst = |now: String, worst: Option<String>| match worst {
+            Some(worst) => format!("{now} (worst {worst})"),
             None => now,
         };
         let behind = last.zip(member.matched).map(|(last, matched)| last.saturating_sub(matched));
-        let heard = member.heard_ms_ago.map(|ago| {
-            at_worst(format!("{ago} ms ago"), worst.map(|worst| format!("{} ms", worst.silence_ms.max(ago))))
+        let last_contact = member.heard_ms_ago.map(|ago| {
+            with_worst(
+                format!("{ago} ms ago"),
+                worst.map(|worst| format!("{} ms", worst.silence_ms.max(ago))),
+            )
         });
         table.add_row([
             member.slot.clone(),
-            if leader == Some(member.node) { "leads" } else { kind }.to_owned(),
+            if leader == Some(member.node) { "leader" } else { kind }.to_owned(),
             health.map_or("-", Health::text).to_owned(),
-            heard.unwrap_or_else(|| "-".to_owned()),
+            last_contact.unwrap_or_else(|| "-".to_owned()),
             behind.map_or_else(
                 || "-".to_owned(),
-                |now| at_worst(now.to_string(), worst.map(|worst| worst.behind.max(now).to_string())),
+                |now| with_worst(now.to_string(), worst.map(|worst| worst.behind.max(now).to_string())),
             ),
             member.release.clone().unwrap_or_else(|| "-".to_owned()),
             member.client.clone(),
@@ -247,10 +251,10 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
 impl Health {
     fn text(&self) -> &str {
         match &*self.health {
-            "leads" | "well" => "well",
+            "leads" | "well" => "healthy",
             "behind" => "catching up",
-            "slow" => "slow to answer",
-            "silent" => "does not answer",
+            "slow" => "slow",
+            "silent" => "unreachable",
             _ => "-",
         }
     }

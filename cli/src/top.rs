@@ -1,4 +1,4 @@
-//! `ticketing top`: how busy the servers are, and what most wait for, again and again.
+//! `ticketing top`: periodically shows grant rates and the most contended locks.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,49 +15,49 @@ use crate::locks::{Page, table};
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 
-/// Puts the cursor into the first corner and clears the screen behind it.
+/// ANSI sequence: move the cursor home and clear the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[J";
 
-/// What is counted: the name of the metric, and how it is called here.
-const COUNTED: [(&str, &str); 3] = [
+/// Counter metrics and their display labels.
+const COUNTERS: [(&str, &str); 3] = [
     ("ticketing_grants_total", "granted"),
     ("ticketing_releases_total", "released"),
-    ("ticketing_expirations_total", "ran out"),
+    ("ticketing_expirations_total", "expired"),
 ];
 
-/// The counters of a server at a moment.
+/// A sample of one server's counters.
 #[derive(Clone, Copy, Debug)]
-struct Counted {
+struct Counters {
     at: Instant,
     server: SocketAddr,
-    totals: [f64; COUNTED.len()],
+    totals: [f64; COUNTERS.len()],
 }
 
-/// A server at a moment, and the locks for which most wait.
-struct Look {
-    counted: Counted,
+/// A sample of one server's counters, status and most contended locks.
+struct Snapshot {
+    counters: Counters,
     status: Value,
     locks: String,
 }
 
-/// Prints until it is interrupted, or has printed as often as it was told; the exit code.
+/// Refreshes until interrupted or until `--count` is reached. Returns the exit code.
 pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
     runtime()?.block_on(async {
         let path = format!("/locks?sort=queue&limit={}", args.limit);
-        let mut before: Option<Counted> = None;
+        let mut before: Option<Counters> = None;
         let mut left = args.count;
         while left != Some(0) {
-            match look(args, &path).await {
-                // Another node that leads has counters of its own.
+            match take_snapshot(args, &path).await {
+                // Counters are per node, so no rate is computed across a leader change.
                 Ok(now) => {
                     let earlier =
-                        before.replace(now.counted).filter(|before| before.server == now.counted.server);
+                        before.replace(now.counters).filter(|before| before.server == now.counters.server);
                     if let Some(before) = earlier {
-                        now.print(now.counted.rates(&before), format)?;
+                        now.print(now.counters.rates(&before), format)?;
                         left = left.map(|left| left - 1);
                     }
                 }
-                // Whoever watches wants to see how an election ends.
+                // Keep refreshing through an election.
                 Err(failure) if before.is_some() && left != Some(1) => {
                     output::note(failure.message());
                     left = left.map(|left| left - 1);
@@ -72,51 +72,51 @@ pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
     })
 }
 
-async fn look(args: &Top, path: &str) -> Result<Look, Failure> {
-    let (server, locks) = args.admin.ask_leader("GET", path).await?;
+async fn take_snapshot(args: &Top, path: &str) -> Result<Snapshot, Failure> {
+    let (server, locks) = args.admin.request_leader("GET", path).await?;
     let secret = args.admin.secret()?;
     let get = async |path| {
-        let answer = request(server, secret.as_ref(), "GET", path).await;
-        answer.map_err(|error| Failure::new(Exit::NotConnected, error.to_string()))
+        let response = request(server, secret.as_ref(), "GET", path).await;
+        response.map_err(|error| Failure::new(Exit::NotConnected, error.to_string()))
     };
-    let counted = Counted::at(server, &get("/metrics").await?);
-    Ok(Look { counted, status: read(&get("/status").await?)?, locks })
+    let counters = Counters::at(server, &get("/metrics").await?);
+    Ok(Snapshot { counters, status: read(&get("/status").await?)?, locks })
 }
 
-impl Look {
-    fn print(&self, rates: [f64; COUNTED.len()], format: Format) -> Result<(), Failure> {
-        let server = self.counted.server;
+impl Snapshot {
+    fn print(&self, rates: [f64; COUNTERS.len()], format: Format) -> Result<(), Failure> {
+        let server = self.counters.server;
         match format {
             Format::Human => print_result(&format!(
                 "{CLEAR}{}",
-                for_people(server, &self.status, rates, &read(&self.locks)?)
+                render_text(server, &self.status, rates, &read(&self.locks)?)
             )),
             Format::Json => {
-                print_result(&for_programs(server, &self.status, rates, &read(&self.locks)?).to_string())
+                print_result(&render_json(server, &self.status, rates, &read(&self.locks)?).to_string())
             }
         }
     }
 }
 
-impl Counted {
+impl Counters {
     fn at(server: SocketAddr, metrics: &str) -> Self {
         let total = |(metric, _): (&str, &str)| {
             let value =
                 metrics.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok());
             value.unwrap_or_default()
         };
-        Self { at: Instant::now(), server, totals: COUNTED.map(total) }
+        Self { at: Instant::now(), server, totals: COUNTERS.map(total) }
     }
 
-    /// How many there were a second since then.
-    fn rates(&self, before: &Self) -> [f64; COUNTED.len()] {
+    /// Per-second rates since the earlier sample.
+    fn rates(&self, before: &Self) -> [f64; COUNTERS.len()] {
         let seconds = (self.at - before.at).as_secs_f64();
         std::array::from_fn(|index| (self.totals[index] - before.totals[index]).max(0.0) / seconds)
     }
 }
 
-fn for_people(server: SocketAddr, status: &Value, rates: [f64; COUNTED.len()], page: &Page) -> String {
-    let rates = COUNTED.iter().zip(rates).map(|((_, name), rate)| format!("{name} {rate:.0}/s"));
+fn render_text(server: SocketAddr, status: &Value, rates: [f64; COUNTERS.len()], page: &Page) -> String {
+    let rates = COUNTERS.iter().zip(rates).map(|((_, name), rate)| format!("{name} {rate:.0}/s"));
     format!(
         "{server}   held {}   waiting {}   clients {}   {}\n\n{}",
         status["locks"]["held"],
@@ -127,7 +127,7 @@ fn for_people(server: SocketAddr, status: &Value, rates: [f64; COUNTED.len()], p
     )
 }
 
-fn for_programs(server: SocketAddr, status: &Value, rates: [f64; COUNTED.len()], locks: &Value) -> Value {
+fn render_json(server: SocketAddr, status: &Value, rates: [f64; COUNTERS.len()], locks: &Value) -> Value {
     let [granted, released, expired] = rates.map(|rate| (rate * 10.0).round() / 10.0);
     json!({
         "admin": server.to_string(),

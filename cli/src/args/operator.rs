@@ -1,4 +1,4 @@
-//! The commands of operators, who ask the admin addresses of servers.
+//! Operator commands, which use the servers' admin API.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,11 +8,11 @@ use clap::{Args, ValueEnum};
 
 use crate::duration;
 
-/// Where a server tells operators about its locks.
+/// Admin API addresses and credentials.
 #[derive(Args, Debug)]
 pub(crate) struct AdminAddresses {
-    /// Admin address of a server on this machine, IP:PORT; of a cluster, that of the leader, or all
-    /// of them with commas between.
+    /// Admin address (IP:PORT) of a local server. For a cluster, the leader's address or a
+    /// comma-separated list of all members.
     #[arg(
         long = "admin",
         value_name = "ADDR",
@@ -22,8 +22,8 @@ pub(crate) struct AdminAddresses {
     )]
     pub(crate) addresses: Vec<SocketAddr>,
 
-    /// File whose first line is the secret that the admin address asks for.
-    // With the name of the field it would take the place of the clients' --secret-file.
+    /// File whose first line is the admin secret.
+    // An explicit ID, because the field name would collide with the global --secret-file.
     #[arg(
         id = "admin_secret_file",
         long = "admin-secret-file",
@@ -33,31 +33,31 @@ pub(crate) struct AdminAddresses {
     pub(crate) secret_file: Option<PathBuf>,
 }
 
-/// Lists the locks that are held: who holds them, since when, and how many wait.
+/// List held locks with their holder, age and number of waiters.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The server must have an admin address (--admin there). In JSON, `next` is there
-if there are more: give it to --after.
+The server must be started with --admin. If there are more results, the JSON
+output contains `next`: pass it to --after.
 
 Examples:
-  What is waited for most?
+  Show the most contended locks:
     ticketing ls --sort queue --limit 10
-  What is held for one event?
+  Show the locks of one event:
     ticketing ls --prefix event:7:")]
 pub(crate) struct Ls {
-    /// Only names that begin like this.
+    /// List only keys with this prefix.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) prefix: String,
 
-    /// Which come first.
+    /// Sort order.
     #[arg(long, value_enum, default_value_t = Sort::Age)]
     pub(crate) sort: Sort,
 
-    /// How many, at most: 1 to 1000.
+    /// Maximum number of locks: 1 to 1000.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
 
-    /// Go on where another list has ended.
+    /// Continue from the cursor that a previous listing returned.
     #[arg(long, value_name = "NEXT")]
     pub(crate) after: Option<String>,
 
@@ -67,21 +67,21 @@ pub(crate) struct Ls {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Sort {
-    /// Those that have been held for longest.
+    /// Longest held first.
     Age,
-    /// Those for which most wait.
+    /// Most waiters first.
     Queue,
-    /// Those whose lease ends first.
+    /// Earliest lease expiry first.
     End,
 }
 
-/// Shows who holds a lock, and who waits for it.
+/// Show a lock's holder and waiters.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
   ticketing show payroll")]
 pub(crate) struct Show {
-    /// Name of the lock.
+    /// Lock key.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) key: String,
 
@@ -89,9 +89,9 @@ pub(crate) struct Show {
     pub(crate) admin: AdminAddresses,
 }
 
-/// Lists the locks that were released by force: when, why, and who held them.
+/// List forced releases with their time, reason and holder.
 ///
-/// Each server tells of the last 20 that it released since its start. Its log has all of them.
+/// Each server reports its last 20 since it started. The server log has all of them.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
@@ -101,12 +101,12 @@ pub(crate) struct ForcedReleases {
     pub(crate) admin: AdminAddresses,
 }
 
-/// Tells of each server whether it grants locks, and how the members of a cluster keep up.
+/// Show each server's readiness and the health of the cluster members.
 ///
-/// Below stand warnings of all of them: members that are slow or silent, certificates that end within 30
-/// days, and limits that are nearly reached.
+/// Also lists the servers' warnings: slow or unreachable members, certificates that expire within
+/// 30 days, and limits that are nearly reached.
 ///
-/// Ends well if at least one of them grants locks.
+/// Exits with 0 if at least one server is ready.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
@@ -116,23 +116,23 @@ pub(crate) struct Status {
     pub(crate) admin: AdminAddresses,
 }
 
-/// Shows again and again how much is granted, and what most wait for.
+/// Continuously show grant rates and the most contended locks.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-In JSON it prints an object a line.
+JSON output has one object per line.
 
 Example:
   ticketing top --interval 5 --limit 20")]
 pub(crate) struct Top {
-    /// Between two looks.
+    /// Refresh interval.
     #[arg(long, value_name = "DURATION", default_value = "2", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) interval: Duration,
 
-    /// How many locks, at most: 1 to 1000.
+    /// Maximum number of locks: 1 to 1000.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) limit: u16,
 
-    /// End after so many looks, and not only when interrupted; with an error if the last one fails.
+    /// Exit after this many refreshes, with an error if the last one fails [default: run until interrupted].
     #[arg(long, value_name = "N")]
     pub(crate) count: Option<u32>,
 

@@ -1,4 +1,4 @@
-//! What is measured, and the check that it was a lock.
+//! The benchmark workload and its mutual exclusion check.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 const WAIT: Duration = Duration::from_secs(30);
 const LEASE: Duration = Duration::from_secs(60);
 
-/// The slowest cycle that the histogram tells apart: longer than wait and release can take.
-const SLOWEST_NS: u64 = 60_000_000_000;
+/// Upper bound of the histogram. Exceeds the wait timeout plus the release timeout.
+const MAX_LATENCY_NS: u64 = 60_000_000_000;
 
-/// How much is done by how many.
+/// Workload size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) tasks: usize,
@@ -23,7 +23,7 @@ pub(super) struct Plan {
     pub(super) cycles: u64,
 }
 
-/// What came of it.
+/// Measurements of a run.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) elapsed: Duration,
@@ -34,54 +34,54 @@ pub(super) struct Outcome {
     pub(super) violations: u64,
 }
 
-/// What the tasks share.
+/// State shared by all tasks.
 #[derive(Debug)]
-struct Course {
+struct Shared {
     broker: TicketBroker,
     plan: Plan,
     names: Vec<String>,
     counters: Vec<Counter>,
-    /// The next cycle that nobody has taken.
+    /// Number of the next unclaimed cycle.
     next: AtomicU64,
-    /// How long each completed cycle took.
+    /// Latency of each completed cycle.
     times_ns: Mutex<Histogram<u64>>,
     progress: ProgressBar,
 }
 
-/// Loses additions as soon as two tasks add at once: that is its purpose.
+/// A deliberately non-atomic counter: concurrent increments are lost.
 #[derive(Debug, Default)]
 struct Counter(AtomicU64);
 
-/// In one of so many visits of a key, others get to run between reading and
-/// writing. What is measured are locks rather than the pauses inside them.
-const VISITS_A_PAUSE: u64 = 16;
+/// One in this many increments of a key yields between the read and the write. Yielding every time
+/// would measure the scheduler instead of the locks.
+const YIELD_INTERVAL: u64 = 16;
 
 impl Counter {
-    async fn add_one(&self, pause: bool) {
+    async fn add_one(&self, yields: bool) {
         let seen = self.0.load(Ordering::Relaxed);
-        if pause {
+        if yields {
             tokio::task::yield_now().await;
         }
         self.0.store(seen + 1, Ordering::Relaxed);
     }
 }
 
-/// Runs all cycles, or those up to the first failure.
+/// Runs all cycles, stopping at the first failure.
 pub(super) async fn run(broker: &TicketBroker, plan: Plan) -> Result<Outcome, CreationError> {
-    let course = Arc::new(Course {
+    let shared = Arc::new(Shared {
         broker: broker.clone(),
         plan,
-        // Two runs at once shall not wait for each other.
+        // Include the PID so that concurrent runs do not contend with each other.
         names: (0..plan.keys).map(|number| format!("bench:{}:{number}", std::process::id())).collect(),
         counters: (0..plan.keys).map(|_| Counter::default()).collect(),
         next: AtomicU64::new(0),
-        times_ns: Mutex::new(Histogram::new_with_max(SLOWEST_NS, 3)?),
+        times_ns: Mutex::new(Histogram::new_with_max(MAX_LATENCY_NS, 3)?),
         progress: progress_bar(plan.cycles),
     });
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for _ in 0..plan.tasks {
-        tasks.spawn(cycles(Arc::clone(&course)));
+        tasks.spawn(cycles(Arc::clone(&shared)));
     }
     let (mut errors, mut first_error) = (0, None);
     while let Some(task) = tasks.join_next().await {
@@ -93,13 +93,13 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan) -> Result<Outcome, Cr
     }
     let elapsed = start.elapsed();
 
-    course.progress.finish_and_clear();
-    let times_ns = course.times_ns().clone();
-    let counted: u64 = course.counters.iter().map(|counter| counter.0.load(Ordering::Relaxed)).sum();
-    // A cycle that failed at its release has added too.
+    shared.progress.finish_and_clear();
+    let times_ns = shared.times_ns().clone();
+    let counted: u64 = shared.counters.iter().map(|counter| counter.0.load(Ordering::Relaxed)).sum();
+    // The counters can exceed the cycle count: a cycle whose release failed has still incremented.
     let mut violations = times_ns.len().saturating_sub(counted);
     if errors == 0 {
-        match course.is_granted_twice().await {
+        match shared.is_granted_twice().await {
             Ok(twice) => violations += u64::from(twice),
             Err(error) => (errors, first_error) = (1, Some(error)),
         }
@@ -107,33 +107,33 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan) -> Result<Outcome, Cr
     Ok(Outcome { elapsed, times_ns, errors, first_error, violations })
 }
 
-/// One task: takes cycles as long as there are any.
-async fn cycles(course: Arc<Course>) -> Result<(), TicketError> {
+/// Runs cycles until none are left.
+async fn cycles(shared: Arc<Shared>) -> Result<(), TicketError> {
     loop {
-        let number = course.next.fetch_add(1, Ordering::Relaxed);
-        if number >= course.plan.cycles {
+        let number = shared.next.fetch_add(1, Ordering::Relaxed);
+        if number >= shared.plan.cycles {
             return Ok(());
         }
         let start = Instant::now();
-        course.cycle(number).await?;
+        shared.cycle(number).await?;
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        course.times_ns().saturating_record(nanos);
-        course.progress.inc(1);
+        shared.times_ns().saturating_record(nanos);
+        shared.progress.inc(1);
     }
 }
 
-impl Course {
+impl Shared {
     async fn cycle(&self, number: u64) -> Result<(), TicketError> {
-        // Cycles under way at one time are neighbours, so they spread over all keys evenly.
+        // Concurrent cycles have consecutive numbers, so they spread evenly across the keys.
         let keys = self.plan.keys as u64;
         let key = usize::try_from(number % keys).unwrap_or(0);
         let ticket = self.broker.acquire(&self.names[key], WAIT, LEASE).await?;
-        self.counters[key].add_one((number / keys).is_multiple_of(VISITS_A_PAUSE)).await;
+        self.counters[key].add_one((number / keys).is_multiple_of(YIELD_INTERVAL)).await;
         ticket.release().await
     }
 
-    /// Asks for a lock while it holds it. The counters show only grants that arrive together, and whether
-    /// those of one key ever do is up to the network.
+    /// Tries to acquire a lock while holding it. The counters detect only grants that overlap,
+    /// which depends on network timing.
     async fn is_granted_twice(&self) -> Result<bool, TicketError> {
         let Some(key) = self.names.first() else { return Ok(false) };
         let held = self.broker.acquire(key, WAIT, LEASE).await?;
@@ -148,7 +148,7 @@ impl Course {
     }
 }
 
-/// Shown on a terminal only.
+/// Creates a progress bar that is drawn only on a terminal.
 fn progress_bar(cycles: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{bar:40} {human_pos}/{human_len} cycles, {per_sec}");
     let bar = ProgressBar::new(cycles);
@@ -162,9 +162,9 @@ fn progress_bar(cycles: u64) -> ProgressBar {
 mod tests {
     use super::*;
 
-    /// The check is worth something only if it sees what happens without a lock.
+    /// Verifies that the check can fail.
     #[tokio::test]
-    async fn without_a_lock_the_counter_loses_additions() {
+    async fn counter_loses_updates_without_a_lock() {
         let counter = Arc::new(Counter::default());
         let tasks: Vec<_> = (0..8)
             .map(|_| {

@@ -1,4 +1,4 @@
-//! What each system does in its own way: find a program, hear signals, and end a command in time.
+//! Platform-specific code: command lookup, signal handling and process supervision.
 
 #[cfg(unix)]
 mod unix;

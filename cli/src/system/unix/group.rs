@@ -1,4 +1,4 @@
-//! The process group of the command.
+//! The command's process group.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -13,108 +13,106 @@ use rustix::process::{
 
 use crate::exit;
 
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What is about to end anyway (a `tee` that writes the last lines) is not disturbed.
+/// Time for processes that are about to exit anyway, such as a `tee` writing its last lines.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// After SIGKILL only a process in the middle of a system call lives on.
-const KILLED_WITHIN: Duration = Duration::from_secs(1);
+/// Only a process in an uninterruptible system call survives SIGKILL for this long.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A group whose first process was started by this one.
+/// A process group whose leader is a child of this process.
 #[derive(Debug)]
 pub(crate) struct Group {
     leader: Pid,
 }
 
 impl Group {
-    /// Starts the command as the first process of a new group.
+    /// Spawns the command as the leader of a new process group.
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
-        // So that orphans of the group come to this process, which buries them, and
-        // not to the first process of a container, which may not.
+        // Become the subreaper for the group's orphans, because a container's init process may not reap them.
         #[cfg(target_os = "linux")]
         rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
         let child = command.process_group(0).spawn()?;
         Ok(Self { leader: Pid::from_child(&child) })
     }
 
-    /// The number of the group, which is that of its first process.
+    /// The process group ID, which is the leader's PID.
     pub(crate) const fn id(&self) -> Pid {
         self.leader
     }
 
-    /// Sends a signal to every process of the group.
+    /// Sends a signal to every process in the group.
     pub(crate) fn signal(&self, signal: Signal) {
-        // Fails where there is none left, or none that this user may signal.
+        // Fails if the group is empty or this user may not signal any of its members.
         let _ = kill_process_group(self.leader, signal);
     }
 
-    /// How the first process ended, as an exit code; `None`: it runs.
+    /// The leader's exit code, or `None` if it is still running.
     ///
-    /// It is only looked at and stays a zombie, so that the number of the group
-    /// cannot name another one.
-    pub(crate) fn ended(&self) -> io::Result<Option<u8>> {
+    /// The leader is left as a zombie so that the group ID cannot be reused.
+    pub(crate) fn exit_code(&self) -> io::Result<Option<u8>> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let Some(status) = waitid(WaitId::Pid(self.leader), options)? else { return Ok(None) };
         let code = status.exit_status().map(|code| u8::try_from(code).unwrap_or(u8::MAX));
         Ok(code.or_else(|| status.terminating_signal().map(exit::of_signal)))
     }
 
-    /// The signal that has stopped the first process since this was asked last.
+    /// The signal that stopped the leader since the last call, if any.
     pub(crate) fn stopped(&self) -> io::Result<Option<Signal>> {
         match waitid(WaitId::Pid(self.leader), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG) {
             Ok(status) => {
                 Ok(status.and_then(|status| status.stopping_signal()).and_then(Signal::from_named_raw))
             }
-            // It has ended meanwhile.
+            // The leader has exited in the meantime.
             Err(Errno::CHILD) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// When the first process has ended: ends what is left of the group, if it does
-    /// not end by itself. Whether nothing of it lives any more.
-    pub(crate) async fn end_rest(&self, impatient: impl Fn() -> bool) -> bool {
-        let ended = Instant::now();
-        while !self.is_gone() {
-            if ended.elapsed() > LINGER || impatient() {
-                return self.end(impatient).await;
+    /// After the leader has exited, waits briefly for the rest of the group and then terminates it.
+    /// Returns whether the group is empty.
+    pub(crate) async fn drain(&self, must_kill: impl Fn() -> bool) -> bool {
+        let exited = Instant::now();
+        while !self.is_empty() {
+            if exited.elapsed() > LINGER || must_kill() {
+                return self.terminate(must_kill).await;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         true
     }
 
-    /// Ends all that is left of the group: SIGTERM, and SIGKILL when `impatient` says so.
-    /// Whether nothing of it lives any more.
-    pub(crate) async fn end(&self, impatient: impl Fn() -> bool) -> bool {
+    /// Sends SIGTERM to the group, then SIGKILL once `must_kill` returns true.
+    /// Returns whether the group is empty.
+    pub(crate) async fn terminate(&self, must_kill: impl Fn() -> bool) -> bool {
         self.signal(Signal::TERM);
-        // A stopped process acts on it only when it goes on.
+        // A stopped process handles SIGTERM only after it is continued.
         self.signal(Signal::CONT);
-        while !self.is_gone() {
-            if impatient() {
+        while !self.is_empty() {
+            if must_kill() {
                 return self.kill().await;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         true
     }
 
-    /// Kills all that is left of the group. Whether nothing of it lives any more.
+    /// Sends SIGKILL to the group. Returns whether the group is empty.
     pub(crate) async fn kill(&self) -> bool {
         self.signal(Signal::KILL);
         let killed = Instant::now();
-        while !self.is_gone() {
-            if killed.elapsed() > KILLED_WITHIN {
+        while !self.is_empty() {
+            if killed.elapsed() > KILL_TIMEOUT {
                 return false;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         true
     }
 
-    fn is_gone(&self) -> bool {
-        // Zombies count as members.
+    fn is_empty(&self) -> bool {
+        // Reap first: zombies count as group members.
         while let Ok(Some(_)) = waitpgid(self.leader, WaitOptions::NOHANG) {}
         test_kill_process_group(self.leader) == Err(Errno::SRCH)
     }

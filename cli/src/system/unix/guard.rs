@@ -1,13 +1,12 @@
-//! The fail-safe: a second process that kills the command's group when the
-//! first one cannot.
+//! The guard: a watchdog process that kills the command's group when `ticketing` cannot.
 //!
-//! `ticketing lock` ends its command in time, unless it is killed itself, or
-//! stopped. Then the command would run on without its lock. So a guard holds the
-//! other end of a pipe: when that closes before it is dismissed, or when the
-//! lease ends, it kills the group. It has a group of its own, away from the
-//! terminal's signals. (`PR_SET_PDEATHSIG` would reach the first process of the
-//! group only, none that changed its user, and says nothing when the parent is
-//! stopped.)
+//! `ticketing lock` terminates its command before the lease expires, unless it is
+//! killed or stopped itself. The command would then keep running without its lock.
+//! The guard reads from a pipe and kills the group if the pipe closes before the
+//! guard is dismissed, or if the lease is about to expire. It runs in its own process
+//! group, so terminal signals do not reach it. `PR_SET_PDEATHSIG` is not sufficient: it
+//! signals only the group leader, is cleared on a change of user, and does not fire
+//! when the parent is stopped.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -23,21 +22,22 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 
 use crate::system::unix::exec;
 
-/// What makes a process of this program a guard.
+/// The argument that starts this program as a guard.
 pub(crate) const ARGUMENT: &str = "__guard";
 
-/// Time-outs stand still while the machine sleeps, and the lease does not: look again this often.
-const LOOK: Duration = Duration::from_millis(250);
+/// Timeouts pause during system suspend but leases do not, so the deadline is rechecked this often.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A lease that became longer by less is no news.
-const NEWS: Duration = Duration::from_millis(50);
+/// Smaller lease extensions are not sent to the guard.
+const MIN_EXTENSION: Duration = Duration::from_millis(50);
 
-/// A moment on the clock of the guard.
+/// A point in time on the guard's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline(Duration);
 
 impl Deadline {
-    /// When what is `left` will be over. The clock is read first: a stop between the two must not make it later.
+    /// The deadline `left` from now. The clock is read first, so that a pause between the two reads
+    /// cannot make the deadline later.
     pub(crate) fn after(left: impl FnOnce() -> Duration) -> Self {
         let start = now();
         Self(start + left())
@@ -48,116 +48,112 @@ impl Deadline {
 #[derive(Debug)]
 pub(crate) struct Guard {
     process: Child,
-    /// When it acts.
-    end: Duration,
+    /// The deadline last sent to the guard.
+    deadline: Duration,
 }
 
 impl Guard {
-    /// Starts it.
+    /// Spawns the guard process.
     pub(crate) fn start() -> io::Result<Self> {
         let process = Command::new(std::env::current_exe()?)
             .arg(ARGUMENT)
-            // Nothing in it is of use to it, and some of it is secret.
+            // The guard needs no environment, which may contain secrets.
             .env_clear()
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        Ok(Self { process, end: Duration::ZERO })
+        Ok(Self { process, deadline: Duration::ZERO })
     }
 
-    /// Makes it kill the group that a command leads at `end`, unless it is dismissed before, or told
-    /// of a later end.
+    /// Arms the guard to kill the command's process group at `deadline`, unless the guard is dismissed
+    /// or the deadline is extended first.
     ///
-    /// The new process says so itself, before it becomes the command: this one may be killed as soon as it has
-    /// started it.
-    #[allow(unsafe_code, reason = "it acts between fork and exec")]
-    pub(crate) fn watch_from_start(
-        &mut self,
-        command: &mut Command,
-        Deadline(end): Deadline,
-    ) -> io::Result<()> {
-        self.end = end;
-        let end_ms = self.end.as_millis();
+    /// The child sends the message itself before exec, because this process could be killed
+    /// immediately after the fork.
+    #[allow(unsafe_code, reason = "runs code between fork and exec")]
+    pub(crate) fn arm(&mut self, command: &mut Command, Deadline(deadline): Deadline) -> io::Result<()> {
+        self.deadline = deadline;
+        let deadline_ms = self.deadline.as_millis();
         let pipe =
             self.process.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?.as_fd().try_clone_to_owned()?;
-        let tell = move || {
-            let mut order = [0; 64];
-            let mut rest = &mut order[..];
-            writeln!(rest, "{} {end_ms}", getpid().as_raw_pid())?;
+        let send_message = move || {
+            let mut message = [0; 64];
+            let mut rest = &mut message[..];
+            writeln!(rest, "{} {deadline_ms}", getpid().as_raw_pid())?;
             let unused = rest.len();
-            rustix::io::write(&pipe, order.split_at(order.len() - unused).0)?;
+            rustix::io::write(&pipe, message.split_at(message.len() - unused).0)?;
             Ok(())
         };
-        // SAFETY: after a fork only what is safe in a signal handler may be done. This is two system calls, and
-        // numbers that are written down on the stack.
-        unsafe { exec::act_before(command, tell) }
+        // SAFETY: the closure is async-signal-safe. It makes two system calls and formats integers
+        // into a stack buffer.
+        unsafe { exec::with_pre_exec(command, send_message) }
     }
 
-    /// Tells it of a later end.
-    pub(crate) fn watch(&mut self, group: Pid, Deadline(end): Deadline) -> io::Result<()> {
-        if end <= self.end + NEWS {
+    /// Extends the deadline.
+    pub(crate) fn extend(&mut self, group: Pid, Deadline(deadline): Deadline) -> io::Result<()> {
+        if deadline <= self.deadline + MIN_EXTENSION {
             return Ok(());
         }
-        self.end = end;
+        self.deadline = deadline;
         let pipe = self.process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        // In one write: this process may be stopped between two.
-        pipe.write_all(format!("{} {}\n", group.as_raw_pid(), end.as_millis()).as_bytes())
+        // A single write, because this process could be stopped between two.
+        pipe.write_all(format!("{} {}\n", group.as_raw_pid(), deadline.as_millis()).as_bytes())
     }
 
-    /// Whether it has killed the group by now, or is about to.
-    pub(crate) fn has_acted(&self) -> bool {
-        self.end <= now()
+    /// Whether the guard has killed the group or is about to.
+    pub(crate) fn has_fired(&self) -> bool {
+        self.deadline <= now()
     }
 
-    /// Ends it: there is nothing to watch any more.
+    /// Terminates the guard once there is nothing left to watch.
     pub(crate) fn dismiss(mut self) {
-        // Its pipe must not close while it lives.
+        // The pipe must stay open until the guard has exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// What the guard does.
+/// Main function of the guard process.
 pub(crate) fn run() {
-    // Not the buffer of the standard library, which does not tell what it still has.
+    // Bypass the buffer of `io::stdin`, which does not expose whether it holds unread data.
     let Ok(pipe) = io::stdin().as_fd().try_clone_to_owned() else { return };
-    let mut orders = BufReader::new(File::from(pipe));
-    // Without an order there is nothing to kill: the command was not started.
-    let Some((group, mut end)) = next_order(&mut orders) else { return };
-    while let Some(left) = end.checked_sub(now()).filter(|left| !left.is_zero()) {
-        let timeout = Timespec::try_from(left.min(LOOK)).unwrap_or_default();
-        if orders.buffer().is_empty() {
-            match poll(&mut [PollFd::new(orders.get_ref(), PollFlags::IN)], Some(&timeout)) {
+    let mut messages = BufReader::new(File::from(pipe));
+    // No message means that the command was never started.
+    let Some((group, mut deadline)) = next_message(&mut messages) else { return };
+    while let Some(left) = deadline.checked_sub(now()).filter(|left| !left.is_zero()) {
+        let timeout = Timespec::try_from(left.min(POLL_INTERVAL)).unwrap_or_default();
+        if messages.buffer().is_empty() {
+            match poll(&mut [PollFd::new(messages.get_ref(), PollFlags::IN)], Some(&timeout)) {
                 Ok(0) | Err(Errno::INTR) => continue,
                 Ok(_) => {}
                 Err(_) => break,
             }
         }
-        match next_order(&mut orders) {
-            Some((_, later)) => end = later,
+        match next_message(&mut messages) {
+            Some((_, later)) => deadline = later,
             None => break,
         }
     }
     let _ = kill_process_group(group, Signal::KILL);
 }
 
-/// `None`: the other end is closed.
-fn next_order(orders: &mut BufReader<File>) -> Option<(Pid, Duration)> {
+/// Returns `None` when the pipe is closed.
+fn next_message(messages: &mut BufReader<File>) -> Option<(Pid, Duration)> {
     let mut line = String::new();
-    orders.read_line(&mut line).ok()?;
-    read_order(&line)
+    messages.read_line(&mut line).ok()?;
+    parse_message(&line)
 }
 
-fn read_order(line: &str) -> Option<(Pid, Duration)> {
-    let (group, end_ms) = line.trim_end().split_once(' ')?;
-    // To kill "the group 1" means to kill everything.
+fn parse_message(line: &str) -> Option<(Pid, Duration)> {
+    let (group, deadline_ms) = line.trim_end().split_once(' ')?;
+    // Signaling process group 1 is `kill(-1)`, which would kill every process.
     let group = Pid::from_raw(group.parse().ok()?).filter(|group| *group != Pid::INIT)?;
-    Some((group, Duration::from_millis(end_ms.parse().ok()?)))
+    Some((group, Duration::from_millis(deadline_ms.parse().ok()?)))
 }
 
-/// A clock that goes on while the machine sleeps, as leases do.
+/// Reads a clock that, like leases, keeps running during system suspend.
 fn now() -> Duration {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     const CLOCK: ClockId = ClockId::Boottime;
@@ -172,15 +168,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stop_makes_no_deadline_later() {
-        let lease_ends = now() + Duration::from_secs(3600);
+    fn pause_does_not_extend_the_deadline() {
+        let lease_expiry = now() + Duration::from_secs(3600);
         let stop = || std::thread::sleep(Duration::from_millis(10));
-        let Deadline(end) = Deadline::after(|| {
+        let Deadline(deadline) = Deadline::after(|| {
             stop();
-            let left = lease_ends.saturating_sub(now());
+            let left = lease_expiry.saturating_sub(now());
             stop();
             left
         });
-        assert!(end <= lease_ends);
+        assert!(deadline <= lease_expiry);
     }
 }

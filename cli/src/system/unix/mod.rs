@@ -1,4 +1,4 @@
-//! Signals, process groups and terminals.
+//! Unix process supervision: signals, process groups and terminals.
 
 pub(crate) mod exec;
 mod group;

@@ -1,4 +1,4 @@
-//! The signals that `ticketing` takes in order to pass them on.
+//! Signals that `ticketing` handles in order to forward them.
 
 use std::fs;
 use std::future::poll_fn;
@@ -14,7 +14,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 
 use crate::exit;
 
-const TAKEN: [Signal; 9] = [
+const HANDLED: [Signal; 9] = [
     Signal::INT,
     Signal::TERM,
     Signal::HUP,
@@ -26,41 +26,42 @@ const TAKEN: [Signal; 9] = [
     Signal::CONT,
 ];
 
-/// Whether Ctrl-C was pressed. Signals are the process's, and so is this.
+/// Whether Ctrl-C was pressed. Global, because signals are process-wide.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 const STOP: usize = 1;
-const GO_ON: usize = 0;
+const CONTINUE: usize = 0;
 
-/// A stream of signals that were sent to this process.
+/// A stream of the signals that this process receives.
 #[derive(Debug)]
 pub(crate) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
-    /// What the streams do not tell: which of `SIGTSTP` and `SIGCONT` came last.
+    /// Which of `SIGTSTP` and `SIGCONT` arrived last. The streams do not preserve that order.
     last: Arc<AtomicUsize>,
 }
 
 impl Signals {
-    /// From now on these signals no longer have their default effect.
+    /// Installs the handlers, replacing the signals' default actions.
     ///
-    /// One that is ignored already (`nohup`, a shell's background job) stays
-    /// ignored: taking it would also undo that for the command.
-    pub(crate) fn take() -> io::Result<Self> {
+    /// A signal that is already ignored (`nohup`, a shell's background job) stays ignored,
+    /// because installing a handler would also reset it for the command.
+    pub(crate) fn install() -> io::Result<Self> {
         let ignored = ignored();
-        let last = Arc::new(AtomicUsize::new(GO_ON));
+        let last = Arc::new(AtomicUsize::new(CONTINUE));
         let mut streams = Vec::new();
-        for taken in TAKEN.into_iter().filter(|taken| ignored & bit(*taken) == 0) {
-            if let Signal::TSTP | Signal::CONT = taken {
-                let asked = if taken == Signal::TSTP { STOP } else { GO_ON };
-                // First, so that another signal hardly ever comes between this one and its mark.
-                flag::register_usize(taken.as_raw(), Arc::clone(&last), asked)?;
+        for handled in HANDLED.into_iter().filter(|handled| ignored & bit(*handled) == 0) {
+            if let Signal::TSTP | Signal::CONT = handled {
+                let state = if handled == Signal::TSTP { STOP } else { CONTINUE };
+                // Register the flag first, to minimize the window in which another signal can
+                // arrive before it is set.
+                flag::register_usize(handled.as_raw(), Arc::clone(&last), state)?;
             }
-            streams.push((taken, signal(SignalKind::from_raw(taken.as_raw()))?));
+            streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
         Ok(Self { streams, last })
     }
 
-    /// The next signal.
+    /// Waits for the next signal.
     pub(crate) async fn next(&mut self) -> Signal {
         let signal = poll_fn(|context| {
             self.streams
@@ -70,49 +71,49 @@ impl Signals {
         })
         .await;
         if signal == Signal::INT {
-            note_interrupt();
+            record_interrupt();
         }
         signal
     }
 
-    /// The number of the next signal that asks a program to end, while there is no command to pass it to.
-    pub(crate) async fn asked_to_end(&mut self) -> i32 {
+    /// Waits for a termination signal and returns its number. For use while no command is running.
+    pub(crate) async fn next_termination(&mut self) -> i32 {
         loop {
             let signal = self.next().await;
-            if ends_a_program(signal) {
+            if terminates_by_default(signal) {
                 return signal.as_raw();
             }
             if signal == Signal::TSTP {
-                // What Ctrl-Z would have done if the signal had not been taken.
+                // Emulate the default action of Ctrl-Z.
                 let _ = kill_process(getpid(), Signal::STOP);
             }
         }
     }
 
-    /// Whether the last that was asked of this job was to stop, not to go on.
-    pub(crate) fn is_still_to_stop(&self) -> bool {
+    /// Whether the most recent job control signal was `SIGTSTP` rather than `SIGCONT`.
+    pub(crate) fn is_stop_pending(&self) -> bool {
         self.last.load(Ordering::SeqCst) == STOP
     }
 }
 
-/// The terminal has interrupted the command, and this process with it.
-pub(crate) fn note_interrupt() {
+/// Records that Ctrl-C interrupted the command, and therefore this process.
+pub(crate) fn record_interrupt() {
     INTERRUPTED.store(true, Ordering::Relaxed);
 }
 
-/// Ends this process by SIGINT, if that is what has ended its work.
+/// Re-raises SIGINT if it caused this exit code.
 ///
-/// A shell ends its script at Ctrl-C only if the step that ran was killed by the signal;
-/// after a plain exit, whatever its code, it goes on with the next step.
-pub(crate) fn end_as_interrupted(code: i32) {
+/// A shell aborts a script on Ctrl-C only if the running command was killed by the signal.
+/// After a normal exit, with any code, it continues with the next command.
+pub(crate) fn reraise_interrupt(code: i32) {
     if INTERRUPTED.load(Ordering::Relaxed) && code == i32::from(exit::of_signal(Signal::INT.as_raw())) {
-        // If it cannot, the exit code tells the same.
+        // If this fails, exit code 130 is the fallback.
         let _ = emulate_default_handler(Signal::INT.as_raw());
     }
 }
 
-/// Whether a signal asks a program to end, by default.
-fn ends_a_program(signal: Signal) -> bool {
+/// Whether the signal's default action terminates a process.
+fn terminates_by_default(signal: Signal) -> bool {
     ![Signal::WINCH, Signal::TSTP, Signal::CONT].contains(&signal)
 }
 
@@ -120,7 +121,7 @@ const fn bit(signal: Signal) -> u64 {
     1 << (signal.as_raw() - 1)
 }
 
-/// The set of ignored signals, as the system shows it; where it does not, none.
+/// The mask of ignored signals from `/proc`, or 0 where that is unavailable.
 fn ignored() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -129,20 +130,25 @@ fn ignored() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use nix::sys::signal::{Signal as Raised, raise};
+    use nix::sys::signal::{SigSet, Signal as Raised, raise};
 
     use super::*;
 
     #[test]
-    fn the_last_word_counts() {
+    fn last_job_control_signal_wins() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let _entered = runtime.enter();
-        let signals = Signals::take().unwrap();
-        assert!(!signals.is_still_to_stop());
-        // Each has come when `raise` returns. None of them is read from the streams.
+        // `Signals::install` skips ignored signals. Registering a handler clears an inherited `SIG_IGN`.
+        for raised in [Signal::TSTP, Signal::CONT] {
+            flag::register(raised.as_raw(), Arc::default()).unwrap();
+            SigSet::from(Raised::try_from(raised.as_raw()).unwrap()).thread_unblock().unwrap();
+        }
+        let signals = Signals::install().unwrap();
+        assert!(!signals.is_stop_pending());
+        // `raise` delivers the signal before it returns. The streams are never read.
         for (raised, stops) in [(Raised::SIGTSTP, true), (Raised::SIGCONT, false), (Raised::SIGTSTP, true)] {
             raise(raised).unwrap();
-            assert_eq!(signals.is_still_to_stop(), stops, "{raised}");
+            assert_eq!(signals.is_stop_pending(), stops, "{raised}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the command for as long as its lease allows.
+//! Supervises the command and terminates it before its lease expires.
 
 use std::io;
 use std::process::Command;
@@ -9,26 +9,26 @@ use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 use ticketing::Kept;
 use tokio::signal::unix::{self, SignalKind, signal};
 
-use crate::ending::Ending;
 use crate::exit::{self, Exit};
 use crate::failure::Failure;
-use crate::held::Held;
+use crate::held_locks::HeldLocks;
+use crate::outcome::CommandOutcome;
 use crate::output;
 use crate::system::unix::group::Group;
 use crate::system::unix::guard::{Deadline, Guard};
 use crate::system::unix::signals::{self, Signals};
 use crate::system::unix::terminal::Terminal;
 
-/// Timers stand still while the machine sleeps, and the lease does not: look again this often.
-const LOOK: Duration = Duration::from_millis(250);
+/// Timers pause during system suspend but leases do not, so the lease is rechecked this often.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// SIGKILL comes this long before the end of the lease, or a fifth of the grace if that is more.
-const LEAST_MARGIN: Duration = Duration::from_millis(50);
+/// SIGKILL is sent this long before lease expiry, or a fifth of the grace period if that is longer.
+const MIN_KILL_MARGIN: Duration = Duration::from_millis(50);
 
-/// How a command ends that Ctrl-C has killed.
+/// Exit code of a command killed by Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// When a command is ended, as time left of the lease.
+/// When to send SIGTERM and SIGKILL, expressed as remaining lease time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grace {
     term: Duration,
@@ -36,24 +36,24 @@ pub(crate) struct Grace {
 }
 
 impl Grace {
-    /// SIGTERM when `grace` is left.
+    /// Schedules SIGTERM for when `grace` remains of the lease.
     pub(crate) fn new(grace: Duration) -> Self {
-        let kill = (grace / 5).max(LEAST_MARGIN);
+        let kill = (grace / 5).max(MIN_KILL_MARGIN);
         Self { term: grace.max(kill), kill }
     }
 
-    /// The guard acts only if nobody did before, and still within the lease.
-    fn guard_acts(self, held: &Held) -> Deadline {
+    /// The guard's deadline: after the supervisor's SIGKILL, but before lease expiry.
+    fn guard_deadline(self, held: &HeldLocks) -> Deadline {
         Deadline::after(|| held.remaining().saturating_sub(self.kill / 2))
     }
 
-    /// With less left than this a command would be ended as soon as it is started.
-    pub(crate) const fn least_lease(self) -> Duration {
+    /// With less remaining lease than this, a command would be terminated as soon as it starts.
+    pub(crate) const fn min_lease(self) -> Duration {
         self.term
     }
 }
 
-/// What must be there before a command runs.
+/// The signal handlers and the guard, which must exist before the command starts.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     signals: Signals,
@@ -63,92 +63,94 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     pub(crate) fn start() -> Result<Self, Failure> {
         let signals =
-            Signals::take().map_err(|error| Failure::system("signals cannot be passed on", error))?;
-        let guard = Guard::start().map_err(|error| Failure::system("no guard could be started", error))?;
+            Signals::install().map_err(|error| Failure::system("cannot install signal handlers", error))?;
+        let guard =
+            Guard::start().map_err(|error| Failure::system("cannot start the guard process", error))?;
         Ok(Self { signals, guard })
     }
 
-    /// For as long as no command runs.
+    /// The signal stream, for use while no command is running.
     pub(crate) fn signals(&mut self) -> &mut Signals {
         &mut self.signals
     }
 
-    /// Runs the command, with a lease that may be kept. If that fails, nothing of its group lives.
+    /// Runs the command, optionally with auto-renewal. On error, no process of its group remains.
     pub(crate) async fn run(
         &mut self,
         mut command: Command,
-        held: &Held,
-        kept: Option<Kept>,
+        held: &HeldLocks,
+        renewal: Option<Kept>,
         grace: Grace,
-    ) -> Result<Ending, Failure> {
+    ) -> Result<CommandOutcome, Failure> {
         let Self { signals, guard } = self;
-        let child_changed = signal(SignalKind::child()).map_err(not_watched)?;
+        let child_changed = signal(SignalKind::child()).map_err(supervision_error)?;
         let terminal = Terminal::open();
-        guard.watch_from_start(&mut command, grace.guard_acts(held)).map_err(not_guarded)?;
-        let group = Group::spawn(command).map_err(|error| not_started(&error))?;
-        let terminal = terminal.filter(|terminal| terminal.stay_awake().is_ok());
-        let mut watch = Watch { group, terminal, held, kept, grace, signals, guard, child_changed };
-        let over = watch.until_over().await;
-        watch.end(over).await
+        guard.arm(&mut command, grace.guard_deadline(held)).map_err(guard_error)?;
+        let group = Group::spawn(command).map_err(|error| spawn_error(&error))?;
+        let terminal = terminal.filter(|terminal| terminal.block_sigttou().is_ok());
+        let mut running =
+            RunningCommand { group, terminal, held, renewal, grace, signals, guard, child_changed };
+        let result = running.wait().await;
+        running.clean_up(result).await
     }
 
-    /// When no command runs any more.
+    /// Dismisses the guard after the command has exited.
     pub(crate) fn dismiss(self) -> Signals {
         self.guard.dismiss();
         self.signals
     }
 }
 
-/// A command that runs, and what may happen to it.
+/// State of a running command.
 #[derive(Debug)]
-struct Watch<'a> {
+struct RunningCommand<'a> {
     group: Group,
     terminal: Option<Terminal>,
-    held: &'a Held,
-    kept: Option<Kept>,
+    held: &'a HeldLocks,
+    renewal: Option<Kept>,
     grace: Grace,
     signals: &'a mut Signals,
     guard: &'a mut Guard,
     child_changed: unix::Signal,
 }
 
-impl Watch<'_> {
-    /// Returns when the command has ended, with its exit code; or when its time is over.
-    async fn until_over(&mut self) -> io::Result<Option<u8>> {
+impl RunningCommand<'_> {
+    /// Returns the command's exit code, or `None` once it must be terminated.
+    async fn wait(&mut self) -> io::Result<Option<u8>> {
         if let Some(terminal) = &mut self.terminal
-            && terminal.is_for_the_command()
+            && terminal.should_lend_immediately()
         {
             terminal.lend(self.group.id());
         }
         loop {
-            if let Some(code) = self.group.ended()? {
-                return Ok(Some(code).filter(|code| !self.was_killed_in_time(*code)));
+            if let Some(code) = self.group.exit_code()? {
+                return Ok(Some(code).filter(|code| !self.was_killed_by_guard(*code)));
             }
             let left = self.held.remaining().saturating_sub(self.grace.term);
-            if left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
+            if left.is_zero() || self.renewal.as_ref().is_some_and(Kept::is_lost) {
                 return Ok(None);
             }
-            self.guard.watch(self.group.id(), self.grace.guard_acts(self.held))?;
+            self.guard.extend(self.group.id(), self.grace.guard_deadline(self.held))?;
             if let Some(signal) = self.group.stopped()? {
                 self.command_stopped(signal);
             }
             tokio::select! {
                 _ = self.child_changed.recv() => {}
-                signal = self.signals.next() => self.pass_on(signal),
-                () = tokio::time::sleep(left.min(LOOK)) => {}
+                signal = self.signals.next() => self.forward(signal),
+                () = tokio::time::sleep(left.min(POLL_INTERVAL)) => {}
             }
         }
     }
 
-    /// Whether the guard ended the command: when this process was stopped, and the lease went on.
-    fn was_killed_in_time(&self, code: u8) -> bool {
-        code == exit::of_signal(Signal::KILL.as_raw()) && self.guard.has_acted()
+    /// Whether the guard killed the command because the lease ran down while this process was stopped.
+    fn was_killed_by_guard(&self, code: u8) -> bool {
+        code == exit::of_signal(Signal::KILL.as_raw()) && self.guard.has_fired()
     }
 
-    /// A signal to this process, meant for what it runs.
-    fn pass_on(&mut self, signal: Signal) {
+    /// Forwards a signal to the command's process group.
+    fn forward(&mut self, signal: Signal) {
         if signal == Signal::CONT {
-            // While everything was stopped the lease went on.
+            // The lease kept running while the job was stopped.
             if self.held.remaining() <= self.grace.term {
                 return;
             }
@@ -162,90 +164,91 @@ impl Watch<'_> {
             && terminal.has_job_control()
         {
             terminal.take_back();
-            // The shell continues this process, and that continues the command. One that waits for
-            // another process of the job, a script's, may have done so by now.
-            if self.signals.is_still_to_stop() {
+            // The shell continues this process, which then continues the command. A shell that
+            // waits for another process of the job, such as a script, may already have sent
+            // SIGCONT.
+            if self.signals.is_stop_pending() {
                 let _ = kill_process(getpid(), Signal::STOP);
             }
-            // That the command has stopped is no news any more.
+            // Consume the command's stop notification.
             let _ = self.group.stopped();
         }
     }
 
-    /// The command was stopped, but not by way of this process.
+    /// Handles a stop of the command that this process did not cause.
     fn command_stopped(&mut self, signal: Signal) {
-        // Without a terminal, whoever stopped it continues it; the lease still ends.
+        // Without a terminal, the sender of the signal must continue the command. The lease still expires.
         let Some(terminal) = &mut self.terminal else { return };
-        let reached_for_terminal = [Signal::TTIN, Signal::TTOU].contains(&signal);
-        if reached_for_terminal && terminal.lend(self.group.id()) {
+        let needs_terminal = [Signal::TTIN, Signal::TTOU].contains(&signal);
+        if needs_terminal && terminal.lend(self.group.id()) {
             self.group.signal(Signal::CONT);
-        } else if terminal.has_job_control() && (reached_for_terminal || terminal.is_lent()) {
-            // Ctrl-Z in the command, or a command in the background that needs the
-            // terminal: the job stops as a whole, this process by its own handler.
+        } else if terminal.has_job_control() && (needs_terminal || terminal.is_lent()) {
+            // Ctrl-Z in the command, or a background command that needs the terminal: stop the
+            // whole job. This process stops in its own SIGTSTP handler.
             terminal.take_back();
             let _ = kill_current_process_group(Signal::TSTP);
         } else if terminal.is_lent() {
-            // Nobody could continue it.
+            // No shell could continue the command later.
             self.group.signal(Signal::CONT);
         }
     }
 
-    /// Ends what is left of the group, so that the lock can be released.
-    async fn end(mut self, over: io::Result<Option<u8>>) -> Result<Ending, Failure> {
-        let time_is_over = || self.held.remaining() <= self.grace.kill;
-        let gone = match over {
+    /// Terminates the rest of the group so that the lock can be released.
+    async fn clean_up(mut self, result: io::Result<Option<u8>>) -> Result<CommandOutcome, Failure> {
+        let must_kill = || self.held.remaining() <= self.grace.kill;
+        let is_empty = match result {
             Ok(Some(_)) => {
-                let ended = Instant::now();
-                self.group.end_rest(|| ended.elapsed() >= self.grace.term || time_is_over()).await
+                let exited = Instant::now();
+                self.group.drain(|| exited.elapsed() >= self.grace.term || must_kill()).await
             }
             Ok(None) => {
                 let names = self.held.names();
-                output::note(&format!("the lease of {names} is about to end; ending the command"));
-                self.group.end(time_is_over).await
+                output::note(&format!("the lease of {names} is about to expire; terminating the command"));
+                self.group.terminate(must_kill).await
             }
             Err(_) => self.group.kill().await,
         };
         if let Some(terminal) = &mut self.terminal {
-            let was_alone = terminal.is_lent();
+            let had_terminal = terminal.is_lent();
             terminal.take_back();
-            if was_alone && matches!(over, Ok(Some(code)) if code == INTERRUPTED) {
-                // Ctrl-C reached the command alone; the script or pipeline around has it coming too.
-                signals::note_interrupt();
+            if had_terminal && matches!(result, Ok(Some(code)) if code == INTERRUPTED) {
+                // Only the command received Ctrl-C. Forward it to the enclosing script or pipeline.
+                signals::record_interrupt();
                 let _ = kill_current_process_group(Signal::INT);
             }
-            // What ends by itself leaves the modes as it wants them.
-            if !matches!(over, Ok(Some(code)) if code < 128) {
+            // A command that exits normally is responsible for the terminal modes that it leaves.
+            if !matches!(result, Ok(Some(code)) if code < 128) {
                 terminal.restore_modes();
             }
         }
-        match over {
-            _ if !gone => Ok(Ending::Alive),
-            Ok(Some(code)) => Ok(Ending::Exited(code.into())),
-            Ok(None) => Ok(Ending::Lost),
-            Err(error) => Err(not_watched(error)),
+        match result {
+            _ if !is_empty => Ok(CommandOutcome::Alive),
+            Ok(Some(code)) => Ok(CommandOutcome::Exited(code.into())),
+            Ok(None) => Ok(CommandOutcome::Lost),
+            Err(error) => Err(supervision_error(error)),
         }
     }
 }
 
-fn not_guarded(error: io::Error) -> Failure {
-    Failure::system("the command could not be guarded", error)
+fn guard_error(error: io::Error) -> Failure {
+    Failure::system("cannot arm the guard process", error)
 }
 
-fn not_started(error: &io::Error) -> Failure {
+fn spawn_error(error: &io::Error) -> Failure {
     let exit = match Errno::from_io_error(error) {
-        // It vanished meanwhile, or what its first line names does not exist.
+        // The file was removed after the lookup, or its `#!` interpreter does not exist.
         Some(Errno::NOENT) => Exit::NotFound,
         Some(Errno::ACCESS | Errno::NOEXEC) => Exit::NotExecutable,
         _ => Exit::System,
     };
     let hint = if Errno::from_io_error(error) == Some(Errno::NOEXEC) {
-        "; a script must begin with a line such as #!/bin/sh"
+        "; a script must start with a line such as #!/bin/sh"
     } else {
         ""
     };
-    Failure::new(exit, format!("the command could not be started: {error}{hint}"))
+    Failure::new(exit, format!("cannot start the command: {error}{hint}"))
 }
 
-fn not_watched(error: io::Error) -> Failure {
-    Failure::system("the command could not be watched, so it does not run", error)
+fn supervision_error(error: io::Error) -> Failure {
+    Failure::system("cannot supervise the command, so it is not running", error)
 }

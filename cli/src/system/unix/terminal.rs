@@ -1,11 +1,11 @@
-//! The terminal from which `ticketing` was started, and who is in its foreground.
+//! The controlling terminal and its foreground process group.
 //!
-//! The command runs in a group of its own, so that it can be ended as a whole.
-//! A group in the background that reads the terminal is stopped by the system,
-//! so an interactive command has to be put into the foreground. When that
-//! happens, Ctrl-C and Ctrl-Z reach the command alone and no longer a script or
-//! a pipeline around `ticketing`. So the terminal is lent at once only where
-//! there is nobody around; otherwise when the command reaches for it.
+//! The command runs in its own process group, so that it can be terminated as a whole.
+//! The kernel stops a background group that reads from the terminal, so an interactive
+//! command must be moved to the foreground. Ctrl-C and Ctrl-Z then reach only the
+//! command, not a script or pipeline that encloses `ticketing`. The terminal is
+//! therefore lent immediately only if there is no enclosing script or pipeline, and
+//! otherwise when the command first accesses it.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
@@ -19,40 +19,40 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr,
 pub(crate) struct Terminal {
     tty: File,
     modes: Option<Termios>,
-    /// The group to which this process belongs.
+    /// This process's own group.
     job: Pid,
     lent: bool,
-    /// Whether the command is to have it whenever this job is in the foreground.
+    /// Whether the command should get the terminal whenever this job is in the foreground.
     wanted: bool,
 }
 
 impl Terminal {
-    /// `None`: there is no terminal.
+    /// Returns `None` if there is no controlling terminal.
     pub(crate) fn open() -> Option<Self> {
         let tty = File::options().read(true).write(true).open("/dev/tty").ok()?;
         let modes = tcgetattr(&tty).ok();
         Some(Self { tty, modes, job: getpgrp(), lent: false, wanted: false })
     }
 
-    /// From now on this process is not stopped for what it does to the terminal from
-    /// the background: it has a lease to watch. Called once the command runs, which
-    /// would inherit it.
-    pub(crate) fn stay_awake(&self) -> io::Result<()> {
+    /// Blocks SIGTTOU, so that terminal calls from the background cannot stop this process while it
+    /// monitors the lease. Call this after spawning the command, which would inherit the mask.
+    pub(crate) fn block_sigttou(&self) -> io::Result<()> {
         let mut mask = SigSet::empty();
         mask.add(MaskedSignal::SIGTTOU);
         Ok(mask.thread_block()?)
     }
 
-    /// Whether the command should have the terminal from the start: an
-    /// interactive shell started `ticketing` alone, neither in a script nor in a pipeline.
-    pub(crate) fn is_for_the_command(&self) -> bool {
+    /// Whether the command should get the terminal immediately: an interactive shell started
+    /// `ticketing` directly, outside any script or pipeline.
+    pub(crate) fn should_lend_immediately(&self) -> bool {
         self.job == getpid()
             && io::stdin().is_terminal()
             && io::stdout().is_terminal()
             && io::stderr().is_terminal()
     }
 
-    /// Puts a group into the foreground, if this job is there; whether it is there now.
+    /// Moves `group` to the foreground if this job is there. Returns whether `group` is now in the
+    /// foreground.
     pub(crate) fn lend(&mut self, group: Pid) -> bool {
         self.wanted = true;
         let foreground = tcgetpgrp(&self.tty).ok();
@@ -63,7 +63,7 @@ impl Terminal {
         foreground == Some(group)
     }
 
-    /// After the job was stopped and goes on: the command gets what it had.
+    /// Returns the terminal to the command after the job is continued, if the command had it before.
     pub(crate) fn lend_again(&mut self, group: Pid) {
         if self.wanted {
             self.lend(group);
@@ -74,15 +74,15 @@ impl Terminal {
         self.lent
     }
 
-    /// Puts this job back into the foreground, if its command was there.
+    /// Moves this job back to the foreground if the terminal was lent.
     pub(crate) fn take_back(&mut self) {
         if std::mem::take(&mut self.lent) {
-            // Fails only where the terminal is gone.
+            // Fails only if the terminal has been closed.
             let _ = tcsetpgrp(&self.tty, self.job);
         }
     }
 
-    /// Sets the modes as they were at the start, after a command that had no chance to do it.
+    /// Restores the initial terminal modes, after a command was killed before it could do so.
     pub(crate) fn restore_modes(&self) {
         if let Some(modes) = &self.modes
             && tcgetpgrp(&self.tty) == Ok(self.job)
@@ -91,7 +91,7 @@ impl Terminal {
         }
     }
 
-    /// Whether a shell outside of this job will continue what was stopped.
+    /// Whether a shell outside this job can continue it after a stop.
     pub(crate) fn has_job_control(&self) -> bool {
         getsid(None)
             .and_then(|leader| getpgid(Some(leader)))

@@ -1,4 +1,4 @@
-//! What Windows has in place of signals and process groups.
+//! Windows process supervision: console events and job objects.
 
 pub(crate) mod exec;
 pub(crate) mod signals;

@@ -1,14 +1,15 @@
-//! What a console tells its programs: all of them, so nothing needs to be passed on.
+//! Console events. The console sends them to all attached processes, so none need forwarding.
 
 use std::io;
 
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-/// The numbers that programs in C know.
+/// Signal numbers of the C runtime.
 const SIGINT: i32 = 2;
 const SIGBREAK: i32 = 21;
 
-/// The events that would end this process. Taken, they end nothing but the command.
+/// Handlers for the events that would terminate this process. With these installed, the events
+/// terminate only the command.
 #[derive(Debug)]
 pub(crate) struct Signals {
     interrupt: CtrlC,
@@ -17,12 +18,12 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    pub(crate) fn take() -> io::Result<Self> {
+    pub(crate) fn install() -> io::Result<Self> {
         Ok(Self { interrupt: ctrl_c()?, terminate: ctrl_break()?, closed: ctrl_close()? })
     }
 
-    /// The number of the next event. Each asks a program to end.
-    pub(crate) async fn asked_to_end(&mut self) -> i32 {
+    /// Waits for the next event and returns its signal number. Every event is a termination request.
+    pub(crate) async fn next_termination(&mut self) -> i32 {
         tokio::select! {
             _ = self.interrupt.recv() => SIGINT,
             _ = self.terminate.recv() => SIGBREAK,

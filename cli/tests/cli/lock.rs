@@ -1,36 +1,34 @@
-//! `ticketing lock`: what the command gets, and what becomes of the lock.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
+//! `ticketing lock`: the command's environment, exit code and lock lifetime.
 
 use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
-use common::{
-    Misdeed, Start as _, at, bare, first_line, misbehaving, nowhere, shell, state, ticketing, wait_gone,
-    write_program,
-};
 use ticketing_test_support::{PATIENCE, Server, Signal, wait_until};
 
+use crate::common::{
+    self, CommandRunExt as _, Fault, at, bare, faulty_server, first_line, shell, state, ticketing,
+    unused_addr, wait_gone, write_program,
+};
+
 #[test]
-fn two_shell_scripts_take_turns() {
+fn concurrent_scripts_exclude_each_other() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("count"), "0\n").unwrap();
-    // Reads, lets the other one run, and writes: loses additions unless it is alone.
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("count"), "0\n").unwrap();
+    // A non-atomic read-modify-write: it loses updates without mutual exclusion.
     let script = r#"
         for turn in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15; do
             "$TICKETING" lock seat:12 -- sh -c '
                 count=$(cat count); sleep 0.01; echo $((count + 1)) > count
                 echo "$TICKETING_TOKEN" >> tokens' || exit
         done"#;
-    let scripts: Vec<_> = (0..2).map(|_| shell(&server, script).current_dir(folder.path()).start()).collect();
+    let scripts: Vec<_> = (0..2).map(|_| shell(&server, script).current_dir(dir.path()).start()).collect();
     for script in scripts {
         script.finish().expect(0);
     }
-    assert_eq!(fs::read_to_string(folder.path().join("count")).unwrap(), "30\n");
-    let tokens: Vec<u64> = fs::read_to_string(folder.path().join("tokens"))
+    assert_eq!(fs::read_to_string(dir.path().join("count")).unwrap(), "30\n");
+    let tokens: Vec<u64> = fs::read_to_string(dir.path().join("tokens"))
         .unwrap()
         .lines()
         .map(|line| line.parse().unwrap())
@@ -40,7 +38,7 @@ fn two_shell_scripts_take_turns() {
 }
 
 #[test]
-fn the_command_knows_what_it_holds() {
+fn command_receives_key_token_and_domain() {
     let server = Server::start(&[]);
     let print = "echo $TICKETING_KEY $TICKETING_TOKEN $TICKETING_DOMAIN";
     let run = ticketing(&server).run_with(["lock", "seat:12", "--", "sh", "-c", print]).expect(0);
@@ -51,23 +49,23 @@ fn the_command_knows_what_it_holds() {
 }
 
 #[test]
-fn a_lock_inside_another_shows_its_own() {
+fn nested_lock_exports_its_own_key() {
     let server = Server::start(&[]);
     let script = r#""$TICKETING" lock outer -- "$TICKETING" lock inner -- printenv TICKETING_KEY"#;
     assert_eq!(shell(&server, script).run().expect(0).stdout, "inner\n");
 }
 
 #[test]
-fn a_domain_that_is_not_known_is_not_inherited() {
-    // This server names no domain.
-    let addr = misbehaving(Misdeed::GrantToAll);
+fn unknown_domain_is_not_inherited() {
+    // This server reports no fencing domain.
+    let addr = faulty_server(Fault::GrantToAll);
     let mut command = at(addr);
     command.env("TICKETING_DOMAIN", "of another lock");
     command.run_with(["lock", "k", "--", "printenv", "TICKETING_DOMAIN"]).expect(1);
 }
 
 #[test]
-fn the_exit_code_is_that_of_the_command() {
+fn returns_the_commands_exit_code() {
     let server = Server::start(&[]);
     for (script, code) in
         [("exit 0", 0), ("exit 7", 7), ("exit 255", 255), ("kill -KILL $$", 137), ("kill -TERM $$", 143)]
@@ -75,12 +73,12 @@ fn the_exit_code_is_that_of_the_command() {
         let run = ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", script]).expect(code);
         assert_eq!((&*run.stdout, &*run.stderr), ("", ""), "{script}");
     }
-    // A signal that has no name.
+    // A real-time signal, which has no name.
     ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", "kill -40 $$"]).expect(168);
 }
 
 #[test]
-fn the_standard_streams_belong_to_the_command() {
+fn command_inherits_the_standard_streams() {
     let server = Server::start(&[]);
     let mut command = ticketing(&server);
     command.args(["--json", "lock", "k", "--", "sh", "-c", "cat; echo oops >&2"]).stdin(Stdio::piped());
@@ -91,7 +89,7 @@ fn the_standard_streams_belong_to_the_command() {
 }
 
 #[test]
-fn arguments_arrive_untouched() {
+fn arguments_are_passed_unchanged() {
     let server = Server::start(&[]);
     let run = ticketing(&server)
         .run_with(["lock", "k", "--", "printf", "[%s]", "two words", "--json", "$HOME", "", "--"])
@@ -100,7 +98,7 @@ fn arguments_arrive_untouched() {
 }
 
 #[test]
-fn the_lock_is_held_while_the_command_runs_and_free_afterwards() {
+fn lock_is_held_during_the_command_and_released_afterwards() {
     let server = Server::start(&[]);
     for script in ["exit 0", "exit 3", "kill -KILL $$"] {
         let script = format!("\"$TICKETING\" lock k --wait 0 -- true; echo $?; {script}");
@@ -112,15 +110,15 @@ fn the_lock_is_held_while_the_command_runs_and_free_afterwards() {
 }
 
 #[test]
-fn what_the_command_left_running_is_ended_before_the_release() {
+fn background_processes_are_terminated_before_the_release() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    // Two in the background, of which one does not listen; their parent ends as soon as that is so.
+    let dir = tempfile::tempdir().unwrap();
+    // Two background processes, one of which ignores SIGTERM. The parent exits once the trap is set.
     let script =
-        "sleep 1000 & echo $!; sh -c 'trap \"\" TERM; echo $$; : > deaf; while :; do sleep 1; done' &
-        until [ -e deaf ]; do sleep 0.01; done";
+        "sleep 1000 & echo $!; sh -c 'trap \"\" TERM; echo $$; : > trapped; while :; do sleep 1; done' &
+        until [ -e trapped ]; do sleep 0.01; done";
     let run = ticketing(&server)
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .run_with(["lock", "k", "--grace", "0.5", "--", "sh", "-c", &format!("{{ {script}; }} 2>&-")])
         .expect(0);
     let pids: Vec<&str> = run.stdout.split_whitespace().collect();
@@ -131,25 +129,26 @@ fn what_the_command_left_running_is_ended_before_the_release() {
 }
 
 #[test]
-fn what_ends_by_itself_is_left_in_peace() {
+fn exiting_background_process_is_not_signaled() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    // As the `tee` behind a script: it ends when the script has, and then has something to write.
+    let dir = tempfile::tempdir().unwrap();
+    // Like a `tee` after a script: it writes its last output after the script has exited.
     let script = "{ cat > /dev/null; sleep 0.1; echo last; } > log 2>&1 <<end &
 end
         exec true";
-    ticketing(&server).current_dir(folder.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
-    assert_eq!(fs::read_to_string(folder.path().join("log")).unwrap(), "last\n");
+    ticketing(&server).current_dir(dir.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
+    assert_eq!(fs::read_to_string(dir.path().join("log")).unwrap(), "last\n");
 }
 
 #[test]
-fn a_daemon_that_left_the_group_outlives_the_lock() {
+#[ignore = "requires setsid"]
+fn daemon_outside_the_group_outlives_the_lock() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let script = "setsid sh -c 'echo $$ > pid; exec sleep 1000' > log 2>&1 < /dev/null &
+    let dir = tempfile::tempdir().unwrap();
+    let script = "setsid true || exit; setsid sh -c 'echo $$ > pid; exec sleep 1000' > log 2>&1 < /dev/null &
         until [ -s pid ]; do sleep 0.01; done";
-    ticketing(&server).current_dir(folder.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
-    let pid = first_line(&folder.path().join("pid"));
+    ticketing(&server).current_dir(dir.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
+    let pid = first_line(&dir.path().join("pid"));
     wait_until("the daemon sleeps", PATIENCE, || state(&pid) == Some('S'));
     let daemon = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, Signal::KILL).unwrap();
@@ -157,52 +156,52 @@ fn a_daemon_that_left_the_group_outlives_the_lock() {
 }
 
 #[test]
-fn a_command_that_cannot_run_is_told_before_any_wait() {
-    let folder = tempfile::tempdir().unwrap();
-    let plain = folder.path().join("plain");
+fn missing_command_is_reported_before_waiting() {
+    let dir = tempfile::tempdir().unwrap();
+    let plain = dir.path().join("plain");
     fs::write(&plain, "not a program").unwrap();
-    // There is no server: nothing is asked of one.
-    let mut command = at(nowhere());
+    // No server is running: the lookup must fail before any request.
+    let mut command = at(unused_addr());
     let run = command.run_with(["lock", "k", "--", "no-such-command"]).expect(127);
     assert_eq!(run.stderr, "ticketing: no-such-command: command not found; nothing was locked\n");
-    at(nowhere()).run_with(["lock", "k", "--", "./no/such/command"]).expect(127);
-    at(nowhere()).run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), plain.as_os_str()]).expect(126);
-    at(nowhere()).run_with(["lock", "k", "--", "/"]).expect(127);
+    at(unused_addr()).run_with(["lock", "k", "--", "./no/such/command"]).expect(127);
+    at(unused_addr()).run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), plain.as_os_str()]).expect(126);
+    at(unused_addr()).run_with(["lock", "k", "--", "/"]).expect(127);
 }
 
 #[test]
-fn a_command_that_turns_out_not_to_run_gives_the_lock_back() {
+fn exec_failure_releases_the_lock() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (content, code) in [("#!/no/such/interpreter\n", 127), ("\x7fELF, or so it says", 126)] {
-        let path = folder.path().join("command");
+        let path = dir.path().join("command");
         write_program(&path, content);
         ticketing(&server)
             .run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), path.as_os_str()])
             .expect(code);
         ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
     }
-    let path = folder.path().join("script");
+    let path = dir.path().join("script");
     write_program(&path, "echo ran\n");
     let run = ticketing(&server).args(["lock", "k", "--"]).arg(&path).run().expect(126);
     assert!(run.stderr.contains("#!/bin/sh"), "{run:?}");
 }
 
 #[test]
-fn what_the_command_said_stands_when_the_lock_was_taken_away() {
+fn exit_code_is_preserved_when_the_lock_was_already_released() {
     let server = Server::start(&[]);
-    let give_away = "\"$TICKETING\" release \"$TICKETING_KEY\" --token \"$TICKETING_TOKEN\" > /dev/null";
+    let release = "\"$TICKETING\" release \"$TICKETING_KEY\" --token \"$TICKETING_TOKEN\" > /dev/null";
     for (then, code) in [("exit 0", 0), ("exit 3", 3)] {
         let mut command = ticketing(&server);
         command.env("TICKETING", common::TICKETING);
         let run =
-            command.run_with(["lock", "k", "--", "sh", "-c", &format!("{give_away}; {then}")]).expect(code);
+            command.run_with(["lock", "k", "--", "sh", "-c", &format!("{release}; {then}")]).expect(code);
         assert!(run.stderr.starts_with("ticketing: ") && run.stderr.contains("not held"), "{run:?}");
     }
 }
 
 #[test]
-fn what_the_command_said_stands_when_the_server_has_gone() {
+fn exit_code_is_preserved_when_the_release_is_unconfirmed() {
     let server = Server::start(&[]);
     let kill = format!("kill -KILL {}", server.pid().as_raw_pid());
     let run = ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", &kill]).expect(0);
@@ -210,7 +209,7 @@ fn what_the_command_said_stands_when_the_server_has_gone() {
 }
 
 #[test]
-fn bad_input_is_refused_before_anything_is_sent() {
+fn invalid_input_is_rejected_before_any_request() {
     let long = "k".repeat(129);
     let marker = tempfile::tempdir().unwrap();
     let touched = marker.path().join("ran");
@@ -235,23 +234,23 @@ fn bad_input_is_refused_before_anything_is_sent() {
         &["k", "--expect-domain", "zero"],
         &["k", "--secret-file", "/no/such/file"],
     ] {
-        let mut command = at(nowhere());
+        let mut command = at(unused_addr());
         command.arg("lock").args(args).arg("--").arg("touch").arg(&touched);
         let run = command.run().expect(64);
         assert!(!run.stderr.is_empty() && run.stdout.is_empty(), "{run:?}");
     }
     assert!(!touched.exists());
-    at(nowhere()).run_with(["lock", "k"]).expect(64);
-    at(nowhere()).run_with(["lock", "k", "--"]).expect(64);
-    at(nowhere()).run_with(["lock", "k", "true"]).expect(64);
-    at(nowhere()).run_with(["lock"]).expect(64);
-    at(nowhere()).run_with(["lock", "k", "--token", "secret", "--", "true"]).expect(64);
+    at(unused_addr()).run_with(["lock", "k"]).expect(64);
+    at(unused_addr()).run_with(["lock", "k", "--"]).expect(64);
+    at(unused_addr()).run_with(["lock", "k", "true"]).expect(64);
+    at(unused_addr()).run_with(["lock"]).expect(64);
+    at(unused_addr()).run_with(["lock", "k", "--token", "secret", "--", "true"]).expect(64);
     bare().run_with(["--server", "no port", "lock", "k", "--", "true"]).expect(64);
     bare().run().expect(64);
 }
 
 #[test]
-fn the_edges_of_good_input_are_accepted() {
+fn boundary_values_are_accepted() {
     let server = Server::start(&[]);
     for args in [["1", "0"], ["250", "255"], ["0.5", "0.1"], ["4m", "4m"], ["250s", "255s"]] {
         let [lease, wait] = args;
@@ -260,20 +259,18 @@ fn the_edges_of_good_input_are_accepted() {
 }
 
 #[test]
-fn the_command_never_runs_without_a_definite_grant() {
+fn command_never_runs_without_a_confirmed_grant() {
     let marker = tempfile::tempdir().unwrap();
     let ran = marker.path().join("ran");
-    for (misdeed, codes) in
-        [(Misdeed::HangUp, &[105][..]), (Misdeed::StaySilent, &[105]), (Misdeed::GrantAnother, &[105])]
-    {
-        let mut command = at(misbehaving(misdeed));
+    for fault in [Fault::HangUp, Fault::StaySilent, Fault::GrantAnother] {
+        let mut command = at(faulty_server(fault));
         command.args(["lock", "k", "--wait", "1", "--", "touch"]).arg(&ran);
         let run = command.run();
-        assert!(codes.contains(&run.code), "{misdeed:?}: {run:?}");
-        assert!(!ran.exists(), "{misdeed:?}");
+        assert_eq!(run.code, 105, "{fault:?}: {run:?}");
+        assert!(!ran.exists(), "{fault:?}");
     }
-    // The same command does run when the answer is a grant.
-    let mut command = at(misbehaving(Misdeed::GrantToAll));
+    // Control: the same command runs when the response is a grant.
+    let mut command = at(faulty_server(Fault::GrantToAll));
     command.args(["lock", "k", "--wait", "1", "--", "touch"]).arg(&ran);
     command.run().expect(0);
     assert!(ran.exists());

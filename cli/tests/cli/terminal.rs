@@ -1,39 +1,45 @@
-//! At a terminal: a real one, with an interactive shell in it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Job control tests, with an interactive shell on a pseudo-terminal.
 
-mod common;
-
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use common::Start as _;
+use rustix::fs::{Mode, OFlags};
+use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use ticketing_test_support::{PATIENCE, Raw, Server, wait_until};
 
-/// An interactive shell at a terminal of its own.
+use crate::common::{self, CommandRunExt as _, clean};
+
+/// An interactive shell on its own pseudo-terminal.
 struct Session {
     shell: Child,
     keyboard: File,
     screen: Arc<Mutex<String>>,
-    /// How much of the screen was looked at.
+    /// Number of bytes of `screen` that `expect` has consumed.
     seen: usize,
 }
 
 impl Session {
+    #[allow(unsafe_code, reason = "runs code between fork and exec")]
     fn start(server: &Server) -> Self {
         let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
         grantpt(&keyboard).unwrap();
         unlockpt(&keyboard).unwrap();
         let name = ptsname(&keyboard, Vec::new()).unwrap();
-        let tty = || File::options().read(true).write(true).open(OsStr::from_bytes(name.as_bytes())).unwrap();
-        let mut command = Command::new("setsid");
-        command.args(["--ctty", "--wait", "bash", "--norc", "--noprofile", "--noediting", "-i"]);
+        // The test process must not acquire the terminal if it is a session leader.
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let tty = || rustix::fs::open(&name, flags, Mode::empty()).unwrap();
+        let mut command = clean(Command::new("sh"));
+        command.arg("-i").env_remove("ENV").env("HISTFILE", "/dev/null");
         command.stdin(tty()).stdout(tty()).stderr(tty());
+        let controlling = tty();
+        let new_session = move || Ok(setsid().and_then(|_| ioctl_tiocsctty(&controlling))?);
+        // SAFETY: the closure makes two async-signal-safe system calls and does not allocate.
+        unsafe { command.pre_exec(new_session) };
         let bin = std::path::Path::new(common::TICKETING).parent().unwrap();
         let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
         command.env("PATH", path).env("PS1", "$ ").env("TERM", "xterm");
@@ -52,7 +58,7 @@ impl Session {
         });
         let mut session = Self { shell, keyboard, screen, seen: 0 };
         session.expect("$ ");
-        // What is typed is not to be mistaken for what is answered.
+        // Disable echo, so that input is not mistaken for output.
         session.line("stty -echo");
         session.expect("$ ");
         session
@@ -66,21 +72,22 @@ impl Session {
         self.keys(&format!("{text}\n"));
     }
 
-    /// Types a line, and waits for what it makes appear.
+    /// Types a line and waits for the expected output.
     #[track_caller]
     fn enter(&mut self, line: &str, shown: &str) {
         self.line(line);
         self.expect(shown);
     }
 
-    /// Presses Ctrl-C. A shell whose job dies of that throws away what was typed ahead.
+    /// Presses Ctrl-C and waits for the prompt, because the shell discards type-ahead when its job
+    /// is interrupted.
     #[track_caller]
     fn interrupt(&mut self) {
         self.keys(CTRL_C);
         self.expect("$ ");
     }
 
-    /// Waits for a text behind all that was seen before.
+    /// Waits for `text` to appear after the output consumed so far.
     #[track_caller]
     fn expect(&mut self, text: &str) {
         let start = std::time::Instant::now();
@@ -95,7 +102,7 @@ impl Session {
         }
     }
 
-    /// The exit code of what was run last.
+    /// Checks the exit code of the last command.
     #[track_caller]
     fn expect_code(&mut self, code: u8) {
         self.line("echo code:$?.");
@@ -114,43 +121,43 @@ const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
 const ASK: &str = "sh -c 'echo ready; read word; echo got:$word'";
 
-/// A server, and a shell whose `ticketing` speaks to it.
-fn begin() -> (Server, Session) {
+/// Starts a server and a shell whose `ticketing` is configured for it.
+fn setup() -> (Server, Session) {
     let server = Server::start(&[]);
     let session = Session::start(&server);
     (server, session)
 }
 
 #[test]
-fn an_interactive_command_has_the_terminal() {
-    let (_server, mut session) = begin();
+fn interactive_command_gets_the_terminal() {
+    let (_server, mut session) = setup();
     session.enter(&format!("ticketing lock k -- {ASK}"), "ready");
     session.enter("hello", "got:hello");
     session.expect_code(0);
-    // And the shell has it again.
+    // The shell gets the terminal back.
     session.line("read word; echo \"shell:$word\"");
     session.enter("again", "shell:again");
 }
 
 #[test]
-fn a_command_alone_at_a_terminal_is_in_the_foreground_without_asking() {
-    let (_server, mut session) = begin();
-    let look =
-        r#"until [ $(ps -o pgid= -p $$) = $(ps -o tpgid= -p $$) ]; do sleep 0.01; done; echo in front"#;
-    session.enter(&format!("ticketing lock k -- sh -c '{look}'"), "in front");
+fn plain_command_starts_in_the_foreground() {
+    let (_server, mut session) = setup();
+    // Fields 5 and 8 of /proc/PID/stat are the process group and the terminal's foreground group.
+    let script = "until set -- $(cat /proc/$$/stat); [ $5 = $8 ]; do sleep 0.01; done; echo in front";
+    session.enter(&format!("ticketing lock k -- sh -c '{script}'"), "in front");
     session.expect_code(0);
 }
 
 #[test]
-fn the_command_finds_no_signal_blocked() {
-    let (_server, mut session) = begin();
+fn command_starts_with_an_empty_signal_mask() {
+    let (_server, mut session) = setup();
     session.enter("ticketing lock k -- grep SigBlk /proc/self/status", "SigBlk:\t0000000000000000");
     session.expect_code(0);
 }
 
 #[test]
 fn ctrl_c_reaches_the_command() {
-    let (_server, mut session) = begin();
+    let (_server, mut session) = setup();
     session.enter("ticketing lock k -- sh -c 'echo ready; exec sleep 1000'", "ready");
     session.interrupt();
     session.expect_code(130);
@@ -159,8 +166,8 @@ fn ctrl_c_reaches_the_command() {
 }
 
 #[test]
-fn ctrl_c_ends_a_script_around_the_lock_too() {
-    let (_server, mut session) = begin();
+fn ctrl_c_aborts_an_enclosing_script() {
+    let (_server, mut session) = setup();
     session.enter("sh -c 'ticketing lock k -- sh -c \"echo ready; exec sleep 1000\"; echo went-on'", "ready");
     session.interrupt();
     session.expect_code(130);
@@ -168,10 +175,12 @@ fn ctrl_c_ends_a_script_around_the_lock_too() {
 }
 
 #[test]
-fn ctrl_c_ends_a_script_of_every_shell_as_it_does_without_the_lock() {
+#[ignore = "requires bash and dash"]
+fn ctrl_c_aborts_bash_and_dash_scripts() {
     let server = Server::start(&[]);
-    // The second one reads the terminal, which is lent to it; then Ctrl-C reaches it alone.
-    // It is the inner shell's child that says so, for a shell that is just starting one is deaf.
+    // The second step reads from the terminal, so it is moved to the foreground and only it
+    // receives Ctrl-C. In the first, a child prints `ready`, because a shell misses a SIGINT that
+    // arrives while it spawns one.
     let steps = ["sh -c \"(echo ready; exec sleep 1000); :\"", "sh -c \"echo ready; read word; :\""];
     for shell in ["bash", "dash"] {
         for step in steps {
@@ -184,10 +193,11 @@ fn ctrl_c_ends_a_script_of_every_shell_as_it_does_without_the_lock() {
     }
 }
 
-/// As without the lock: `bash` goes on after a step that did not die of it.
+/// As without the lock, `bash` continues after a command that was not killed by SIGINT.
 #[test]
-fn a_command_that_catches_ctrl_c_has_the_last_word() {
-    let (_server, mut session) = begin();
+#[ignore = "requires bash"]
+fn command_that_handles_ctrl_c_sets_the_exit_code() {
+    let (_server, mut session) = setup();
     let step = "sh -c \"trap \\\"exit 3\\\" INT; echo ready; while :; do sleep 0.01; done\"";
     session.enter(&format!("bash -c 'ticketing lock k -- {step}; echo went-on:$?.'"), "ready");
     session.keys(CTRL_C);
@@ -199,12 +209,12 @@ fn a_command_that_catches_ctrl_c_has_the_last_word() {
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let server = Server::start(&[]);
     let command = "ticketing lock k -- sh -c 'echo ready; for n in 1 2; do read word; echo got:$word; done'";
-    // The terminal is lent at once here, and on demand there.
+    // The terminal is lent immediately for the plain command, and on demand in the script.
     let in_a_script = format!("sh -c \"{}; :\"", command.replace('$', "\\$"));
     for line in [command, &in_a_script] {
         let mut session = Session::start(&server);
         session.enter(line, "ready");
-        // The SIGCONT with which it is lent would undo a Ctrl-Z of that moment.
+        // Wait until the terminal has been lent: the accompanying SIGCONT would undo a concurrent Ctrl-Z.
         session.enter("first", "got:first");
         session.keys(CTRL_Z);
         session.expect("Stopped");
@@ -216,10 +226,10 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 }
 
 #[test]
-fn a_stopped_job_ends_with_its_terminal() {
-    let (server, mut session) = begin();
+fn stopped_job_exits_when_its_terminal_closes() {
+    let (server, mut session) = setup();
     session.enter("ticketing lock k --lease 250 -- sh -c 'echo pid:$$.; exec cat'", "pid:");
-    // It has the terminal: no SIGCONT is on its way that would undo the Ctrl-Z.
+    // Once the command has the terminal, no pending SIGCONT can undo the Ctrl-Z.
     session.enter("hello", "hello");
     session.keys(CTRL_Z);
     session.expect("Stopped");
@@ -227,17 +237,17 @@ fn a_stopped_job_ends_with_its_terminal() {
     let pid = screen.split_once("pid:").unwrap().1.split_once('.').unwrap().0.to_owned();
     drop(session);
     common::wait_gone(&pid);
-    // The lock was given back, too.
+    // The lock was released too.
     let mut next = common::ticketing(&server);
     next.run_with(["lock", "k", "--wait", "20", "--", "true"]).expect(0);
 }
 
 #[test]
-fn ctrl_z_works_where_the_command_does_not_touch_the_terminal() {
-    let (_server, mut session) = begin();
+fn ctrl_z_stops_a_command_that_does_not_use_the_terminal() {
+    let (_server, mut session) = setup();
     let command = "ticketing lock k -- sh -c 'echo ready >&2; while [ ! -e $0 ]; do sleep 0.01; done'";
-    let folder = tempfile::tempdir().unwrap();
-    let stop = folder.path().join("stop");
+    let dir = tempfile::tempdir().unwrap();
+    let stop = dir.path().join("stop");
     // In a pipeline the terminal is not lent.
     session.enter(&format!("{command} {} | cat", stop.display()), "ready");
     session.keys(CTRL_Z);
@@ -248,10 +258,10 @@ fn ctrl_z_works_where_the_command_does_not_touch_the_terminal() {
 }
 
 #[test]
-fn a_job_in_the_background_that_wants_the_terminal_stops_until_it_gets_it() {
-    let (_server, mut session) = begin();
+fn background_job_that_reads_the_terminal_stops_until_fg() {
+    let (_server, mut session) = setup();
     session.enter(&format!("ticketing lock k -- {ASK} &"), "ready");
-    // The shell tells it before its next prompt.
+    // The shell reports the stop before its next prompt.
     wait_until("the job has stopped", PATIENCE, || {
         session.line("jobs");
         thread::sleep(std::time::Duration::from_millis(50));
@@ -262,8 +272,8 @@ fn a_job_in_the_background_that_wants_the_terminal_stops_until_it_gets_it() {
 }
 
 #[test]
-fn in_a_pipeline_the_terminal_is_lent_when_it_is_needed() {
-    let (_server, mut session) = begin();
+fn pipeline_gets_the_terminal_on_demand() {
+    let (_server, mut session) = setup();
     session.line("ticketing lock k -- sh -c 'echo ready >&2; read word < /dev/tty; echo got:$word' | cat");
     session.expect("ready");
     session.enter("hello", "got:hello");
@@ -271,20 +281,20 @@ fn in_a_pipeline_the_terminal_is_lent_when_it_is_needed() {
 }
 
 #[test]
-fn a_terminal_left_in_disorder_is_set_right() {
-    let (_server, mut session) = begin();
+fn terminal_modes_are_restored_after_a_kill() {
+    let (_server, mut session) = setup();
     session.line("stty echo");
     session.line(
         "ticketing lock k --lease 2 -- sh -c 'trap \"\" TERM; stty raw -echo; while :; do sleep 0.01; done'",
     );
-    session.expect("about to end before the command");
+    session.expect("command terminated: the lease");
     session.expect_code(106);
     session.line("stty -a | tr ' ;' '\\n\\n' | grep -x -e icanon -e echo | tr '\\n' '+'; echo .");
     session.expect("icanon+echo+.");
 }
 
 #[test]
-fn the_place_in_the_queue_is_shown() {
+fn queue_position_is_shown() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", 1, 60);
@@ -296,13 +306,13 @@ fn the_place_in_the_queue_is_shown() {
 }
 
 #[test]
-fn people_at_a_terminal_get_text() {
-    let (_server, mut session) = begin();
+fn terminal_output_defaults_to_text() {
+    let (_server, mut session) = setup();
     session.enter("ticketing acquire k", "release");
     session.expect("ticketing release k --token ");
     session.enter("ticketing acquire k --wait 0", "ticketing: ");
     session.expect_code(102);
     session.enter("ticketing acquire k --wait 0 --json", "{\"");
-    session.enter("ticketing ping", "leads");
+    session.enter("ticketing ping", "leader");
     session.enter("ticketing bench sequential --cycles 10", "cycles/s");
 }

@@ -1,103 +1,126 @@
-//! Runs the real `ticketing` against a real server, or one that misbehaves on purpose.
-#![allow(dead_code, unreachable_pub)] // Every test file uses its own part of it.
+//! Runs the `ticketing` binary against a real server or a deliberately faulty one.
 
 use std::ffi::OsStr;
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
+use nix::libc;
+use nix::sys::signal::SigSet;
 use serde_json::Value;
 use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key, ServerFrame};
 use ticketing_test_support::{PATIENCE, Server, free_addr, wait_until};
 
-pub const TICKETING: &str = env!("CARGO_BIN_EXE_ticketing");
+pub(crate) const TICKETING: &str = env!("CARGO_BIN_EXE_ticketing");
 
-/// `ticketing` with nothing of the caller's environment that it would heed.
-pub fn bare() -> Command {
+/// `ticketing` with no inherited settings.
+pub(crate) fn bare() -> Command {
     clean(Command::new(TICKETING))
 }
 
-/// `ticketing` that speaks to this server.
-pub fn ticketing(server: &Server) -> Command {
+/// `ticketing` configured for this server.
+pub(crate) fn ticketing(server: &Server) -> Command {
     at(server.addr())
 }
 
-/// `ticketing` that speaks to this address.
-pub fn at(addr: SocketAddr) -> Command {
+/// `ticketing` configured for this address.
+pub(crate) fn at(addr: SocketAddr) -> Command {
     let mut command = bare();
     command.env("TICKETING_SERVERS", addr.to_string());
     command
 }
 
-/// A shell in which `$TICKETING` speaks to this server.
-pub fn shell(server: &Server, script: &str) -> Command {
+/// A shell script in which `$TICKETING` is the binary, configured for this server.
+pub(crate) fn shell(server: &Server, script: &str) -> Command {
     let mut command = clean(Command::new("sh"));
     command.args(["-c", script]);
     command.env("TICKETING_SERVERS", server.addr().to_string()).env("TICKETING", TICKETING);
     command
 }
 
-fn clean(mut command: Command) -> Command {
+/// Isolates a command from the test process: no `TICKETING*` variables, default signal state, and
+/// captured output.
+pub(crate) fn clean(mut command: Command) -> Command {
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETING")) {
         command.env_remove(name);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    reset_signals(&mut command);
     command
 }
 
-/// How a process ended and what it said.
+/// Starts the command with default signal dispositions and an empty signal mask.
+///
+/// Both are inherited across exec. `nohup` ignores SIGHUP, a background job of a script ignores
+/// SIGINT and SIGQUIT, and `ticketing` deliberately leaves ignored signals ignored.
+#[allow(unsafe_code, reason = "runs code between fork and exec")]
+pub(crate) fn reset_signals(command: &mut Command) {
+    /// The highest signal number on Linux.
+    const MAX_SIGNAL: libc::c_int = 64;
+    let reset = || {
+        for signal in 1..=MAX_SIGNAL {
+            // SAFETY: `SIG_DFL` installs no handler. The call fails harmlessly for signals that cannot be changed.
+            unsafe { libc::signal(signal, libc::SIG_DFL) };
+        }
+        Ok(SigSet::empty().thread_set_mask()?)
+    };
+    // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
+    unsafe { command.pre_exec(reset) };
+}
+
+/// The exit status and output of a finished process.
 #[derive(Debug)]
-pub struct Run {
-    /// As `$?` of a shell has it.
-    pub code: i32,
-    /// What killed it, if a signal did.
-    pub signal: Option<i32>,
-    pub stdout: String,
-    pub stderr: String,
-    pub took: Duration,
+pub(crate) struct Run {
+    /// The exit code, as a shell reports it in `$?`.
+    pub(crate) code: i32,
+    /// The signal that killed the process, if any.
+    pub(crate) signal: Option<i32>,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+    pub(crate) took: Duration,
 }
 
 impl Run {
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
     #[track_caller]
-    pub fn expect(self, code: i32) -> Self {
+    pub(crate) fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{self:?}");
         self
     }
 }
 
-/// A process that is killed if the test ends first.
+/// A running process. Killed on drop.
 #[derive(Debug)]
-pub struct Running {
+pub(crate) struct Running {
     child: Option<Child>,
     started: Instant,
 }
 
 impl Running {
-    pub fn pid(&self) -> rustix::process::Pid {
+    pub(crate) fn pid(&self) -> rustix::process::Pid {
         rustix::process::Pid::from_child(self.child.as_ref().unwrap())
     }
 
     #[track_caller]
-    pub fn signal(&self, signal: rustix::process::Signal) {
+    pub(crate) fn signal(&self, signal: rustix::process::Signal) {
         rustix::process::kill_process(self.pid(), signal).unwrap();
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.child.as_mut().unwrap().try_wait().unwrap().is_none()
     }
 
-    /// Waits for its end, and for the end of all that could still write for it.
+    /// Waits for the process to exit and for every process that shares its output pipes to close them.
     #[track_caller]
-    pub fn finish(mut self) -> Run {
+    pub(crate) fn finish(mut self) -> Run {
         let mut child = self.child.take().unwrap();
         let stdout = read_to_end(child.stdout.take().unwrap());
         let stderr = read_to_end(child.stderr.take().unwrap());
@@ -109,7 +132,7 @@ impl Running {
                 child.kill().unwrap();
                 child.wait().unwrap();
                 panic!(
-                    "it does not end: {:?} {:?}",
+                    "the process did not exit: {:?} {:?}",
                     stdout.recv_timeout(PATIENCE),
                     stderr.recv_timeout(PATIENCE)
                 );
@@ -119,10 +142,10 @@ impl Running {
         let took = self.started.elapsed();
         let signal = status.signal();
         let code = status.code().or(signal.map(|signal| 128 + signal));
-        let said = |output: Receiver<String>| {
-            output.recv_timeout(PATIENCE).expect("it left a process behind that holds its output open")
+        let collect = |output: Receiver<String>| {
+            output.recv_timeout(PATIENCE).expect("a leftover process holds the output pipe open")
         };
-        Run { code: code.unwrap(), signal, stdout: said(stdout), stderr: said(stderr), took }
+        Run { code: code.unwrap(), signal, stdout: collect(stdout), stderr: collect(stderr), took }
     }
 }
 
@@ -131,7 +154,7 @@ fn read_to_end(mut output: impl Read + Send + 'static) -> Receiver<String> {
     thread::spawn(move || {
         let mut text = String::new();
         output.read_to_string(&mut text).unwrap();
-        // Nobody listens any more if the test has failed.
+        // The receiver is gone if the test has already failed.
         let _ = sender.send(text);
     });
     receiver
@@ -146,21 +169,21 @@ impl Drop for Running {
     }
 }
 
-pub trait Start {
+pub(crate) trait CommandRunExt {
     fn start(&mut self) -> Running;
 
-    /// Runs it to its end.
+    /// Runs the command to completion.
     #[track_caller]
     fn run(&mut self) -> Run {
         self.start().finish()
     }
 
-    /// Runs it with these arguments.
+    /// Runs the command to completion with these arguments.
     #[track_caller]
     fn run_with<A: AsRef<OsStr>>(&mut self, args: impl IntoIterator<Item = A>) -> Run;
 }
 
-impl Start for Command {
+impl CommandRunExt for Command {
     fn start(&mut self) -> Running {
         let started = Instant::now();
         Running { child: Some(self.spawn().unwrap()), started }
@@ -172,65 +195,72 @@ impl Start for Command {
     }
 }
 
-/// Waits until the file has a whole line, and returns it.
+/// Waits until the file contains a complete line, and returns that line.
 #[track_caller]
-pub fn first_line(path: &Path) -> String {
+pub(crate) fn first_line(path: &Path) -> String {
     let read = || fs::read_to_string(path).unwrap_or_default();
     wait_until(&format!("a line in {}", path.display()), PATIENCE, || read().contains('\n'));
     read().lines().next().unwrap().to_owned()
 }
 
-/// Writes a file that may be executed. Another process does it: what other tests start meanwhile would
-/// inherit the open file from this one, and nothing runs while it is open for writing.
+/// Writes an executable file from a child process. If this process opened the file, processes that
+/// other tests fork would inherit the descriptor, and executing the file would fail with `ETXTBSY`.
 #[track_caller]
-pub fn write_program(path: &Path, content: &str) {
+pub(crate) fn write_program(path: &Path, content: &str) {
     let script = r#"printf %s "$1" > "$2" && chmod 755 "$2""#;
     clean(Command::new("sh")).args(["-c", script, "sh", content]).arg(path).run().expect(0);
 }
 
-/// The state letter of a process; `None`: there is none, or a zombie.
-pub fn state(pid: &str) -> Option<char> {
+/// The process state letter from `/proc`, or `None` if the process is gone or a zombie.
+pub(crate) fn state(pid: &str) -> Option<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let state = stat.rsplit_once(") ")?.1.chars().next()?;
     (state != 'Z' && state != 'X').then_some(state)
 }
 
 #[track_caller]
-pub fn wait_gone(pid: &str) {
-    wait_until(&format!("the end of process {pid}"), PATIENCE, || state(pid).is_none());
+pub(crate) fn wait_gone(pid: &str) {
+    wait_until(&format!("process {pid} exits"), PATIENCE, || state(pid).is_none());
 }
 
-/// An address at which nothing listens.
-pub fn nowhere() -> SocketAddr {
+/// The sorted field names of a JSON object.
+pub(crate) fn keys(value: &Value) -> Vec<&str> {
+    let mut keys: Vec<&str> = value.as_object().unwrap().keys().map(String::as_str).collect();
+    keys.sort_unstable();
+    keys
+}
+
+/// A loopback address with no listener.
+pub(crate) fn unused_addr() -> SocketAddr {
     free_addr()
 }
 
-/// What a misbehaving server does with an acquire.
+/// How a faulty server handles an acquire.
 #[derive(Clone, Copy, Debug)]
-pub enum Misdeed {
-    /// Grants, whoever holds the lock already.
+pub(crate) enum Fault {
+    /// Grants the lock even if it is already held.
     GrantToAll,
-    /// Closes the connection without an answer.
+    /// Closes the connection without responding.
     HangUp,
-    /// Says nothing.
+    /// Never responds.
     StaySilent,
-    /// Answers a question that nobody asked.
+    /// Responds with a grant for a different key.
     GrantAnother,
 }
 
-/// A server that opens sessions as it should, and then does as told.
-pub fn misbehaving(misdeed: Misdeed) -> SocketAddr {
+/// Starts a server that completes the handshake and then shows the given fault.
+pub(crate) fn faulty_server(fault: Fault) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
-            thread::spawn(move || serve(stream, misdeed));
+            thread::spawn(move || serve(stream, fault));
         }
     });
     addr
 }
 
-fn serve(mut stream: TcpStream, misdeed: Misdeed) -> Option<()> {
+fn serve(mut stream: TcpStream, fault: Fault) -> Option<()> {
     let addr = stream.local_addr().ok()?;
     stream.write_all(b"TICKETING/1 AAAAAAAAAAAAAAAAAAAAAA\n").ok()?;
     let mut reader = BufReader::new(stream.try_clone().ok()?);
@@ -239,7 +269,7 @@ fn serve(mut stream: TcpStream, misdeed: Misdeed) -> Option<()> {
 
     let mut decoder = Decoder::<ClientToServer>::new(Extension::Off);
     loop {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut hang_up = false;
         let bytes = reader.fill_buf().ok()?.to_vec();
         if bytes.is_empty() {
@@ -247,27 +277,27 @@ fn serve(mut stream: TcpStream, misdeed: Misdeed) -> Option<()> {
         }
         reader.consume(bytes.len());
         decoder
-            .feed(&bytes, |frame| match (frame, misdeed) {
-                (ClientFrame::Acquire { .. }, Misdeed::HangUp) => hang_up = true,
-                (ClientFrame::Acquire { owner, key, .. }, Misdeed::GrantToAll) => {
-                    ServerFrame::Granted { token: owner | 1, owner, key }.encode(&mut answers);
+            .feed(&bytes, |frame| match (frame, fault) {
+                (ClientFrame::Acquire { .. }, Fault::HangUp) => hang_up = true,
+                (ClientFrame::Acquire { owner, key, .. }, Fault::GrantToAll) => {
+                    ServerFrame::Granted { token: owner | 1, owner, key }.encode(&mut responses);
                 }
-                (ClientFrame::Acquire { owner, .. }, Misdeed::GrantAnother) => {
+                (ClientFrame::Acquire { owner, .. }, Fault::GrantAnother) => {
                     let key = Key::new("another").unwrap();
-                    ServerFrame::Granted { token: 1, owner, key }.encode(&mut answers);
+                    ServerFrame::Granted { token: 1, owner, key }.encode(&mut responses);
                 }
                 (ClientFrame::Release { token, key }, _) => {
-                    ServerFrame::Released { token, key }.encode(&mut answers);
+                    ServerFrame::Released { token, key }.encode(&mut responses);
                 }
                 _ => {}
             })
             .ok()?;
         if hang_up {
-            // With requests unread, or still on their way, a close would be a reset.
+            // Closing with unread or in-flight requests would send a TCP reset.
             stream.shutdown(Shutdown::Write).ok()?;
             io::copy(&mut reader, &mut io::sink()).ok()?;
             return None;
         }
-        stream.write_all(&answers).ok()?;
+        stream.write_all(&responses).ok()?;
     }
 }

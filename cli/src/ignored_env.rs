@@ -1,5 +1,5 @@
-//! Variables that are named like a flag which only the command line can give: `TICKETING_TLS=1`.
-//! Nothing reads them, and whoever sets one learns it.
+//! Detects environment variables that are named after a flag without an environment
+//! equivalent, such as `TICKETING_TLS=1`, so that the user is warned that they have no effect.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -8,38 +8,36 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ticketing_inputs::{CLIENT_VARIABLES, SERVER_VARIABLES};
 
-/// Words that such a name can have or lack and mean the same.
+/// Words that are ignored when comparing a variable name with a flag name.
 const FILLERS: [&str; 6] = ["ENABLE", "ENABLED", "SECONDS", "SECS", "SERVER", "USE"];
 
-/// What a switch is set to that is meant to be off, as it is.
+/// Values that disable a switch. That is the default, so they need no warning.
 const OFF: [&str; 4] = ["0", "false", "no", "off"];
 
-/// A variable that sets nothing.
+/// An environment variable that has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unread {
+pub(crate) struct IgnoredVariable {
     variable: String,
-    /// The flag that was meant, without its dashes.
+    /// The flag that the user probably meant, without leading dashes.
     pub(crate) flag: String,
 }
 
-impl std::fmt::Display for Unread {
+impl std::fmt::Display for IgnoredVariable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { variable, flag } = self;
-        write!(
-            f,
-            "the environment variable {variable} has no effect: nothing reads it; use the flag --{flag}"
-        )
+        write!(f, "the environment variable {variable} has no effect; use the flag --{flag}")
     }
 }
 
-/// Those for flags that this command line could have, and has not. The command must be built.
-pub(crate) fn unread(
+/// Finds variables that are named after a flag which this subcommand accepts but was not given.
+/// `command` must be built.
+pub(crate) fn find_ignored(
     command: &Command,
-    found: &ArgMatches,
+    matches: &ArgMatches,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Vec<Unread> {
-    let flags = missing_flags(command, found);
-    let mut unread = Vec::new();
+) -> Vec<IgnoredVariable> {
+    let flags = missing_flags(command, matches);
+    let mut ignored = Vec::new();
     for (variable, value) in environment {
         let (Some(variable), value) = (variable.to_str(), value.to_string_lossy()) else { continue };
         let Some(own) = variable.strip_prefix("TICKETING_") else { continue };
@@ -52,15 +50,15 @@ pub(crate) fn unread(
                 && !(*is_switch && OFF.iter().any(|off| value.eq_ignore_ascii_case(off)))
         };
         if let Some((flag, _)) = flags.iter().find(is_meant) {
-            unread.push(Unread { variable: variable.to_owned(), flag: (*flag).to_owned() });
+            ignored.push(IgnoredVariable { variable: variable.to_owned(), flag: (*flag).to_owned() });
         }
     }
-    unread.sort_by(|one, other| one.variable.cmp(&other.variable));
-    unread
+    ignored.sort_by(|one, other| one.variable.cmp(&other.variable));
+    ignored
 }
 
-/// The flags without a variable that are not given, and whether each is a switch.
-fn missing_flags<'a>(command: &'a Command, found: &ArgMatches) -> Vec<(&'a str, bool)> {
+/// Returns the flags that have no environment variable and were not given, and whether each is a switch.
+fn missing_flags<'a>(command: &'a Command, matches: &ArgMatches) -> Vec<(&'a str, bool)> {
     let is_missing = |arg: &&Arg| {
         let is_help = matches!(
             arg.get_action(),
@@ -68,15 +66,15 @@ fn missing_flags<'a>(command: &'a Command, found: &ArgMatches) -> Vec<(&'a str, 
         );
         arg.get_env().is_none()
             && !is_help
-            && found.value_source(arg.get_id().as_str()) != Some(ValueSource::CommandLine)
+            && matches.value_source(arg.get_id().as_str()) != Some(ValueSource::CommandLine)
     };
     let own = command.get_arguments().filter(is_missing);
     let mut flags =
         own.filter_map(|arg| Some((arg.get_long()?, !arg.get_action().takes_values()))).collect::<Vec<_>>();
-    if let Some((name, found)) = found.subcommand()
+    if let Some((name, matches)) = matches.subcommand()
         && let Some(command) = command.find_subcommand(name)
     {
-        flags.extend(missing_flags(command, found));
+        flags.extend(missing_flags(command, matches));
     }
     flags
 }
@@ -92,17 +90,17 @@ mod tests {
     use super::*;
     use crate::args::Cli;
 
-    fn told(line: &str, variable: &str, value: &str) -> Option<String> {
+    fn suggested_flag(line: &str, variable: &str, value: &str) -> Option<String> {
         let mut command = Cli::command();
         command.build();
-        let found = command.clone().get_matches_from(line.split(' '));
-        let unread = unread(&command, &found, [(variable.into(), value.into())]);
-        assert!(unread.len() < 2, "{unread:?}");
-        unread.into_iter().next().map(|unread| unread.flag)
+        let matches = command.clone().get_matches_from(line.split(' '));
+        let ignored = find_ignored(&command, &matches, [(variable.into(), value.into())]);
+        assert!(ignored.len() < 2, "{ignored:?}");
+        ignored.into_iter().next().map(|ignored| ignored.flag)
     }
 
     #[test]
-    fn a_flag_that_only_the_command_line_gives() {
+    fn variables_named_after_flags_are_detected() {
         let lock = "ticketing lock k -- true";
         for (line, variable, value, flag) in [
             (lock, "TICKETING_TLS", "1", Some("tls")),
@@ -117,17 +115,17 @@ mod tests {
             (lock, "TICKETING_LEASE", "120", Some("lease")),
             (lock, "TICKETING_MIN_REMAINING", "0", Some("min-remaining")),
             ("ticketing lock k --lease 9 -- true", "TICKETING_LEASE", "120", None),
-            // Of another command.
+            // A flag of another subcommand.
             ("ticketing ping", "TICKETING_LEASE", "120", None),
             ("ticketing release k --token 7", "TICKETING_TOKEN", "7", None),
-            // As images have it.
+            // Commonly set by container images.
             (lock, "TICKETING_VERSION", "1.2", None),
             (lock, "TICKETING_HELP", "1", None),
             (lock, "TICKETING_SERVER", "locks:5225", None),
             (lock, "TICKETING_NAME", "shop", None),
             (lock, "TICKETING_TLS_NAME", "", None),
         ] {
-            assert_eq!(told(line, variable, value).as_deref(), flag, "{line}: {variable}={value}");
+            assert_eq!(suggested_flag(line, variable, value).as_deref(), flag, "{line}: {variable}={value}");
         }
     }
 }

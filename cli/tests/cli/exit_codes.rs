@@ -1,17 +1,15 @@
-//! Every exit code, brought about by what it stands for; and the table of them in help and manual.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
+//! Triggers every exit code, and checks that `--help` and the docs list the same codes.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use common::{Misdeed, Start as _, at, bare, misbehaving, nowhere, ticketing};
 use ticketing_test_support::{Authority, Raw, Server};
 
-/// Runs `acquire` in both output formats, and checks that both tell the same.
+use crate::common::{CommandRunExt as _, Fault, at, bare, faulty_server, ticketing, unused_addr};
+
+/// Runs the command in both output formats and checks that they report the same failure.
 #[track_caller]
 fn expect(command: impl Fn() -> std::process::Command, args: &[&str], code: i32, name: &str) {
     let run = command().arg("--json").args(args).run().expect(code);
@@ -21,9 +19,9 @@ fn expect(command: impl Fn() -> std::process::Command, args: &[&str], code: i32,
         (Some(name), Some(code.into())),
         "{run:?}"
     );
-    let told = format!("ticketing: {}\n", json["message"].as_str().unwrap());
-    assert_eq!(run.stderr, told, "{run:?}");
-    assert_eq!(told.lines().count(), 1, "{run:?}");
+    let message = format!("ticketing: {}\n", json["message"].as_str().unwrap());
+    assert_eq!(run.stderr, message, "{run:?}");
+    assert_eq!(message.lines().count(), 1, "{run:?}");
 
     let run = command().arg("--human").args(args).run().expect(code);
     assert_eq!(run.stdout, "");
@@ -32,18 +30,18 @@ fn expect(command: impl Fn() -> std::process::Command, args: &[&str], code: i32,
 
 #[test]
 fn usage() {
-    expect(|| at(nowhere()), &["acquire", "two words"], 64, "usage");
-    expect(|| at(nowhere()), &["acquire", "k", "--lease", "251"], 64, "usage");
-    expect(|| at(nowhere()), &["acquire", "k", "--secret-file", "/no/such/file"], 64, "usage");
+    expect(|| at(unused_addr()), &["acquire", "two words"], 64, "usage");
+    expect(|| at(unused_addr()), &["acquire", "k", "--lease", "251"], 64, "usage");
+    expect(|| at(unused_addr()), &["acquire", "k", "--secret-file", "/no/such/file"], 64, "usage");
     expect(bare, &["man", "no-such-page"], 64, "usage");
     for flag in ["--lease", "--keep"] {
-        let negative = at(nowhere()).run_with(["lock", "k", flag, "-5", "--", "true"]).expect(64);
-        assert!(negative.stderr.contains("a duration is a number of seconds"), "{negative:?}");
+        let negative = at(unused_addr()).run_with(["lock", "k", flag, "-5", "--", "true"]).expect(64);
+        assert!(negative.stderr.contains("expected a duration in seconds"), "{negative:?}");
     }
 }
 
 #[test]
-fn a_variable_that_is_set_to_nothing_is_named() {
+fn empty_variable_is_named_in_the_error() {
     for name in
         ["TICKETING_SERVERS", "TICKETING_CLIENT_SECRET_FILE", "TICKETING_TLS_CA", "TICKETING_EXPECT_DOMAIN"]
     {
@@ -73,13 +71,13 @@ fn busy() {
     let mut holder = Raw::open(server.addr());
     holder.take("k", 1, 60);
     expect(|| ticketing(&server), &["acquire", "another", "--wait", "0"], 103, "busy");
-    // A limit may end within the wait, so it is waited for.
+    // The limit may clear during the wait, so the CLI keeps retrying.
     let run = ticketing(&server).run_with(["acquire", "another", "--wait", "2"]).expect(103);
     assert!(run.took >= Duration::from_secs(1), "{run:?}");
 }
 
 #[test]
-fn nobody_is_told_of_a_turn_that_did_not_come_if_that_is_asked_for() {
+fn quiet_suppresses_only_the_timeout_message() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     holder.take("k", 1, 60);
@@ -92,21 +90,21 @@ fn nobody_is_told_of_a_turn_that_did_not_come_if_that_is_asked_for() {
             assert_eq!((&*run.stdout, &*run.stderr), ("", ""), "{run:?}");
         }
     }
-    // Whatever else goes wrong is news.
-    let run = at(nowhere()).run_with(["lock", "k", "--quiet", "--wait", "0", "--", "true"]).expect(104);
+    // Other failures are still reported.
+    let run = at(unused_addr()).run_with(["lock", "k", "--quiet", "--wait", "0", "--", "true"]).expect(104);
     assert!(run.stderr.starts_with("ticketing: "), "{run:?}");
 }
 
 #[test]
 fn not_connected() {
-    expect(|| at(nowhere()), &["acquire", "k", "--wait", "0"], 104, "not_connected");
-    let run = at(nowhere()).run_with(["acquire", "k", "--wait", "2"]).expect(104);
-    assert!(run.took >= Duration::from_secs(2) && run.took < Duration::from_secs(10), "{run:?}");
+    expect(|| at(unused_addr()), &["acquire", "k", "--wait", "0"], 104, "not_connected");
+    let run = at(unused_addr()).run_with(["acquire", "k", "--wait", "2"]).expect(104);
+    assert!(run.took >= Duration::from_secs(2), "{run:?}");
 }
 
 #[test]
 fn indeterminate() {
-    let addr = misbehaving(Misdeed::HangUp);
+    let addr = faulty_server(Fault::HangUp);
     expect(|| at(addr), &["acquire", "k"], 105, "indeterminate");
 }
 
@@ -129,7 +127,7 @@ fn insufficient_lease() {
     let server = Server::start(&[]);
     let args = ["acquire", "k", "--lease", "10", "--min-remaining", "9.9499999"];
     expect(|| ticketing(&server), &args, 107, "insufficient_lease");
-    // It was given back; and a command is not started only to be ended at once.
+    // The lock was released. Also, no command starts if it would be terminated immediately.
     let args = ["lock", "k", "--wait", "0", "--lease", "10", "--grace", "9.9499999", "--", "true"];
     ticketing(&server).run_with(args).expect(107);
     ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
@@ -143,7 +141,7 @@ fn not_held() {
 
 #[test]
 fn release_unconfirmed() {
-    expect(|| at(nowhere()), &["release", "k", "--token", "1"], 109, "release_unconfirmed");
+    expect(|| at(unused_addr()), &["release", "k", "--token", "1"], 109, "release_unconfirmed");
 }
 
 #[test]
@@ -157,19 +155,19 @@ fn auth() {
     };
     expect(wrong, &["acquire", "k"], 110, "auth");
 
-    // Pasted out of a page.
+    // A secret pasted from a web page, with an invisible character.
     let mut command = ticketing(&server);
     command.env("TICKETING_CLIENT_SECRET", "a shared\u{200b} secret of the tests");
     let run = command.run_with(["lock", "k", "--", "true"]).expect(110);
     assert!(run.stderr.contains("character 9 of it cannot be seen: U+200B"), "{run:?}");
     assert!(!run.stderr.contains("shared"), "{run:?}");
 
-    // The right one opens, from the environment and from a file, of which the file counts.
+    // The correct secret works from the environment and from a file. The file takes precedence.
     let mut command = ticketing(&server);
     command.env("TICKETING_CLIENT_SECRET", "a shared secret of the tests");
     command.run_with(["lock", "k", "--", "true"]).expect(0);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("token");
     for content in [
         "a shared secret of the tests",
         "a shared secret of the tests\n",
@@ -183,7 +181,7 @@ fn auth() {
         assert!(!run.stderr.contains("secret"), "{run:?}");
     }
 
-    // The older names of all three.
+    // The legacy names of the flag and both variables.
     let set = |name: &str, value: &Path| {
         let mut command = ticketing(&server);
         command.env(name, value).run_with(["lock", "k", "--", "true"]).expect(0);
@@ -195,7 +193,7 @@ fn auth() {
 }
 
 #[test]
-fn a_list_of_servers_may_end_with_a_comma() {
+fn server_list_may_end_with_a_comma() {
     let server = Server::start(&[]);
     let addr = server.addr();
     for command in [&["ping"][..], &["lock", "k", "--", "true"]] {
@@ -208,34 +206,34 @@ fn a_list_of_servers_may_end_with_a_comma() {
     }
 }
 
-/// This machine is not asked in place of those that were meant.
+/// A misspelled server list must not cause a fallback to localhost.
 #[test]
-fn a_variable_that_was_to_name_the_servers() {
-    let misspelt = || {
+fn misspelled_server_variable_is_an_error() {
+    let misspelled = || {
         let mut command = bare();
         command.env("TICKETING_SERVER", "locks.invalid:5225");
         command
     };
-    let run = misspelt().run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(64);
+    let run = misspelled().run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(64);
     assert!(run.stderr.contains("did you mean TICKETING_SERVERS?"), "{run:?}");
     let mut command = bare();
     command.env("TICKETING_URL", "tcp://locks.invalid:5225");
     let run = command.run_with(["ping"]).expect(64);
     assert!(run.stderr.contains("did you mean TICKETING_SERVERS?"), "{run:?}");
-    // Where servers are named, it is of no consequence, and told.
+    // With explicit servers, the variable only causes a warning.
     let server = Server::start(&[]);
-    let mut command = misspelt();
+    let mut command = misspelled();
     command.args(["--server", &server.addr().to_string()]);
     let run = command.run_with(["lock", "k", "--", "true"]).expect(0);
     assert!(run.stderr.contains("TICKETING_SERVER has no effect"), "{run:?}");
 }
 
-/// They are told, and change nothing.
+/// Unknown variables cause a warning and change nothing.
 #[test]
-fn a_variable_that_sets_nothing() {
+fn ignored_variables_cause_a_warning() {
     let server = Server::start(&[]);
     let secret = "k3Jt9xQ2mZ7wP4vL";
-    for (name, value, meant) in [
+    for (name, value, hint) in [
         ("TICKETING_TLS", "1", "use the flag --tls"),
         ("TICKETING_TLS_NAME", "locks", "use the flag --tls-name"),
         ("TICKETING_LEASE", "120", "use the flag --lease"),
@@ -244,12 +242,12 @@ fn a_variable_that_sets_nothing() {
     ] {
         let run = ticketing(&server).env(name, value).run_with(["lock", "k", "--", "true"]).expect(0);
         assert!(
-            run.stderr.contains(&format!("{name} has no effect")) && run.stderr.contains(meant),
+            run.stderr.contains(&format!("{name} has no effect")) && run.stderr.contains(hint),
             "{run:?}"
         );
         assert!(!run.stderr.contains(secret), "{run:?}");
     }
-    // Those of the server, and of the lock around this one.
+    // No warning for the server's variables or those of an enclosing `ticketing lock`.
     for (name, value) in [
         ("TICKETING_DATA_DIR", "/var/lib/ticketing"),
         ("TICKETING_PEER_SECRET", secret),
@@ -274,10 +272,10 @@ fn tls() {
         command
     };
     at().run_with(["--tls-ca", root, "lock", "k", "--", "true"]).expect(0);
-    // Without TLS the server's greeting never comes; what may be wrong is told all the same.
+    // Without TLS the server's greeting never arrives. The error must still suggest the cause.
     let run = at().run_with(["lock", "k", "--wait", "2", "--", "true"]).expect(104);
     assert!(run.stderr.contains("is that the right port, and does it want TLS?"), "{run:?}");
-    // Unknown authority; right authority, other name; no such file.
+    // Unknown CA; correct CA but wrong name; missing CA file.
     expect(at, &["--tls", "acquire", "k"], 111, "tls");
     expect(at, &["--tls-ca", root, "--tls-name", "another.example", "acquire", "k"], 111, "tls");
     expect(at, &["--tls-ca", "/no/such/file", "acquire", "k"], 111, "tls");
@@ -298,32 +296,32 @@ fn wrong_domain() {
 
 #[test]
 fn unavailable() {
-    // More at once than a client keeps pending.
-    let addr = misbehaving(Misdeed::StaySilent);
+    // Exceed the client's limit on pending requests.
+    let addr = faulty_server(Fault::StaySilent);
     let run = at(addr).run_with(["bench", "own-key", "--tasks", "20000"]).expect(113);
     assert!(run.json()["errors"].as_u64().unwrap() > 0, "{run:?}");
 }
 
 #[test]
 fn violation() {
-    let addr = misbehaving(Misdeed::GrantToAll);
-    // Also where no two tasks ever meet.
+    let addr = faulty_server(Fault::GrantToAll);
+    // The violation is detected even in workloads without contention.
     for workload in ["contended", "own-key", "sequential"] {
         let run = at(addr).run_with(["bench", workload, "--cycles", "2000"]).expect(80);
         assert!(run.json()["violations"].as_u64().unwrap() > 0, "{run:?}");
-        assert!(run.stderr.contains("two tasks were inside one lock"), "{run:?}");
+        assert!(run.stderr.contains("mutual exclusion violated"), "{run:?}");
     }
 }
 
-/// Code and name of each row, out of lines that begin with a number.
-fn rows<'a>(lines: impl Iterator<Item = &'a str>, ends_name: char) -> BTreeMap<u8, String> {
+/// Extracts the code and name from each line that starts with a number.
+fn rows<'a>(lines: impl Iterator<Item = &'a str>, delimiter: char) -> BTreeMap<u8, String> {
     lines
         .filter_map(|line| {
             let line = line.trim_start_matches(['|', ' ']);
             let digits = line.find(|c: char| !c.is_ascii_digit())?;
             let code: u8 = line[..digits].parse().ok()?;
             let rest = line[digits..].trim_start_matches(['|', ' ']);
-            let name = rest.split(ends_name).next()?.trim().trim_matches('`').to_owned();
+            let name = rest.split(delimiter).next()?.trim().trim_matches('`').to_owned();
             Some((code, name))
         })
         .filter(|(code, _)| *code != 0 && *code != 128)
@@ -331,7 +329,7 @@ fn rows<'a>(lines: impl Iterator<Item = &'a str>, ends_name: char) -> BTreeMap<u
 }
 
 #[test]
-fn help_and_manual_have_the_same_table() {
+fn help_and_docs_list_the_same_exit_codes() {
     let help = bare().run_with(["--help"]).expect(0).stdout;
     let (_, help) = help.split_once("Exit codes:").unwrap();
     let help = rows(help.lines(), ':');

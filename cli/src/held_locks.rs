@@ -1,32 +1,32 @@
-//! What `ticketing lock` holds while its command runs: one lock, or several.
+//! The locks that `ticketing lock` holds while its command runs.
 
 use std::process::Command;
 use std::time::Duration;
 
 use ticketing::{Kept, Ticket, TicketError, Tickets};
 
-/// More locks cannot be held together.
-const MOST: usize = 32;
+/// Maximum number of locks in one multi-lock acquire.
+const MAX_LOCKS: usize = 32;
 
 /// One lock or several.
 #[derive(Debug)]
-pub(crate) enum Held {
+pub(crate) enum HeldLocks {
     One(Ticket),
     Several(Tickets),
 }
 
-impl From<Ticket> for Held {
+impl From<Ticket> for HeldLocks {
     fn from(ticket: Ticket) -> Self {
         Self::One(ticket)
     }
 }
 
-impl Held {
-    /// Tells the command what it holds, and nothing of a lock around this one. Several locks are numbered
-    /// in the order of `keys`, which is that of the command line.
+impl HeldLocks {
+    /// Sets the command's lock environment variables and removes any inherited from an enclosing
+    /// `ticketing lock`. Multiple locks are numbered in command-line order, given by `keys`.
     pub(crate) fn export(&self, keys: &[String], command: &mut Command) {
         command.env_remove("TICKETING_KEY").env_remove("TICKETING_TOKEN");
-        for number in 1..=MOST {
+        for number in 1..=MAX_LOCKS {
             command.env_remove(format!("TICKETING_KEY_{number}"));
             command.env_remove(format!("TICKETING_TOKEN_{number}"));
         }
@@ -50,7 +50,7 @@ impl Held {
         };
     }
 
-    /// What is surely left of the lease; of several, the least.
+    /// Lower bound on the remaining lease; for multiple locks, the minimum.
     pub(crate) fn remaining(&self) -> Duration {
         match self {
             Self::One(ticket) => ticket.remaining(),
@@ -58,15 +58,15 @@ impl Held {
         }
     }
 
-    /// The names, as messages have them.
+    /// The keys, formatted for messages.
     pub(crate) fn names(&self) -> String {
         match self {
             Self::One(ticket) => format!("{:?}", ticket.key()),
-            Self::Several(tickets) => listed(tickets.tokens().map(|(key, _)| key)),
+            Self::Several(tickets) => format_keys(tickets.tokens().map(|(key, _)| key)),
         }
     }
 
-    /// Name and token, where there is one lock.
+    /// The key and token, if exactly one lock is held.
     pub(crate) fn single(&self) -> Option<(String, u64)> {
         match self {
             Self::One(ticket) => Some((ticket.key().to_owned(), ticket.token())),
@@ -88,7 +88,7 @@ impl Held {
         }
     }
 
-    /// Leaves it to the lease.
+    /// Leaves the locks held until their leases expire.
     pub(crate) fn detach(self) {
         match self {
             Self::One(ticket) => drop(ticket.detach()),
@@ -97,8 +97,8 @@ impl Held {
     }
 }
 
-/// Names of locks, as messages have them.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+/// Formats keys for messages.
+pub(crate) fn format_keys(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names = names.into_iter().map(|name| format!("{:?}", name.as_ref()));
     names.collect::<Vec<_>>().join(" and ")
 }

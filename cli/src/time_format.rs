@@ -1,4 +1,4 @@
-//! Times, as operators read them.
+//! Formats durations and timestamps for operators.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,22 +14,22 @@ pub(crate) fn duration(time: Duration) -> String {
     }
 }
 
-/// `2026-12-24 16:11:20 UTC`, of milliseconds since 1970: the time of the servers' logs, wherever somebody
-/// reads it.
-pub(crate) fn moment(unix_millis: u64) -> String {
+/// Formats Unix milliseconds as `2026-12-24 16:11:20 UTC`. UTC matches the server logs in any local
+/// time zone.
+pub(crate) fn timestamp(unix_millis: u64) -> String {
     let secs = i64::try_from(unix_millis / 1000).ok();
     let Some(time) = secs.and_then(|secs| UtcDateTime::from_unix_timestamp(secs).ok()) else {
-        return "not known".to_owned();
+        return "unknown".to_owned();
     };
     let (hour, minute, second) = time.as_hms();
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date())
 }
 
 /// `2026-12-24 16:11:20 UTC, for 35 s`.
-pub(crate) fn since(passed: Duration) -> String {
-    let begin = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(passed);
-    let begin = u64::try_from(begin.as_millis()).unwrap_or(u64::MAX);
-    format!("{}, for {}", moment(begin), duration(passed))
+pub(crate) fn since(elapsed: Duration) -> String {
+    let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(elapsed);
+    let start = u64::try_from(start.as_millis()).unwrap_or(u64::MAX);
+    format!("{}, for {}", timestamp(start), duration(elapsed))
 }
 
 #[cfg(test)]
@@ -37,13 +37,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_for_people() {
+    fn formats_durations_and_timestamps() {
         for (secs, text) in
             [(0, "0 s"), (59, "59 s"), (247, "4 min 7 s"), (7_500, "2 h 5 min"), (90_000, "25 h 0 min")]
         {
             assert_eq!(duration(Duration::from_secs(secs)), text);
         }
-        assert_eq!(moment(1_709_164_805_999), "2024-02-29 00:00:05 UTC");
-        assert_eq!(moment(u64::MAX), "not known");
+        assert_eq!(timestamp(1_709_164_805_999), "2024-02-29 00:00:05 UTC");
+        assert_eq!(timestamp(u64::MAX), "unknown");
     }
 }

@@ -1,0 +1,12 @@
+//! The outcome of a command that ran under a lock.
+
+/// The outcome of the command and its child processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CommandOutcome {
+    /// The command exited with this code, and none of its processes remain.
+    Exited(i32),
+    /// The command was terminated because its lease was about to expire, and none of its processes remain.
+    Lost,
+    /// At least one of its processes could not be killed.
+    Alive,
+}

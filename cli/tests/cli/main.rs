@@ -1,0 +1,20 @@
+//! End-to-end tests of the `ticketing` binary, in one executable to save link time.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod acquire;
+mod admin;
+mod bench;
+mod common;
+mod exit_codes;
+mod failover;
+mod lease;
+mod links;
+mod lock;
+mod manual;
+mod multi_lock;
+mod output;
+mod ping;
+mod renewal;
+mod signals;
+mod terminal;
+mod usage;

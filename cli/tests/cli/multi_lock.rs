@@ -1,0 +1,101 @@
+//! `ticketing lock` with multiple keys: all or nothing.
+
+use std::fs;
+
+use ticketing_test_support::Server;
+
+use crate::common::{CommandRunExt as _, first_line, shell, ticketing};
+
+/// Prints the key and token variables in the command's environment, sorted.
+const PRINT: &str = "env | grep -E '^TICKETING_(KEY|TOKEN)' | sort";
+
+#[test]
+fn variables_are_numbered_in_command_line_order() {
+    let server = Server::start(&[]);
+    let args = ["lock", "b", "a", "--lease", "9", "--", "sh", "-c", PRINT];
+    let run = ticketing(&server).run_with(args).expect(0);
+    let lines: Vec<_> = run.stdout.lines().map(|line| line.split_once('=').unwrap()).collect();
+    let [("TICKETING_KEY_1", "b"), ("TICKETING_KEY_2", "a"), one, two] = lines[..] else { panic!("{run:?}") };
+    assert_eq!((one.0, two.0), ("TICKETING_TOKEN_1", "TICKETING_TOKEN_2"));
+    // Locks are acquired in key order, so `a` has the lower token.
+    assert!(one.1.parse::<u64>().unwrap() > two.1.parse::<u64>().unwrap(), "{run:?}");
+    assert_eq!(run.stderr, "");
+}
+
+#[test]
+fn variables_of_enclosing_locks_are_removed() {
+    let server = Server::start(&[]);
+    for (inner, names) in
+        [("d", &["KEY=", "TOKEN="][..]), ("d e", &["KEY_1=", "KEY_2=", "TOKEN_1=", "TOKEN_2="])]
+    {
+        let script = format!(r#""$TICKETING" lock a b c -- "$TICKETING" lock {inner} -- sh -c "{PRINT}""#);
+        let run = shell(&server, &script).run().expect(0);
+        assert_eq!(run.stdout.lines().count(), names.len(), "{run:?}");
+        for (line, name) in run.stdout.lines().zip(names) {
+            assert!(line.starts_with(&format!("TICKETING_{name}")), "{run:?}");
+        }
+        assert_eq!(run.stderr, "");
+    }
+}
+
+#[test]
+fn different_key_orders_do_not_deadlock() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("count"), "0\n").unwrap();
+    let script = |keys: &str| {
+        let add = "count=$(cat count); sleep 0.01; echo $((count + 1)) > count";
+        let rounds = "1 2 3 4 5 6 7 8 9 10";
+        let script =
+            format!(r#"for round in {rounds}; do "$TICKETING" lock {keys} -- sh -c '{add}' || exit; done"#);
+        shell(&server, &script).current_dir(dir.path()).start()
+    };
+    let scripts = ["a b c", "c b", "b a"].map(script);
+    for script in scripts {
+        script.finish().expect(0);
+    }
+    assert_eq!(fs::read_to_string(dir.path().join("count")).unwrap(), "30\n");
+}
+
+#[test]
+fn partial_acquire_runs_nothing_and_releases_everything() {
+    let server = Server::start(&[]);
+    let taken = ticketing(&server).run_with(["acquire", "b", "--lease", "200"]).expect(0).json();
+    let args = ["lock", "a", "b", "c", "--wait", "1", "--lease", "200", "--json", "--", "echo", "it runs"];
+    let run = ticketing(&server).run_with(args).expect(102);
+    let error: serde_json::Value = serde_json::from_str(&run.stderr).unwrap();
+    assert_eq!((&*run.stdout, &error["error"], &error["key"]), ("", &"timeout".into(), &"b".into()));
+    // A leaked lock would stay held for 200 s and make this wait time out.
+    ticketing(&server).run_with(["lock", "a", "c", "--wait", "20", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["release", "b", "--token", taken["token"].as_str().unwrap()]).expect(0);
+}
+
+#[test]
+fn invalid_key_sets_are_usage_errors() {
+    let server = Server::start(&[]);
+    let many: Vec<_> = (0..33).map(|number| number.to_string()).collect();
+    let many: Vec<&str> = many.iter().map(String::as_str).collect();
+    for (keys, expected) in [(&["a", "b", "a"][..], "twice"), (&["a", ""], "key 2"), (&many, "32")] {
+        let args = ["lock"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
+        let run = ticketing(&server).run_with(args).expect(64);
+        assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");
+    }
+}
+
+#[test]
+fn locks_are_renewed_and_lost_together() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = ticketing(&server);
+    command.current_dir(&dir).args(["lock", "a", "b", "--keep", "1h", "--lease", "3", "--"]);
+    command.args(["sh", "-c", "echo $TICKETING_TOKEN_2 > token; sleep 600"]);
+    let running = command.start();
+    let token = first_line(&dir.path().join("token"));
+    // The wait outlasts the lease, so it times out only if the lock is renewed.
+    ticketing(&server).run_with(["lock", "b", "--wait", "5", "--", "true"]).expect(102);
+    // Losing one lock terminates the command and releases the other.
+    ticketing(&server).run_with(["release", "b", "--token", &token]).expect(0);
+    let run = running.finish().expect(106);
+    assert!(run.stderr.contains(r#""a" and "b""#), "{run:?}");
+    ticketing(&server).run_with(["lock", "a", "b", "--wait", "0", "--", "true"]).expect(0);
+}

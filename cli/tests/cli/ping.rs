@@ -1,0 +1,67 @@
+//! `ticketing ping`.
+
+use serde_json::{Value, json};
+use ticketing_test_support::Server;
+
+use crate::common::{CommandRunExt as _, at, bare, keys, ticketing, unused_addr};
+
+#[test]
+fn ping_reports_each_server() {
+    let server = Server::start(&[]);
+    let dead = unused_addr().to_string();
+    let addr = server.addr().to_string();
+    let run = bare().run_with(["--server", &format!("{addr},{dead}"), "ping", "--timeout", "20"]).expect(0);
+    let json = run.json();
+    let [alive, gone] = &json["servers"].as_array().unwrap()[..] else { panic!("{run:?}") };
+    for one in [alive, gone] {
+        assert_eq!(
+            keys(one),
+            ["address", "domain", "error", "extension", "leads", "node", "open", "round_trip_us"]
+        );
+    }
+    assert_eq!((&alive["address"], &gone["address"]), (&json!(addr), &json!(dead)));
+    assert_eq!(
+        (&alive["open"], &alive["leads"], &alive["extension"]),
+        (&json!(true), &json!(true), &json!(true))
+    );
+    assert_eq!((&alive["domain"], &alive["error"]), (&json!("0".repeat(32)), &Value::Null));
+    assert!(alive["round_trip_us"].as_u64().unwrap() > 0);
+    assert_eq!((&gone["open"], &gone["round_trip_us"]), (&json!(false), &Value::Null));
+    let reported = gone["error"].as_str().unwrap();
+    assert!(
+        reported.contains("cannot connect: Connection rejected"),
+        "the root cause is missing: {reported}"
+    );
+
+    let run = bare()
+        .run_with(["--server", &addr, "--server", &dead, "ping", "--timeout", "20", "--human"])
+        .expect(0);
+    assert!(
+        run.stdout.contains("leads") && run.stdout.contains(&addr) && run.stdout.contains(&dead),
+        "{run:?}"
+    );
+    assert!(run.stdout.contains("Connection rejected"), "{run:?}");
+}
+
+#[test]
+fn ping_warns_of_independent_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let (one, other) = (Server::start(&[]), Server::start(&[]));
+    let durable = Server::builder().data_dir(dir.path()).start();
+    for (second, warning) in
+        [(&other, "multiple standalone servers"), (&durable, "different fencing domains")]
+    {
+        let list = format!("{},{}", one.addr(), second.addr());
+        let run = bare().run_with(["--server", &list, "ping"]).expect(0);
+        assert!(run.stderr.contains(warning), "{}", run.stderr);
+    }
+    assert_eq!(ticketing(&one).run_with(["ping"]).expect(0).stderr, "");
+}
+
+#[test]
+fn ping_fails_when_no_server_is_available() {
+    let run = at(unused_addr()).run_with(["ping", "--timeout", "0.5"]).expect(104);
+    assert_eq!(run.json()["servers"][0]["open"], false);
+    let server = Server::builder().env("TICKETING_CLIENT_SECRET", "a shared secret of the tests").start();
+    ticketing(&server).run_with(["ping"]).expect(110);
+}

@@ -1,0 +1,92 @@
+//! `ticketing lock --keep`: auto-renewal while the command runs.
+
+use std::time::Duration;
+
+use ticketing_test_support::{Server, Signal};
+
+use crate::common::{self, CommandRunExt as _, Fault, faulty_server, first_line, ticketing, wait_gone};
+
+#[test]
+fn command_can_outlast_its_lease() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = ticketing(&server);
+    command.current_dir(&dir).args(["lock", "k", "--keep", "1h", "--lease", "3", "--"]);
+    command.args(["sh", "-c", "echo > started; sleep 5; echo > ended; echo done"]);
+    let running = command.start();
+    first_line(&dir.path().join("started"));
+    let next = ["lock", "k", "--wait", "30", "--", "test", "-e", "ended"];
+    let waited = ticketing(&server).current_dir(&dir).run_with(next);
+    assert_eq!(waited.code, 0, "the lock was not renewed: {waited:?}");
+    let run = running.finish().expect(0);
+    assert_eq!((run.stdout.as_str(), run.stderr.as_str()), ("done\n", ""));
+}
+
+#[test]
+fn command_is_terminated_at_the_keep_limit() {
+    let server = Server::start(&[]);
+    let run = ticketing(&server)
+        .run_with(["lock", "k", "--keep", "6", "--lease", "3", "--", "sleep", "60"])
+        .expect(106);
+    assert!(run.took > Duration::from_secs(3), "the lease was not renewed: {run:?}");
+    assert!(run.stderr.contains("--keep"), "{run:?}");
+}
+
+#[test]
+fn guard_enforces_the_renewed_lease_while_ticketing_is_stopped() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = ticketing(&server);
+    command.current_dir(&dir).args(["lock", "k", "--keep", "1h", "--lease", "3", "--"]);
+    command.args(["sh", "-c", "sleep 3; echo $$ > pid; sleep 600"]);
+    let running = command.start();
+    // The command has outlived its first lease, so the lock has been renewed.
+    let pid = first_line(&dir.path().join("pid"));
+    running.signal(Signal::STOP);
+    wait_gone(&pid);
+    running.signal(Signal::CONT);
+    running.finish().expect(106);
+}
+
+#[test]
+fn command_is_terminated_when_the_server_dies() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = ticketing(&server);
+    command.current_dir(&dir).args(["lock", "k", "--keep", "1h", "--lease", "3", "--"]);
+    command.args(["sh", "-c", "echo > started; sleep 600"]);
+    let running = command.start();
+    first_line(&dir.path().join("started"));
+    drop(server);
+    running.finish().expect(106);
+}
+
+#[test]
+fn missing_renewal_support_fails_before_the_command_starts() {
+    let server = Server::start(&["--max-hold", "0"]);
+    for mut command in [common::at(faulty_server(Fault::GrantToAll)), ticketing(&server)] {
+        let run = command.run_with(["lock", "k", "--keep", "1h", "--", "echo", "started"]).expect(113);
+        assert!(run.stdout.is_empty() && run.stderr.contains("extension 3"), "{run:?}");
+    }
+}
+
+#[test]
+fn invalid_keep_duration_is_rejected() {
+    let server = Server::start(&[]);
+    for (keep, expected) in [("30", "--lease"), ("0", "--lease"), ("-1", "duration"), ("1d", "duration")] {
+        let mut command = ticketing(&server);
+        command.args(["lock", "k", "--lease", "30", &format!("--keep={keep}"), "--", "echo", "started"]);
+        let run = command.run().expect(64);
+        assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");
+    }
+}
+
+#[test]
+fn grace_longer_than_half_the_lease_is_rejected() {
+    let server = Server::start(&[]);
+    for (grace, code) in [("15", 0), ("16", 64), ("29", 64)] {
+        let lock = ["lock", "k", "--lease", "30", "--keep", "1h", "--grace", grace, "--", "true"];
+        let run = ticketing(&server).run_with(lock).expect(code);
+        assert_eq!(run.stderr.contains("--grace"), code == 64, "{run:?}");
+    }
+}

@@ -1,0 +1,76 @@
+//! Help, man pages, completions and flag placement.
+
+use std::fs;
+
+use ticketing_test_support::Server;
+
+use crate::common::{CommandRunExt as _, bare, shell};
+
+#[test]
+fn generates_completions_and_man_pages() {
+    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
+        let run = bare().run_with(["completions", shell]).expect(0);
+        assert!(run.stdout.contains("token-only"), "{shell}");
+    }
+    assert!(bare().run_with(["man"]).expect(0).stdout.contains("not_connected"));
+    assert!(bare().run_with(["man", "lock"]).expect(0).stdout.contains("TICKETING_TOKEN"));
+    // The usage line matches `--help` once roff escapes are removed.
+    let page = bare().run_with(["man", "lock"]).expect(0).stdout.replace('\\', "");
+    assert!(page.contains("[OPTIONS] <KEY>... -- <COMMAND>"), "{page}");
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = bare();
+    command.arg("man").arg("--dir").arg(dir.path().join("man1"));
+    command.run().expect(0);
+    let mut pages: Vec<String> = fs::read_dir(dir.path().join("man1"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    pages.sort_unstable();
+    for page in ["", "-acquire", "-bench", "-completions", "-lock", "-man", "-ping", "-release"] {
+        let name = format!("ticketing{page}.1");
+        assert!(pages.contains(&name), "{pages:?}");
+        let text = fs::read_to_string(dir.path().join("man1").join(name)).unwrap();
+        let header = text.lines().find(|line| line.starts_with(".TH")).unwrap();
+        assert!(header.starts_with(&format!(".TH ticketing{page} 1")), "{header}");
+        assert!(header.contains("\"ticketing 0.") && header.contains("Ticketing"), "{header}");
+    }
+}
+
+#[test]
+fn help_and_broken_pipes_exit_with_0() {
+    for args in [&["--help"][..], &["-h"], &["--version"], &["help", "lock"], &["lock", "--help"]] {
+        let run = bare().run_with(args).expect(0);
+        assert!(!run.stdout.is_empty() && run.stderr.is_empty(), "{run:?}");
+    }
+    let server = Server::start(&[]);
+    let run =
+        shell(&server, r#"set -e; "$TICKETING" completions bash | true; "$TICKETING" ping | true"#).run();
+    assert_eq!(run.expect(0).stderr, "");
+}
+
+#[test]
+fn help_exposes_no_secret() {
+    let help = bare().run_with(["--help"]).expect(0).stdout;
+    assert!(!help.contains("--token ") && !help.contains("--client-token"), "{help}");
+    // The help prints the values of other environment variables, but not this one.
+    let mut command = bare();
+    command.env("TICKETING_CLIENT_SECRET", "hush hush");
+    assert!(!command.run_with(["--help"]).stdout.contains("hush"));
+}
+
+#[test]
+fn connection_flags_work_before_and_after_the_subcommand() {
+    let dir = tempfile::tempdir().unwrap();
+    let secret = dir.path().join("secret");
+    fs::write(&secret, "the secret of the clients\n").unwrap();
+    let server = Server::builder().secret("the secret of the clients").start();
+    let (addr, secret) = (server.addr().to_string(), secret.to_str().unwrap());
+    let connection = ["--server", &addr, "--secret-file", secret];
+    let run = |args: &[&str]| bare().run_with(args).expect(0).stdout;
+    for is_first in [true, false] {
+        let token = run(&[&["acquire", "k", "--token-only"], &connection[..]].concat());
+        let release = ["release", "k", "--token", token.trim_end()];
+        let args = if is_first { [connection, release] } else { [release, connection] };
+        run(&args.concat());
+    }
+}
