@@ -1,4 +1,4 @@
-# CFLAGS and LDFLAGS are yours.
+# Set CFLAGS and LDFLAGS as needed.
 PACKAGES = ticketing libpq
 
 delivery-note: delivery-note.c turn.c turn.h

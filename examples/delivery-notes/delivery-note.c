@@ -1,8 +1,8 @@
 /*
- * delivery-note CUSTOMER > PRINTER: prints the next delivery note. Notes are numbered without a gap.
+ * delivery-note CUSTOMER > PRINTER: prints the next delivery note. Note numbers are gapless.
  *
- * Written in 1996, for one machine. When the second warehouse opened, two notes had the same number now and
- * then. The lines marked "new", and turn.c behind them, are all that was done about it.
+ * A legacy program written for a single host. With a second warehouse, two notes occasionally got the same
+ * number. The fix consists of the lines marked "new" and turn.c.
  */
 
 #include <stdio.h>
@@ -16,13 +16,13 @@ static void check(PGconn *db, const PGresult *result)
 {
     if (PQresultStatus(result) != PGRES_COMMAND_OK && PQresultStatus(result) != PGRES_TUPLES_OK) {
         fprintf(stderr, "%s", PQerrorMessage(db));
-        exit(1); /* what was not committed is rolled back */
+        exit(1); /* uncommitted changes are rolled back */
     }
 }
 
 int main(int argc, char **argv)
 {
-    PGconn *db = PQconnectdb(""); /* PGHOST, PGDATABASE … say which */
+    PGconn *db = PQconnectdb(""); /* configured by PGHOST, PGDATABASE, … */
     PGresult *next;
     const char *note[2];
 

@@ -9,7 +9,7 @@
 
 #define LEASE 60 /* seconds: longer than printing takes */
 
-/* The rule of docs/fencing.md: raises the mark of the key, and tells whether it is ours now. */
+/* The fencing rule from docs/fencing.md: raises the key's stored token and returns whether it now equals ours. */
 static const char FENCE[] =
     "INSERT INTO ticketing_fence AS fence (lock_key, domain, token) VALUES ($1, $2, $3::numeric) "
     "ON CONFLICT (lock_key) DO UPDATE "
@@ -19,10 +19,10 @@ static const char FENCE[] =
 static ticketing_broker broker;
 static ticketing_ticket ticket;
 
-/* Lets the next one in. If the program is killed instead, its lease does that. */
-static void end(void)
+/* Releases the lock at exit. If the program is killed instead, the lease expires. */
+static void release_lock(void)
 {
-    /* What was committed stays so, whatever comes of this. */
+    /* A failed release does not affect committed data. */
     if (ticketing_release(ticket) != TICKETING_OK) {
         fprintf(stderr, "%s\n", ticketing_last_message());
     }
@@ -33,31 +33,31 @@ void turn_begin(const char *key)
 {
     const char *servers = getenv("TICKETING_SERVERS"); /* host:port,host:port,… */
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
-    ticketing_acquire_options wishes = TICKETING_ACQUIRE_OPTIONS_INIT;
+    ticketing_acquire_options acquire_options = TICKETING_ACQUIRE_OPTIONS_INIT;
 
     if (servers == NULL) {
         servers = "127.0.0.1:5225";
     }
     options.addresses = &servers;
     options.address_count = 1;
-    wishes.wait = 2 * LEASE; /* so that one who died in front of us is no reason to give up */
-    wishes.lease = LEASE;
+    acquire_options.wait = 2 * LEASE; /* long enough to outlast the lease of a crashed holder */
+    acquire_options.lease = LEASE;
 
-    /* Timeout, Busy, NotConnected: it is not our turn. Indeterminate: nobody knows. Either way, nothing was begun. */
+    /* Timeout, Busy, NotConnected: not granted. Indeterminate: unknown. In every case no work has started. */
     if (ticketing_broker_open(&options, &broker) != TICKETING_OK
         || ticketing_wait_ready(broker, 5) != TICKETING_OK
-        || ticketing_acquire(broker, key, strlen(key), &wishes, &ticket) != TICKETING_OK) {
-        fprintf(stderr, "Nothing was done, try again later: %s\n", ticketing_last_message());
+        || ticketing_acquire(broker, key, strlen(key), &acquire_options, &ticket) != TICKETING_OK) {
+        fprintf(stderr, "Cannot acquire the lock, try again later: %s\n", ticketing_last_message());
         exit(75);
     }
-    atexit(end);
+    atexit(release_lock);
 }
 
 void turn_guard(PGconn *db)
 {
     ticketing_grant grant = TICKETING_GRANT_INIT;
     char domain[2 * sizeof grant.domain + 1], token[21];
-    const char *shown[3];
+    const char *params[3];
     PGresult *passed;
     size_t i;
 
@@ -66,17 +66,17 @@ void turn_guard(PGconn *db)
         sprintf(domain + 2 * i, "%02x", grant.domain[i]);
     }
     sprintf(token, "%" PRIu64, grant.token);
-    shown[0] = grant.key;
-    shown[1] = domain;
-    shown[2] = token;
+    params[0] = grant.key;
+    params[1] = domain;
+    params[2] = token;
 
-    passed = PQexecParams(db, FENCE, 3, NULL, shown, NULL, NULL, 0);
+    passed = PQexecParams(db, FENCE, 3, NULL, params, NULL, NULL, 0);
     if (PQresultStatus(passed) != PGRES_TUPLES_OK) {
-        fprintf(stderr, "The fence: %s", PQerrorMessage(db));
+        fprintf(stderr, "Fence check failed: %s", PQerrorMessage(db));
         exit(1);
     }
     if (strcmp(PQgetvalue(passed, 0, 0), "t") != 0) {
-        fprintf(stderr, "Too late: the turn was over, and another one has begun. Nothing was stored: tear up what was printed.\n");
+        fprintf(stderr, "Stale token: the lease expired and the lock has a newer holder. Nothing was stored: discard the printed note.\n");
         exit(1);
     }
     PQclear(passed);

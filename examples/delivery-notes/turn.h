@@ -1,9 +1,9 @@
-/* Turns for a program that does one thing at a time. Whatever is wrong ends it with a word about that. */
+/* Locking for a single-threaded program. On any error, these functions print a message and exit. */
 
 #include <libpq-fe.h>
 
-/* Waits until nobody else, on any machine, has the lock KEY. The turn ends with the program. */
+/* Waits for the distributed lock KEY, and holds it until the program exits. */
 void turn_begin(const char *key);
 
-/* First in the transaction that writes: refuses it if the turn was over and somebody else has had one since. */
+/* Call first in the writing transaction. Exits if the lease has expired and a newer holder has written. */
 void turn_guard(PGconn *db);

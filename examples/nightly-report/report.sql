@@ -1,19 +1,19 @@
 \set ON_ERROR_STOP on
 
--- The report of the day that is over, by the clock of the database: those of the machines differ.
+-- Report on yesterday according to the database's clock, because the hosts' clocks may differ.
 SELECT current_date - 1 AS day \gset
 
--- Once a night. The lock alone is "one at a time": a machine whose clock is late would do it all again.
+-- Skip a day that is already done. The lock alone would let a host with a late clock repeat the job.
 SELECT EXISTS (SELECT FROM takings WHERE day = :'day') AS done \gset
 \if :done
     \quit
 \endif
 
--- The long part. It writes nothing, so it needs no transaction.
+-- The slow part is read-only and needs no transaction.
 SELECT count(*) AS orders, coalesce(sum(price), 0) AS total FROM orders WHERE day = :'day' \gset
 
--- The fence and the write are one transaction (docs/fencing.md): a machine that froze until now, while
--- another one had its turn, writes nothing.
+-- The fence check and the write share one transaction (docs/fencing.md), so a host that was paused while
+-- another one held the lock writes nothing.
 \getenv key TICKETING_KEY
 \getenv domain TICKETING_DOMAIN
 \getenv token TICKETING_TOKEN
@@ -25,7 +25,7 @@ ON CONFLICT (lock_key) DO UPDATE
 RETURNING fence.domain = :'domain' AND fence.token = :'token' AS passed \gset
 \if :passed
 \else
-    DO $$ BEGIN RAISE 'refused by the fence: another machine has had its turn since, or the token is of another domain'; END $$;
+    DO $$ BEGIN RAISE 'rejected by the fence: the token is stale or from another fencing domain'; END $$;
 \endif
 INSERT INTO takings (day, orders, total) VALUES (:'day', :orders, :total);
 COMMIT;

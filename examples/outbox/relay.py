@@ -1,6 +1,6 @@
-"""Sends the shop's messages to its customers, each once and in their order.
+"""Sends the shop's messages to its customers, once each and in order.
 
-Start it on several machines: one of them works, the others stand in line for when its term ends, or its machine.
+Run it on several hosts: one is the leader, and the others queue to take over when its term expires or it crashes.
 """
 
 import asyncio
@@ -11,9 +11,9 @@ import psycopg
 import ticketing
 from ticketing import fencing
 
-#: Seconds of a term. A leader that dies is replaced after that time at the latest.
+#: Length of a term in seconds. A crashed leader is replaced within this time.
 TERM = 20
-#: No message is begun with less than this left, and none may take longer.
+#: Timeout for sending one message. No message is started with less than this left of the term.
 MARGIN = TERM / 4
 
 
@@ -21,23 +21,23 @@ async def main() -> None:
     async with ticketing.TicketBroker(os.environ.get("TICKETING_SERVERS", "127.0.0.1:5225").split(",")) as broker:
         while True:
             try:
-                # Released at the end of each term and acquired again: the next in line leads, or we do if there is none.
+                # Release and reacquire after each term: the next waiter becomes the leader, or this process if there is none.
                 async with broker.lock("outbox", wait=255, lease=TERM) as ticket:
                     await lead(ticket)
             except ticketing.TicketTimeout:
-                pass  # others have led all the time; we stand in line again
+                pass  # other processes held the lock for the whole wait; queue again
             except (ticketing.TicketError, fencing.StaleToken, psycopg.OperationalError, asyncio.TimeoutError) as error:
-                print(f"not leading: {error!r}", file=sys.stderr)
+                print(f"not the leader: {error!r}", file=sys.stderr)
                 await asyncio.sleep(1)
 
 
 async def lead(ticket: ticketing.Ticket) -> None:
-    """Sends what is there, until the term ends."""
+    """Sends pending messages until the term is nearly over."""
     async with await psycopg.AsyncConnection.connect(autocommit=True) as connection:
         while True:
             found = await connection.execute("SELECT id, text FROM outbox WHERE NOT sent ORDER BY id LIMIT 1")
             message = await found.fetchone()
-            # Right before the sending, since whatever came before it may have taken long.
+            # Check immediately before sending, because the query may have been slow.
             if ticket.remaining() < MARGIN:
                 return
             if message is None:
@@ -50,7 +50,7 @@ async def lead(ticket: ticketing.Ticket) -> None:
 
 
 async def send(number: int, text: str) -> None:
-    """Stands for the service that sends mails."""
+    """Stub for the mail service."""
     print(number, text, flush=True)
 
 

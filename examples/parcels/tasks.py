@@ -1,4 +1,4 @@
-"""Buys the parcel label of an order: once, however often the task is delivered."""
+"""Buys an order's parcel label once, no matter how often the task is delivered."""
 
 import os
 import time
@@ -10,7 +10,7 @@ from celery.signals import worker_process_init
 from ticketing import fencing
 
 app = Celery("parcels", broker=os.environ.get("REDIS_URL", "redis://127.0.0.1:6379/0"))
-# A task is done when it ended, not when it began: if its worker dies, it is delivered again. So it must expect that.
+# Acknowledge a task only after it finishes, so that it is redelivered if its worker dies. It must tolerate duplicates.
 app.conf.update(task_acks_late=True, task_reject_on_worker_lost=True, worker_prefetch_multiplier=1)
 
 broker: ticketing.TicketBroker
@@ -18,13 +18,13 @@ broker: ticketing.TicketBroker
 
 @worker_process_init.connect
 def connect(**_: object) -> None:
-    """Celery's workers are forks, and a fork inherits no connections: each makes a broker of its own."""
+    """Celery forks its workers, and connections do not survive a fork, so each worker creates its own client."""
     global broker
     broker = ticketing.TicketBroker(os.environ.get("TICKETING_SERVERS", "127.0.0.1:5225").split(","))
 
 
-# TicketError: it was not our turn (Timeout, Busy, NotConnected), or nobody knows (Indeterminate).
-# StaleToken: it was, and somebody else has had it since. Each time the cure is to come back and look again.
+# TicketError: the lock was not granted (Timeout, Busy, NotConnected), or the outcome is unknown (Indeterminate).
+# StaleToken: the lock has had a newer holder. Retrying is correct in every case.
 @app.task(autoretry_for=(ticketing.TicketError, fencing.StaleToken), max_retries=None, retry_backoff=True)
 def buy_label(order: int) -> None:
     with broker.lock(f"order:{order}", wait=60, lease=30) as ticket:
@@ -38,7 +38,7 @@ def buy_label(order: int) -> None:
 
 
 def pay_carrier(order: int) -> str:
-    """Stands for the carrier's service, which sells a label each time that it is asked."""
+    """Stub for the carrier's API, which sells a new label on every call."""
     print(f"paid the carrier for order {order}")
     time.sleep(0.5)
     return f"parcel of order {order}"

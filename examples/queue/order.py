@@ -1,4 +1,4 @@
-"""The order of arrival, and the order of service."""
+"""Compares arrival order with grant order."""
 
 from __future__ import annotations
 
@@ -6,32 +6,32 @@ from collections import defaultdict
 from typing import NamedTuple
 
 
-class Turn(NamedTuple):
-    """Of somebody who has waited for a key."""
+class Grant(NamedTuple):
+    """The grant that one waiter received."""
 
     language: str
     key: str
-    #: In the queue, on arrival, as the server told it: 1 is the first.
+    #: Queue position on arrival, as reported by the server. Starts at 1.
     place: int
-    #: Each grant has a greater one than all before it.
+    #: Fencing token, which increases with every grant.
     token: int
-    #: How often the place was lost.
+    #: How often the waiter lost its position.
     lost: int
 
 
 class Served(NamedTuple):
-    turn: Turn
-    #: 1 was served first of all who waited for that key.
+    grant: Grant
+    #: Grant order among the waiters of this key. Starts at 1.
     rank: int
-    #: Whether somebody who had come later was served earlier.
+    #: Whether a later arrival was served earlier.
     overtaken: bool
 
 
-def by_service(turns: list[Turn]) -> dict[str, list[Served]]:
-    """Who waited for each key, in the order of service."""
+def by_service(grants: list[Grant]) -> dict[str, list[Served]]:
+    """The waiters of each key, in grant order."""
     queues: defaultdict[str, list[Served]] = defaultdict(list)
-    for turn in sorted(turns, key=lambda turn: turn.token):
-        queue = queues[turn.key]
-        last = max((served.turn.place for served in queue), default=0)
-        queue.append(Served(turn, len(queue) + 1, last > turn.place))
+    for grant in sorted(grants, key=lambda grant: grant.token):
+        queue = queues[grant.key]
+        last = max((served.grant.place for served in queue), default=0)
+        queue.append(Served(grant, len(queue) + 1, last > grant.place))
     return dict(sorted(queues.items()))

@@ -1,4 +1,4 @@
-"""The order of arrival against the order of service, as an SVG with a panel for each run."""
+"""Plots arrival order against grant order as an SVG, with one panel per run."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from run import Run
 
 COLOURS = {"Python": "#2f6fb3", "Node.js": "#3c9d4e", "Rust": "#c8502d"}
 
-#: Of a panel, in pixels.
+#: Panel size in pixels.
 SIDE = 440
-#: Around it.
+#: Margin around each panel.
 GAP = 70
 
 
@@ -26,7 +26,7 @@ def draw(runs: dict[str, Run]) -> str:
             f'<rect width="{width}" height="{height}" fill="white"/>',
             *panels,
             *legend,
-            f'<text x="{GAP + 290}" y="{height - 20}">Each dot is somebody who waited. On the line: served in the order of arrival.</text>',
+            f'<text x="{GAP + 290}" y="{height - 20}">Each dot is one waiter. On the diagonal: served in FIFO order.</text>',
             "</svg>\n",
         ]
     )
@@ -37,22 +37,22 @@ def _panel(name: str, run: Run, left: int) -> str:
     keys = len(run.queues)
     dots = []
     for number, queue in enumerate(run.queues.values()):
-        # The keys lie side by side, so that nobody covers another.
-        beside = (number + 0.5) / keys - 1
-        for turn, rank, _ in queue:
-            x, y = (SIDE * (value + beside) / longest for value in (turn.place, rank))
-            dots.append(f'<circle cx="{left + x:.1f}" cy="{GAP + SIDE - y:.1f}" r="2" fill="{COLOURS[turn.language]}"/>')
+        # Offset each key slightly so that the dots do not overlap.
+        offset = (number + 0.5) / keys - 1
+        for grant, rank, _ in queue:
+            x, y = (SIDE * (value + offset) / longest for value in (grant.place, rank))
+            dots.append(f'<circle cx="{left + x:.1f}" cy="{GAP + SIDE - y:.1f}" r="2" fill="{COLOURS[grant.language]}"/>')
     middle, bottom = left + SIDE / 2, GAP + SIDE
     return "\n".join(
         [
             f'<text x="{middle}" y="{GAP - 34}" text-anchor="middle" font-size="17" font-weight="bold">{name}</text>',
-            f'<text x="{middle}" y="{GAP - 14}" text-anchor="middle">{run.lost():,} lost their place, {run.overtaken():,} were overtaken</text>',
+            f'<text x="{middle}" y="{GAP - 14}" text-anchor="middle">{run.lost():,} lost their position, {run.overtaken():,} were overtaken</text>',
             f'<rect x="{left}" y="{GAP}" width="{SIDE}" height="{SIDE}" fill="none" stroke="#999"/>',
             f'<line x1="{left}" y1="{bottom}" x2="{left + SIDE}" y2="{GAP}" stroke="#ccc"/>',
             *dots,
             f'<text x="{left}" y="{bottom + 18}">1</text>',
             f'<text x="{left + SIDE}" y="{bottom + 18}" text-anchor="end">{longest}</text>',
-            f'<text x="{middle}" y="{bottom + 18}" text-anchor="middle">place in the queue of its key, on arrival</text>',
-            f'<text transform="translate({left - 10} {GAP + SIDE / 2}) rotate(-90)" text-anchor="middle">turn in which it was served</text>',
+            f'<text x="{middle}" y="{bottom + 18}" text-anchor="middle">queue position on arrival</text>',
+            f'<text transform="translate({left - 10} {GAP + SIDE / 2}) rotate(-90)" text-anchor="middle">grant order</text>',
         ]
     )

@@ -1,4 +1,4 @@
-"""Client processes in three languages, and what they say of those who wait with them."""
+"""Starts client processes in three languages and collects their output."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import IO
 
 from cluster import Failed, process
-from order import Turn
+from order import Grant
 
 HERE = Path(__file__).resolve().parent
 
-#: How the client of each language is started.
+#: The command for each language's client.
 CLIENTS: dict[str, list[str | Path]] = {
     "Python": [sys.executable, HERE / "clients/waiter.py"],
     "Node.js": ["node", HERE / "clients/waiter.mjs"],
@@ -25,21 +25,21 @@ CLIENTS: dict[str, list[str | Path]] = {
 
 
 class Waiters:
-    """All who wait."""
+    """The waiters of all client processes."""
 
     def __init__(self, count: int) -> None:
-        self.turns: list[Turn] = []
-        #: When the first one was served.
+        self.grants: list[Grant] = []
+        #: Time of the first grant.
         self.first: float | None = None
         self._count = count
-        #: How many were told their place.
+        #: Number of waiters that have reported their queue position.
         self._waiting = 0
         self._clients: list[asyncio.Task[None]] = []
 
     @staticmethod
     @asynccontextmanager
-    async def come(servers: list[str], keys: int, count: int, clients: int, log: IO[bytes]) -> AsyncIterator[Waiters]:
-        """Sends them, each client with its share, until the block ends."""
+    async def start(servers: list[str], keys: int, count: int, clients: int, log: IO[bytes]) -> AsyncIterator[Waiters]:
+        """Starts the clients, each with its share of the waiters, and stops them when the block exits."""
         waiters = Waiters(count)
         async with AsyncExitStack() as stack:
             for number in range(clients):
@@ -61,23 +61,23 @@ class Waiters:
 
     def all_served(self) -> bool:
         self._check()
-        return len(self.turns) == self._count
+        return len(self.grants) == self._count
 
     def _check(self) -> None:
-        """Fails if a client has ended too early."""
+        """Raises if a client has exited early."""
         for listening in self._clients:
             if listening.done():
                 listening.result()
 
-    async def _listen(self, language: str, share: int, said: asyncio.StreamReader) -> None:
-        async for line in said:
+    async def _listen(self, language: str, share: int, output: asyncio.StreamReader) -> None:
+        async for line in output:
             what, key, *numbers = line.decode().split()
             if what == "waits":
                 self._waiting += 1
             else:
                 self.first = self.first or time.monotonic()
                 place, token, lost = map(int, numbers)
-                self.turns.append(Turn(language, key, place, token, lost))
+                self.grants.append(Grant(language, key, place, token, lost))
                 share -= 1
         if share:
-            raise Failed(f"a client in {language} ended before {share} of its waiters were served")
+            raise Failed(f"a {language} client exited before {share} of its waiters were served")

@@ -1,4 +1,4 @@
-"""Processes that end with this one, and a cluster of lock servers among them."""
+"""Child processes that never outlive this one, including a cluster of lock servers."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, NamedTuple, TypeVar
 
-#: How long anything may take that must come, on a machine with much else to do.
-PATIENCE = 300.0
+#: Timeout for any expected event. Generous, because the machine may be busy.
+TIMEOUT = 300.0
 
 PR_SET_PDEATHSIG = 1
 
@@ -24,58 +24,58 @@ Found = TypeVar("Found")
 
 
 class Failed(Exception):
-    """The demonstration did not come about."""
+    """The demo could not run."""
 
 
-async def until(look: Callable[[], Found | None], what: str) -> Found:
-    """Waits for something, and returns it."""
-    end = asyncio.get_running_loop().time() + PATIENCE
-    while not (found := look()):
+async def until(poll: Callable[[], Found | None], what: str) -> Found:
+    """Polls until `poll` returns a true value, and returns that value."""
+    end = asyncio.get_running_loop().time() + TIMEOUT
+    while not (found := poll()):
         if asyncio.get_running_loop().time() > end:
-            raise Failed(f"{what}: that did not come within {PATIENCE:.0f} s")
+            raise Failed(f"timed out after {TIMEOUT:.0f} s waiting until {what}")
         await asyncio.sleep(0.05)
     return found
 
 
-def end_with_parent(how: signal.Signals) -> None:
-    """This process gets a signal when its parent ends, however that ends."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, how)
+def exit_with_parent(signum: signal.Signals) -> None:
+    """Asks the kernel to send this process a signal when its parent exits for any reason."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signum)
 
 
 @asynccontextmanager
 async def process(
     *command: str | Path, environment: dict[str, str] | None = None, log: IO[bytes] | None = None, end: signal.Signals = signal.SIGKILL
 ) -> AsyncIterator[Process]:
-    """A program that ends with this block, and with this process."""
+    """Runs a program until the block exits or this process dies."""
     running = await asyncio.create_subprocess_exec(
         *command,
         stdin=PIPE,
         stdout=PIPE,
         stderr=log,
         env=os.environ | (environment or {}),
-        # Ctrl-C in a terminal is for us, who end the others in order.
+        # Only this process receives Ctrl-C from the terminal, and then stops its children gracefully.
         start_new_session=True,
-        preexec_fn=lambda: end_with_parent(end),
+        preexec_fn=lambda: exit_with_parent(end),
     )
     try:
         yield running
     finally:
-        tell(running, end)
+        send_signal(running, end)
         await running.wait()
 
 
-def tell(running: Process, how: signal.Signals) -> None:
-    """Sends a signal, if it still runs. Its own method for that may take the exit status from those who wait for it."""
+def send_signal(running: Process, signum: signal.Signals) -> None:
+    """Signals the process if it is running. `Process.send_signal` may reap it and steal the exit status from waiters."""
     if running.returncode is None:
         with suppress(ProcessLookupError):
-            os.kill(running.pid, how)
+            os.kill(running.pid, signum)
 
 
-async def until_told(work: Coroutine[Any, Any, bool]) -> bool:
-    """Ctrl-C and the like end it in order."""
+async def run_until_signal(work: Coroutine[Any, Any, bool]) -> bool:
+    """Runs `work`, cancelling it on SIGINT, SIGTERM or SIGHUP."""
     task = asyncio.create_task(work)
-    for told in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        asyncio.get_running_loop().add_signal_handler(told, task.cancel)
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        asyncio.get_running_loop().add_signal_handler(signum, task.cancel)
     return await task
 
 
@@ -86,38 +86,38 @@ class Node(NamedTuple):
 
 
 class Cluster:
-    """Three lock servers that follow one of them."""
+    """A three-node cluster of lock servers."""
 
-    def __init__(self, welcome: str) -> None:
-        found = re.findall(r"node (\w)  clients (\S+)  admin (\S+)  process (\d+)", welcome)
+    def __init__(self, banner: str) -> None:
+        found = re.findall(r"node (\w)  clients (\S+)  admin (\S+)  process (\d+)", banner)
         self._nodes: dict[str, Node] = {name: Node(client, admin, int(pid)) for name, client, admin, pid in found}
         self.clients = [node.client for node in self._nodes.values()]
 
     @staticmethod
     @asynccontextmanager
     async def start(**settings: str) -> AsyncIterator[Cluster]:
-        """Settings are those of docs/settings.md, by the names of their variables."""
+        """Starts the cluster. `settings` are environment variables from docs/settings.md."""
         async with process(os.environ["DEMO_SERVER"], "dev", environment=settings, end=signal.SIGTERM) as dev:
             assert dev.stdout is not None
             try:
-                welcome = await dev.stdout.readuntil(b"End it:")
+                banner = await dev.stdout.readuntil(b"End it:")
             except asyncio.IncompleteReadError:
                 raise Failed("the lock servers did not start") from None
-            yield Cluster(welcome.decode())
+            yield Cluster(banner.decode())
 
     def leader(self, but: str = "") -> str | None:
-        """The node that grants locks, if it is another one."""
+        """The name of the serving leader, ignoring the node `but`."""
         for name in sorted(self._nodes.keys() - {but}):
             if (status := self._status(name)) and status["cluster"]["serving"]:
                 return name
         return None
 
     def places(self, name: str) -> int | None:
-        """How many of those who wait at a node would keep their place without it."""
+        """The number of a node's waiters whose queue entries are replicated."""
         return status["waiters"]["in_log"] if (status := self._status(name)) else None
 
     def _status(self, name: str) -> Any:
-        """What a node says of itself, if it does."""
+        """A node's `/status`, or None if it is unreachable."""
         with suppress(OSError), urllib.request.urlopen(f"http://{self._nodes[name].admin}/status", timeout=1) as page:
             return json.load(page)
         return None

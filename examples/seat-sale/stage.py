@@ -1,4 +1,4 @@
-"""What the sale stands on besides the cluster: a database, a bank, and lines that can be cut."""
+"""The sale's environment: a database, a simulated bank, and a TCP proxy that can cut connections."""
 
 from __future__ import annotations
 
@@ -19,32 +19,32 @@ from ticketing import fencing
 
 HERE = Path(__file__).resolve().parent
 
-#: Of a connection.
+#: A connection handler.
 Handler = Callable[[StreamReader, StreamWriter], Coroutine[Any, Any, None]]
 
 
 @asynccontextmanager
-async def database(kind: str, folder: Path, seats: int) -> AsyncIterator[Engine]:
-    """A fresh one, with seats that nobody has."""
+async def database(kind: str, directory: Path, seats: int) -> AsyncIterator[Engine]:
+    """Creates a database with unsold seats."""
     if kind == "sqlite":
-        engine = create_engine(f"sqlite:///{folder / 'sale.db'}")
+        engine = create_engine(f"sqlite:///{directory / 'sale.db'}")
         with engine.connect() as connection:
-            # Whoever reads does not wait for whoever writes.
+            # In WAL mode, readers do not block on writers.
             connection.execute(text("PRAGMA journal_mode = WAL"))
-        _furnish(engine, seats)
+        _populate(engine, seats)
         yield engine
         return
     async with process(sys.executable, HERE.parents[1] / "tests/fencing/databases.py", "postgresql", end=signal.SIGTERM) as server:
         assert server.stdout is not None
-        if not (told := await server.stdout.readline()):
+        if not (ports := await server.stdout.readline()):
             raise Failed("PostgreSQL did not start")
-        engine = create_engine(f"postgresql+psycopg://test@127.0.0.1:{json.loads(told)['postgresql']}/postgres")
-        _furnish(engine, seats)
+        engine = create_engine(f"postgresql+psycopg://test@127.0.0.1:{json.loads(ports)['postgresql']}/postgres")
+        _populate(engine, seats)
         yield engine
         engine.dispose()
 
 
-def _furnish(engine: Engine, seats: int) -> None:
+def _populate(engine: Engine, seats: int) -> None:
     with engine.begin() as connection:
         connection.execute(text(fencing.schema(engine.dialect.name)))
         connection.execute(text("CREATE TABLE seats (id integer PRIMARY KEY, buyer text)"))
@@ -53,7 +53,7 @@ def _furnish(engine: Engine, seats: int) -> None:
 
 @asynccontextmanager
 async def listen(handler: Handler) -> AsyncIterator[str]:
-    """Hands over whoever connects, until the block ends; the address."""
+    """Serves connections with `handler` until the block exits. Yields the address."""
     tasks = set()
 
     def accept(reader: StreamReader, writer: StreamWriter) -> None:
@@ -71,81 +71,81 @@ async def listen(handler: Handler) -> AsyncIterator[str]:
             task.cancel()
 
 
-class Visit:
-    """Of a buyer who is kept waiting at the bank."""
+class Payment:
+    """A payment that the bank delays."""
 
-    #: Which seat he pays for, once he is there.
+    #: The seat being paid for, once the request has arrived.
     seat: int | None = None
-    #: Whether he gets his answer.
-    over = False
+    #: Set to let the payment complete.
+    done = False
 
 
 class Bank:
-    """Takes its time for each payment: between the look at a seat and its sale."""
+    """Delays each payment, which happens between the read of a seat and its sale."""
 
     def __init__(self) -> None:
-        self._visits: dict[str, Visit] = {}
+        self._payments: dict[str, Payment] = {}
 
-    def keep(self, buyer: str) -> Visit:
-        """Lets a buyer wait who will come."""
-        visit = self._visits[buyer] = Visit()
-        return visit
+    def hold(self, buyer: str) -> Payment:
+        """Blocks this buyer's future payment until the returned payment is marked as done."""
+        payment = self._payments[buyer] = Payment()
+        return payment
 
-    async def serve(self, buyer_says: StreamReader, to_buyer: StreamWriter) -> None:
-        buyer, seat = (await buyer_says.readline()).decode().split()
-        if visit := self._visits.get(buyer):
-            visit.seat = int(seat)
-            await until(lambda: visit.over, f"{buyer} is let go")
+    async def serve(self, from_buyer: StreamReader, to_buyer: StreamWriter) -> None:
+        buyer, seat = (await from_buyer.readline()).decode().split()
+        if payment := self._payments.get(buyer):
+            payment.seat = int(seat)
+            await until(lambda: payment.done, f"the payment of {buyer} is unblocked")
         else:
             await asyncio.sleep(random.uniform(0.4, 1.2))
         to_buyer.write(b"paid\n")
         to_buyer.close()
 
 
-class Lines:
-    """The lines from the shops to the cluster."""
+class Proxy:
+    """A TCP proxy between the shops and the cluster."""
 
     def __init__(self) -> None:
-        #: How many locks were granted over them.
+        #: Number of grants forwarded.
         self.grants = 0
         self._open: set[StreamWriter] = set()
         self._to_cut = False
 
     async def cut(self) -> None:
-        """Cuts all of them when the next lock is granted, before its shop hears of it."""
+        """Cuts all connections at the next grant, before the shop receives it."""
         self._to_cut = True
-        await until(lambda: not self._to_cut, "a grant is lost on a line")
+        await until(lambda: not self._to_cut, "a grant is dropped")
 
     def _close(self) -> None:
-        for line in self._open:
-            line.transport.abort()
+        for connection in self._open:
+            connection.transport.abort()
 
     def to(self, node: str) -> Handler:
-        """Leads whoever connects to a node."""
+        """Returns a handler that forwards connections to a node."""
 
-        async def connect(shop_says: StreamReader, to_shop: StreamWriter) -> None:
+        async def connect(from_shop: StreamReader, to_shop: StreamWriter) -> None:
             host, port = node.split(":")
             try:
-                node_says, to_node = await asyncio.open_connection(host, port)
+                from_node, to_node = await asyncio.open_connection(host, port)
             except OSError:
                 to_shop.close()
                 return
             ends = {to_shop, to_node}
             self._open |= ends
-            await asyncio.gather(self._carry(shop_says, to_node), self._carry(node_says, to_shop, answers=True))
+            await asyncio.gather(self._forward(from_shop, to_node), self._forward(from_node, to_shop, is_response=True))
             self._open -= ends
 
         return connect
 
-    async def _carry(self, source: StreamReader, target: StreamWriter, answers: bool = False) -> None:
+    async def _forward(self, source: StreamReader, target: StreamWriter, is_response: bool = False) -> None:
         with suppress(OSError):
-            while said := await source.read(1 << 16):
-                # So begins a grant, see docs/protocol.md.
-                if answers and said.startswith(b"G"):
+            while data := await source.read(1 << 16):
+                # A grant frame starts with G; see docs/protocol.md.
+                if is_response and data.startswith(b"G"):
                     if self._to_cut:
                         self._to_cut = False
                         self._close()
                         break
                     self.grants += 1
-                target.write(said)
+                target.write(data)
         target.close()

@@ -1,5 +1,5 @@
-// Sells what is in stock, and never more: POST /buy?article=lamp&customer=Ada
-// Start it on as many machines as you like.
+// A shop that never oversells: POST /buy?article=lamp&customer=Ada
+// Run it on any number of hosts.
 
 import { createServer } from 'node:http';
 
@@ -11,7 +11,7 @@ const env = { TICKETING_SERVERS: '127.0.0.1:5225', DATABASE_URL: 'mysql://root@1
 const broker = new TicketBroker({ addrs: env.TICKETING_SERVERS.split(',') });
 const pool = mysql.createPool(env.DATABASE_URL);
 
-/** Whether there was one left. Customers of an article are served one by one, in the order in which they came. */
+/** Returns whether the article was in stock. Its customers are served one at a time, in FIFO order. */
 async function buy(article, customer) {
   const ticket = await broker.acquire(`stock:${article}`, { wait: 20, lease: 10 });
   try {
@@ -21,15 +21,15 @@ async function buy(article, customer) {
     await deduct(ticket, article, customer, shelf);
     return true;
   } finally {
-    // What is committed is sold, whatever the release says; at worst the lease ends the lock.
+    // A committed sale stands even if the release fails. The lease then expires.
     await ticket.release().catch((error) => console.error(error.message));
   }
 }
 
-/** Stands for a call that takes its time. A lock may be held meanwhile; a transaction should not be. */
+/** Stub for a slow call. A lock can be held across it; a transaction should not be. */
 const askWarehouse = async (article) => new Promise((resolve) => setTimeout(resolve, 50, `shelf of ${article}`));
 
-/** The fence and the writes are one transaction: whoever slept through the end of the lease writes nothing. */
+/** The fence check and the writes share one transaction, so a holder that was paused past its lease writes nothing. */
 async function deduct(ticket, article, customer, shelf) {
   const connection = await pool.getConnection();
   try {
@@ -45,14 +45,14 @@ async function deduct(ticket, article, customer, shelf) {
   }
 }
 
-/** Status and text for what went wrong. */
+/** Maps an error to an HTTP status and body. */
 function explain(error) {
   if (error instanceof TicketInvalidInput) return [400, error.message];
-  // Timeout, Busy, NotConnected, Indeterminate: it was not our turn, or we cannot know; so nothing was begun.
-  // StaleToken: it was over before we wrote, so nothing was written.
+  // Timeout, Busy, NotConnected, Indeterminate: the lock was not granted or the outcome is unknown, so no work started.
+  // StaleToken: the lock has had a newer holder, so nothing was written.
   if (error instanceof TicketError || error instanceof StaleToken) return [503, 'nothing was sold, try again'];
-  // The database: if the answer to the commit was lost, it may be sold.
-  return [500, 'look at your orders before you try again'];
+  // A database error. If the response to the commit was lost, the sale may have happened.
+  return [500, 'check your orders before you try again'];
 }
 
 const server = createServer(async (request, response) => {

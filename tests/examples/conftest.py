@@ -1,4 +1,4 @@
-"""The examples as somebody has copied them, each with a lock server and a database of its own."""
+"""Fixtures that run a copy of each example with its own lock server and database."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-# Servers, databases and patience are those of the package for Python.
+# Reuse the server, database and timeout helpers of the Python package's tests.
 sys.path.insert(0, str(ROOT / "bindings" / "python" / "tests"))
 
 from fences import Database, new_database, port  # noqa: E402
@@ -24,10 +24,10 @@ __all__ = ["new_database"]
 
 
 class Machine(Process):
-    """A program of an example, with all that it starts: it can die at once, or sleep."""
+    """An example's process and its descendants, which can be killed or paused together."""
 
-    def __init__(self, folder: Path, env: dict[str, str], *command: str | Path) -> None:
-        super().__init__(*command, cwd=folder, env=env, start_new_session=True)
+    def __init__(self, directory: Path, env: dict[str, str], *command: str | Path) -> None:
+        super().__init__(*command, cwd=directory, env=env, start_new_session=True)
 
     def die(self) -> None:
         self._signal(signal.SIGKILL)
@@ -40,20 +40,20 @@ class Machine(Process):
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
-        """To its whole session: what `ticketing lock` runs has a process group of its own."""
+        """Signals the whole session, because `ticketing lock` runs its command in a separate process group."""
         for name in filter(str.isdecimal, os.listdir("/proc")):
             with suppress(ProcessLookupError):
                 if os.getsid(int(name)) == self.process.pid:
                     os.kill(int(name), number)
 
-    def ended(self) -> tuple[int, str]:
-        """How it ended, and what it said."""
-        eventually(lambda: self.process.poll() is not None, f"the end of {self.process.args!r}")
+    def wait_exit(self) -> tuple[int, str]:
+        """Waits for the process to exit. Returns its exit code and output."""
+        eventually(lambda: self.process.poll() is not None, f"the exit of {self.process.args!r}")
         return self.process.returncode, self.said()
 
 
 class Jam:
-    """A pipe that takes nothing until it is cleared: whoever writes to it stands still."""
+    """A full FIFO that blocks writers until it is cleared."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
@@ -66,7 +66,7 @@ class Jam:
         os.read(self._pipe, 2**20)
 
 
-#: The programs that wait for another transaction of PostgreSQL, by the names that they gave themselves.
+#: The application names of the PostgreSQL sessions that are blocked on a lock.
 BLOCKED = """
 SELECT coalesce(array_agg(application_name), '{}') FROM pg_stat_activity
  WHERE datname = current_database() AND wait_event_type = 'Lock'
@@ -74,7 +74,7 @@ SELECT coalesce(array_agg(application_name), '{}') FROM pg_stat_activity
 
 
 class Example:
-    """One of the folders of examples/."""
+    """One directory under examples/."""
 
     def __init__(self, name: str, tmp_path: Path, server: Server, database: Database) -> None:
         self.server = server
@@ -83,7 +83,7 @@ class Example:
         self._source = ROOT / "examples" / name
         self._tmp_path = tmp_path
         self._machines: list[Machine] = []
-        self.folder = self.copy()
+        self.directory = self.copy()
         self.env = {
             **os.environ,
             "PATH": os.pathsep.join((str(BIN), str(Path(sys.executable).parent), os.environ["PATH"])),
@@ -92,34 +92,34 @@ class Example:
         }
         if database.name == "postgresql":
             self.env |= {"PGHOST": "127.0.0.1", "PGPORT": str(port("postgresql")), "PGUSER": "test", "PGDATABASE": database.place}
-        self._asking = database.connect(autocommit=True).cursor()
+        self._cursor = database.connect(autocommit=True).cursor()
         for statement in filter(str.strip, (self._source / "tables.sql").read_text().split(";\n")):
-            self._asking.execute(statement)
+            self._cursor.execute(statement)
 
-    def ask(self, question: str) -> tuple[Any, ...]:
-        """One row of the database; on one connection, so it may be asked often."""
-        self._asking.execute(question)
-        return tuple(self._asking.fetchone())
+    def query(self, sql: str) -> tuple[Any, ...]:
+        """Runs a query and returns one row. Reuses one connection, so it is cheap to poll."""
+        self._cursor.execute(sql)
+        return tuple(self._cursor.fetchone())
 
-    def has_begun(self) -> bool:
-        """Whether anybody has had a turn, though it may be over."""
+    def has_granted(self) -> bool:
+        """Whether any lock has been granted, even if it has been released since."""
         return bool(self.server.status()["next_token"] != self._first_token)
 
     def copy(self) -> Path:
-        folder = self._tmp_path / f"copy{len(list(self._tmp_path.iterdir()))}"
-        shutil.copytree(self._source, folder, ignore=shutil.ignore_patterns("node_modules"))
-        return folder
+        directory = self._tmp_path / f"copy{len(list(self._tmp_path.iterdir()))}"
+        shutil.copytree(self._source, directory, ignore=shutil.ignore_patterns("node_modules"))
+        return directory
 
-    def impatient(self, file: str, lease: str, short: str) -> Path:
-        """Another copy, whose lease a test can wait for. It is for those who die or sleep; others have the time that they need."""
-        folder = self.copy()
-        text = (folder / file).read_text()
-        assert text.count(lease) == 1, f"{file} has no longer one {lease!r}"
-        (folder / file).write_text(text.replace(lease, short))
-        return folder
+    def with_short_lease(self, file: str, lease: str, short: str) -> Path:
+        """A copy with a short lease, for the instance that the test kills or pauses. Other instances keep the long one."""
+        directory = self.copy()
+        text = (directory / file).read_text()
+        assert text.count(lease) == 1, f"{file} must contain {lease!r} exactly once"
+        (directory / file).write_text(text.replace(lease, short))
+        return directory
 
-    def start(self, *command: str | Path, folder: Path | None = None, **env: str) -> Machine:
-        self._machines.append(Machine(folder or self.folder, {**self.env, **env}, *command))
+    def start(self, *command: str | Path, directory: Path | None = None, **env: str) -> Machine:
+        self._machines.append(Machine(directory or self.directory, {**self.env, **env}, *command))
         return self._machines[-1]
 
     def end(self) -> None:
@@ -139,7 +139,7 @@ def server() -> Iterator[Server]:
 def example(
     request: pytest.FixtureRequest, tmp_path: Path, server: Server, new_database: Callable[[str], Database]
 ) -> Iterator[Example]:
-    """That of which a module's `EXAMPLE` says the name and the database."""
+    """The example whose name and database kind are in the test module's `EXAMPLE`."""
     name, kind = request.module.EXAMPLE
     example = Example(name, tmp_path, server, new_database(kind))
     yield example

@@ -1,4 +1,4 @@
-"""The comparison with other locks works with what is installed, and notices a lock that is none."""
+"""The comparison benchmark runs with the installed systems and detects a broken lock."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import results  # noqa: E402
 import worker  # noqa: E402
 
 
-def test_everybody_gets_locks(tmp_path: Path) -> None:
+def test_every_system_grants_locks(tmp_path: Path) -> None:
     plot = tmp_path / "compare.svg"
     compared = subprocess.run(
         [sys.executable, ROOT / "bench/compare/run.py", "--quick", "--json", "--plot", plot],
@@ -36,11 +36,11 @@ def test_everybody_gets_locks(tmp_path: Path) -> None:
 
 
 def test_two_holders_of_one_lock_are_counted() -> None:
-    turn = worker.measure(lambda key: nullcontext(), tasks=8, keys=1, secs=0.2)
-    assert results.violations({"alone": turn, "contended": turn}) > 0
+    measured = worker.measure(lambda key: nullcontext(), tasks=8, keys=1, secs=0.2)
+    assert results.violations({"alone": measured, "contended": measured}) > 0
 
 
-def test_who_was_overtaken() -> None:
+def test_overtaken_counts_fifo_violations() -> None:
     assert results.overtaken([0, 1, 2, 3]) == 0
-    # The first one let three others pass, the last one nobody.
+    # The first arrival was overtaken three times, and the last one never.
     assert results.overtaken([1, 2, 3, 0, 4]) == 3

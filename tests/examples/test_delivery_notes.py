@@ -1,4 +1,4 @@
-"""Notes are numbered without a gap, also if the printer jams while a program has its turn."""
+"""Note numbers stay gapless, even if the printer jams while a program holds the lock."""
 
 from __future__ import annotations
 
@@ -16,56 +16,56 @@ EXAMPLE = ("delivery-notes", "postgresql")
 
 @pytest.fixture(scope="session")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The library for C, as its users have it."""
+    """Installs the C library as a user would."""
     prefix = tmp_path_factory.mktemp("installed")
     subprocess.run(["make", "--silent", "-C", ROOT / "bindings" / "c", "install", f"PREFIX={prefix}", f"LIBS={BIN}"], check=True)
     return prefix / "lib"
 
 
-def make(folder: Path, installed: Path) -> Path:
+def make(directory: Path, installed: Path) -> Path:
     env = {**os.environ, "PKG_CONFIG_PATH": str(installed / "pkgconfig")}
     flags = ["CFLAGS=-Wall -Wextra -Werror", f"LDFLAGS=-Wl,-rpath,{installed}"]
-    subprocess.run(["make", "--silent", "-C", folder, *flags], env=env, check=True)
-    return folder / "delivery-note"
+    subprocess.run(["make", "--silent", "-C", directory, *flags], env=env, check=True)
+    return directory / "delivery-note"
 
 
 def printed(machine: Machine) -> int:
-    code, said = machine.ended()
-    assert code == 0, said
-    return int(re.findall("DELIVERY NOTE (.*)", said)[0])
+    code, output = machine.wait_exit()
+    assert code == 0, output
+    return int(re.findall("DELIVERY NOTE (.*)", output)[0])
 
 
 def stored(example: Example) -> list[str]:
-    return list(example.ask("SELECT array_agg(customer ORDER BY number) FROM delivery_notes")[0])
+    return list(example.query("SELECT array_agg(customer ORDER BY number) FROM delivery_notes")[0])
 
 
-def test_no_number_comes_twice(example: Example, installed: Path) -> None:
-    program = make(example.folder, installed)
+def test_numbers_are_unique(example: Example, installed: Path) -> None:
+    program = make(example.directory, installed)
     notes = [example.start(program, f"customer {number}") for number in range(8)]
     assert sorted(map(printed, notes)) == list(range(1, 9))
     assert len(stored(example)) == 8
 
 
-@pytest.mark.parametrize("fate", ["dies", "sleeps"])
-def test_a_jam_takes_no_number(example: Example, installed: Path, fate: str) -> None:
-    folder = example.impatient("turn.c", "LEASE 60", "LEASE 3")
-    make(folder, installed)
-    printer = Jam(folder / "printer")
-    jammed = example.start("sh", "-c", "exec ./delivery-note Ada > printer", folder=folder)
-    eventually(example.has_begun)
-    next_one = example.start(make(example.folder, installed), "Ben")
-    if fate == "dies":
+@pytest.mark.parametrize("fault", ["dies", "sleeps"])
+def test_jam_consumes_no_number(example: Example, installed: Path, fault: str) -> None:
+    directory = example.with_short_lease("turn.c", "LEASE 60", "LEASE 3")
+    make(directory, installed)
+    printer = Jam(directory / "printer")
+    jammed = example.start("sh", "-c", "exec ./delivery-note Ada > printer", directory=directory)
+    eventually(example.has_granted)
+    next_one = example.start(make(example.directory, installed), "Ben")
+    if fault == "dies":
         jammed.die()
     assert printed(next_one) == 1
-    if fate == "sleeps":
+    if fault == "sleeps":
         printer.clear()
-        code, said = jammed.ended()
-        assert (code, "tear up" in said) == (1, True), said
+        code, output = jammed.wait_exit()
+        assert (code, "discard the printed note" in output) == (1, True), output
     assert stored(example) == ["Ben"]
 
 
-def test_nothing_is_printed_without_a_turn(example: Example, installed: Path) -> None:
-    program = make(example.folder, installed)
+def test_nothing_is_printed_without_the_lock(example: Example, installed: Path) -> None:
+    program = make(example.directory, installed)
     example.server.stop()
-    code, said = example.start(program, "Ada").ended()
-    assert (code, "DELIVERY NOTE" in said) == (75, False), said
+    code, output = example.start(program, "Ada").wait_exit()
+    assert (code, "DELIVERY NOTE" in output) == (75, False), output

@@ -1,4 +1,4 @@
-"""Of several relays one works, whatever happens to it; messages go out once and in their order."""
+"""One relay is active despite crashes and pauses, and messages are sent once and in order."""
 
 from __future__ import annotations
 
@@ -9,40 +9,40 @@ from support import eventually
 EXAMPLE = ("outbox", "postgresql")
 
 
-def test_one_leads_and_is_replaced(example: Example) -> None:
-    folder = example.impatient("relay.py", "TERM = 20", "TERM = 5")
-    sent = folder / "sent"
+def test_failed_leader_is_replaced(example: Example) -> None:
+    directory = example.with_short_lease("relay.py", "TERM = 20", "TERM = 5")
+    sent = directory / "sent"
 
     def start(name: str) -> Machine:
-        return example.start("sh", "-c", "exec python relay.py >> sent", folder=folder, PGAPPNAME=name)
+        return example.start("sh", "-c", "exec python relay.py >> sent", directory=directory, PGAPPNAME=name)
 
     relays = {name: start(name) for name in ("a", "b", "c")}
     number = 100
 
     def all_sent() -> None:
-        eventually(lambda: example.ask("SELECT bool_and(sent) FROM outbox") == (True,))
+        eventually(lambda: example.query("SELECT bool_and(sent) FROM outbox") == (True,))
 
-    def catch_the_leader() -> Machine:
-        """Stops one that has the lock and is about to look for a message."""
+    def pause_leader() -> Machine:
+        """Pauses the leader just before it reads the next message."""
         nonlocal number
         found: list[str] = []
         with psycopg.connect(example.database.url) as hold:
             hold.execute("LOCK TABLE outbox")
 
-            def leads() -> bool:
-                found.extend(example.ask(BLOCKED)[0])
+            def is_leader_blocked() -> bool:
+                found.extend(example.query(BLOCKED)[0])
                 return bool(found)
 
-            eventually(leads)
+            eventually(is_leader_blocked)
             relays[found[0]].sleep()
             hold.execute("INSERT INTO outbox (text) VALUES ('one more')")
             number += 1
         return relays[found[0]]
 
     all_sent()
-    catch_the_leader().die()
+    pause_leader().die()
     all_sent()
-    sleeper = catch_the_leader()
+    sleeper = pause_leader()
     all_sent()
     sleeper.wake()
     eventually(lambda: example.server.waiting() == 1)
@@ -50,11 +50,11 @@ def test_one_leads_and_is_replaced(example: Example) -> None:
     assert [int(line.split()[0]) for line in lines] == list(range(1, number + 1))
 
 
-def test_who_sends_for_too_long_notes_nothing(example: Example) -> None:
-    folder = example.impatient("relay.py", "TERM = 20", "TERM = 4")
-    line = Jam(folder / "line")
-    slow = example.start("sh", "-c", "exec python relay.py > line", folder=folder)
-    eventually(example.has_begun)
+def test_slow_sender_is_fenced_off(example: Example) -> None:
+    directory = example.with_short_lease("relay.py", "TERM = 20", "TERM = 4")
+    line = Jam(directory / "line")
+    slow = example.start("sh", "-c", "exec python relay.py > line", directory=directory)
+    eventually(example.has_granted)
     example.start("python", "relay.py").find(r"\b100 Your order")
     line.clear()
-    slow.find("not leading: StaleToken")
+    slow.find("not the leader: StaleToken")

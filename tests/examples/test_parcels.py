@@ -15,7 +15,7 @@ EXAMPLE = ("parcels", "postgresql")
 
 
 class Queue:
-    """One of Celery's, for a test alone."""
+    """A Celery queue that is private to one test."""
 
     def __init__(self, example: Example) -> None:
         self._example = example
@@ -26,10 +26,10 @@ class Queue:
     def deliver(self, order: int) -> None:
         self._app.send_task("tasks.buy_label", [order], queue=self._name)
 
-    def worker(self, folder: Path | None = None) -> Machine:
-        """A machine that works for it."""
+    def worker(self, directory: Path | None = None) -> Machine:
+        """Starts a worker for this queue."""
         command = ["celery", "--app", "tasks", "worker", "--concurrency", "1", "--loglevel", "INFO", "--queues", self._name]
-        machine = self._example.start(*command, folder=folder, REDIS_URL=self._url)
+        machine = self._example.start(*command, directory=directory, REDIS_URL=self._url)
         machine.find("ready")
         return machine
 
@@ -40,7 +40,7 @@ def queue(example: Example) -> Queue:
 
 
 def labels(example: Example) -> int:
-    return int(example.ask("SELECT count(*) FROM labels")[0])
+    return int(example.query("SELECT count(*) FROM labels")[0])
 
 
 def test_each_order_is_paid_once(example: Example, queue: Queue) -> None:
@@ -48,28 +48,28 @@ def test_each_order_is_paid_once(example: Example, queue: Queue) -> None:
     for order in (1, 1, 2, 2, 2, 3):
         queue.deliver(order)
 
-    def said(what: str) -> int:
+    def count(what: str) -> int:
         return sum(worker.said().count(what) for worker in workers)
 
-    eventually(lambda: said("succeeded") == 6)
-    assert (said("paid the carrier"), labels(example)) == (3, 3)
+    eventually(lambda: count("succeeded") == 6)
+    assert (count("paid the carrier"), labels(example)) == (3, 3)
 
 
-@pytest.mark.parametrize("fate", ["dies", "sleeps"])
-def test_a_worker_that_fails_in_its_turn_is_replaced(example: Example, queue: Queue, fate: str) -> None:
+@pytest.mark.parametrize("fault", ["dies", "sleeps"])
+def test_worker_that_fails_under_the_lock_is_replaced(example: Example, queue: Queue, fault: str) -> None:
     with psycopg.connect(example.database.url) as hold:
         hold.execute("LOCK TABLE labels")
-        fails = queue.worker(example.impatient("tasks.py", "lease=30", "lease=5"))
+        failing = queue.worker(example.with_short_lease("tasks.py", "lease=30", "lease=5"))
         queue.deliver(7)
-        eventually(lambda: example.ask(BLOCKED) != ([],))
-        lives = queue.worker()
+        eventually(lambda: example.query(BLOCKED) != ([],))
+        healthy = queue.worker()
         queue.deliver(7)
-        lives.find("received")
-        fails.die() if fate == "dies" else fails.sleep()
-    lives.find("succeeded")
-    if fate == "sleeps":
-        # It saw no label, and pays again, which no lock can prevent; but its label is refused.
-        fails.wake()
-        fails.find("StaleToken")
-        eventually(lambda: (fails.said() + lives.said()).count("succeeded") == 2)
-    assert (lives.said().count("paid the carrier"), labels(example)) == (1, 1)
+        healthy.find("received")
+        failing.die() if fault == "dies" else failing.sleep()
+    healthy.find("succeeded")
+    if fault == "sleeps":
+        # The paused worker saw no label and pays again, which no lock can prevent. Its label is rejected.
+        failing.wake()
+        failing.find("StaleToken")
+        eventually(lambda: (failing.said() + healthy.said()).count("succeeded") == 2)
+    assert (healthy.said().count("paid the carrier"), labels(example)) == (1, 1)

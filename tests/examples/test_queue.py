@@ -1,4 +1,4 @@
-"""The queues of the demonstration outlive their leader: small ones."""
+"""A small run of the queue demo: the queues survive a leader crash."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from conftest import ROOT
 from support import BIN
 
 
-def test_nobody_loses_the_place(tmp_path: Path) -> None:
+def test_queue_positions_survive_failover(tmp_path: Path) -> None:
     picture = tmp_path / "queue.svg"
     size = ["--waiters", "60", "--keys", "3", "--clients", "3"]
-    shown = subprocess.run(
+    demo = subprocess.run(
         [sys.executable, ROOT / "examples/queue/demo.py", *size, "--picture", picture],
         env={
             **os.environ,
@@ -27,14 +27,14 @@ def test_nobody_loses_the_place(tmp_path: Path) -> None:
         capture_output=True,
         text=True,
     )
-    assert shown.returncode == 0, shown.stdout + shown.stderr
+    assert demo.returncode == 0, demo.stdout + demo.stderr
 
     def row(name: str) -> tuple[str, str]:
-        found: list[tuple[str, str]] = re.findall(rf"^{name} +(\d+) +(\d+)$", shown.stdout, re.MULTILINE)
+        found: list[tuple[str, str]] = re.findall(rf"^{name} +(\d+) +(\d+)$", demo.stdout, re.MULTILINE)
         return found[0]
 
     assert row("served") == ("60", "60")
-    assert row("in the old order")[0] == "60"
-    # Without places nobody has one to keep.
-    assert row("lost their place") == ("0", "60")
+    assert row("in FIFO order")[0] == "60"
+    # With `--place-grace 0`, every waiter loses its position.
+    assert row("lost their position") == ("0", "60")
     assert picture.read_text().count('r="2"') == 2 * 60

@@ -1,4 +1,4 @@
-"""Each example has the fence table that the helpers ask for."""
+"""Each example's fence table matches the schema that the fencing helpers require."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ TABLES = sorted((ROOT / "examples").glob("*/tables.sql"))
 
 @pytest.mark.parametrize("tables", TABLES, ids=lambda tables: tables.parent.name)
 def test_the_fence_table(tables: Path) -> None:
-    made = tables.read_text().replace("IF NOT EXISTS ", "")
-    assert any(fencing.schema(name) in made for name in ("postgresql", "mysql")), fencing.schema("postgresql")
+    sql = tables.read_text().replace("IF NOT EXISTS ", "")
+    assert any(fencing.schema(name) in sql for name in ("postgresql", "mysql")), fencing.schema("postgresql")

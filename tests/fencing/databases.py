@@ -1,8 +1,8 @@
-"""PostgreSQL, MariaDB and Redis for tests: fresh, in a temporary folder, on ports of their own.
+"""Starts temporary PostgreSQL, MariaDB and Redis servers for tests, on free ports.
 
-`databases.py [NAME...]` starts those that are named, or all. It says in one line of JSON where they
-are, and keeps them until its input ends: so it ends with whoever started it. Needs only the servers'
-programs, and no service of the system.
+`databases.py [NAME...]` starts the named servers, or all of them, and prints their ports as one line of
+JSON. It stops them when stdin closes, so they do not outlive the caller. It needs only the server
+binaries, not system services.
 """
 
 from __future__ import annotations
@@ -23,27 +23,27 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-#: How long a server may take to start, on a machine with much else to do.
-PATIENCE = 120.0
+#: Startup and shutdown timeout. Generous, because the machine may be busy.
+TIMEOUT = 120.0
 
-#: As root they run as somebody else: PostgreSQL insists on that.
+#: PostgreSQL does not run as root, so root runs the servers as an unprivileged user.
 USER = "nobody" if os.geteuid() == 0 else None
 
 PR_SET_PDEATHSIG = 1
 
 
 def program(*names: str) -> str:
-    """Where one of these is; servers lie outside of most people's paths."""
+    """Finds the first of these programs. Server binaries are usually not on the PATH."""
     versions = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: int(path.parent.name))
     places = [os.environ["PATH"], "/usr/sbin", "/usr/local/sbin", *map(str, reversed(versions))]
     for name in names:
         if found := shutil.which(name, path=os.pathsep.join(places)):
             return found
-    raise SystemExit(f"there is no program {' or '.join(names)}")
+    raise SystemExit(f"program not found: {' or '.join(names)}")
 
 
 def free_port() -> int:
-    """A port that the system gives to nobody who asks for any."""
+    """A free port below the ephemeral range, so that the kernel does not assign it to another socket."""
     while True:
         port = random.randrange(10_000, 32_768)
         with socket.socket() as probe, contextlib.suppress(OSError):
@@ -52,28 +52,28 @@ def free_port() -> int:
 
 
 class Server:
-    """A server that is started, and answers."""
+    """A running server that has passed its readiness check."""
 
     def __init__(
-        self, folder: Path, command: list[str], port: int, greet: Callable[[int], bool], end: signal.Signals, user: str | None = USER
+        self, directory: Path, command: list[str], port: int, is_ready: Callable[[int], bool], end: signal.Signals, user: str | None = USER
     ) -> None:
         self._end = end
-        log = folder / "log"
+        log = directory / "log"
         libc = ctypes.CDLL(None)
         with log.open("wb") as out:
             self.process = subprocess.Popen(
                 command,
                 executable=program("redis-server", "redis-check-rdb") if command[0] == "redis-server" else None,
-                cwd=folder,
+                cwd=directory,
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=out,
                 user=user,
-                # Even if this program is killed, nothing stays.
+                # Stop the server even if this script is killed.
                 preexec_fn=lambda: libc.prctl(PR_SET_PDEATHSIG, end),
             )
-        deadline = time.monotonic() + PATIENCE
-        while not greet(port):
+        deadline = time.monotonic() + TIMEOUT
+        while not is_ready(port):
             if self.process.poll() is not None or time.monotonic() > deadline:
                 self.stop()
                 raise SystemExit(f"{command[0]} did not start:\n{log.read_text(errors='replace')}")
@@ -82,23 +82,23 @@ class Server:
     def stop(self) -> None:
         self.process.send_signal(self._end)
         try:
-            self.process.wait(PATIENCE)
+            self.process.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
 
 
 def place(root: Path, name: str) -> Path:
-    folder = root / name
-    folder.mkdir()
+    directory = root / name
+    directory.mkdir()
     if USER is not None:
         account = pwd.getpwnam(USER)
-        os.chown(folder, account.pw_uid, account.pw_gid)
-    return folder
+        os.chown(directory, account.pw_uid, account.pw_gid)
+    return directory
 
 
 def speaks_first(port: int) -> bool:
-    """Whether a server greets whoever connects."""
+    """Whether the server sends a greeting on connect."""
     try:
         with socket.create_connection(("127.0.0.1", port), 5) as line:
             return bool(line.recv(1))
@@ -106,49 +106,49 @@ def speaks_first(port: int) -> bool:
         return False
 
 
-def answers(port: int, question: bytes, answer: bytes) -> bool:
+def answers(port: int, request: bytes, answer: bytes) -> bool:
     try:
         with socket.create_connection(("127.0.0.1", port), 5) as line:
-            line.sendall(question)
+            line.sendall(request)
             return line.recv(len(answer)) == answer
     except OSError:
         return False
 
 
 def postgresql(root: Path) -> tuple[Server, int]:
-    folder, port = place(root, "postgresql"), free_port()
+    directory, port = place(root, "postgresql"), free_port()
     initdb = [program("initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8"]
-    subprocess.run([*initdb, "--locale=C.UTF-8", "--no-sync"], cwd=folder, user=USER, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([*initdb, "--locale=C.UTF-8", "--no-sync"], cwd=directory, user=USER, check=True, stdout=subprocess.DEVNULL)
     command = [program("postgres"), "-D", "data", "-p", str(port), "-k", ""]
     settings = ["listen_addresses=127.0.0.1", "fsync=off", "full_page_writes=off", "max_connections=100", "deadlock_timeout=200ms"]
     command += [word for setting in settings for word in ("-c", setting)]
-    # The request for a session: it listens before it has started up, and refuses them until then.
+    # Send a startup message: PostgreSQL listens before it is ready, and rejects sessions until then.
     startup = b"\0\3\0\0user\0test\0database\0postgres\0\0"
     request = (4 + len(startup)).to_bytes(4, "big") + startup
-    return Server(folder, command, port, lambda port: answers(port, request, b"R"), signal.SIGQUIT), port
+    return Server(directory, command, port, lambda port: answers(port, request, b"R"), signal.SIGQUIT), port
 
 
 def mariadb(root: Path) -> tuple[Server, int]:
-    folder, port = place(root, "mariadb"), free_port()
-    command = [program("mariadbd", "mysqld"), "--no-defaults", f"--datadir={place(folder, 'data')}", f"--port={port}"]
-    # Without tables of rights, nobody has to set any up.
-    command += ["--skip-grant-tables", "--bind-address=127.0.0.1", f"--socket={folder}/socket", "--skip-log-bin", "--innodb-flush-method=nosync"]
+    directory, port = place(root, "mariadb"), free_port()
+    command = [program("mariadbd", "mysqld"), "--no-defaults", f"--datadir={place(directory, 'data')}", f"--port={port}"]
+    # Without grant tables, no accounts need to be set up.
+    command += ["--skip-grant-tables", "--bind-address=127.0.0.1", f"--socket={directory}/socket", "--skip-log-bin", "--innodb-flush-method=nosync"]
     command += ["--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M", "--innodb-lock-wait-timeout=60"]
-    return Server(folder, command, port, speaks_first, signal.SIGTERM), port
+    return Server(directory, command, port, speaks_first, signal.SIGTERM), port
 
 
 def redis(root: Path) -> tuple[Server, int]:
-    folder, port = place(root, "redis"), free_port()
-    # One program under several names, of which Debian puts only some into its lesser package.
-    command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
-    return Server(folder, command, port, lambda port: answers(port, b"PING\r\n", b"+PONG"), signal.SIGTERM), port
+    directory, port = place(root, "redis"), free_port()
+    # Redis is a multi-call binary. Debian's redis-tools ships it only under other names, such as redis-check-rdb.
+    command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(directory)]
+    return Server(directory, command, port, lambda port: answers(port, b"PING\r\n", b"+PONG"), signal.SIGTERM), port
 
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     servers: list[Server] = []
-    with tempfile.TemporaryDirectory(prefix="ticketing-databases-", ignore_cleanup_errors=True) as folder:
-        root = Path(folder)
+    with tempfile.TemporaryDirectory(prefix="ticketing-databases-", ignore_cleanup_errors=True) as directory:
+        root = Path(directory)
         root.chmod(0o755)
         try:
             ports: dict[str, int] = {}

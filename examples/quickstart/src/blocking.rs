@@ -1,6 +1,6 @@
-//! Takes ten turns on the key `ledger`, without an async runtime.
+//! Appends ten lines under the lock `ledger`, without an async runtime.
 //!
-//! `quickstart-blocking LEDGER`, with the servers in `TICKETING_SERVERS`.
+//! Usage: `quickstart-blocking LEDGER`. `TICKETING_SERVERS` lists the servers.
 
 use std::env;
 use std::error::Error;

@@ -1,6 +1,6 @@
-//! Takes ten turns on the key `ledger`; start it several times at once.
+//! Appends ten lines under the lock `ledger`. Run several instances concurrently.
 //!
-//! `quickstart LEDGER`, with the servers in `TICKETING_SERVERS`.
+//! Usage: `quickstart LEDGER`. `TICKETING_SERVERS` lists the servers.
 
 use std::env;
 use std::error::Error;
@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let servers = env::var("TICKETING_SERVERS").unwrap_or_else(|_| "127.0.0.1:5225".to_owned());
     let (wait, lease) = (Duration::from_secs(30), Duration::from_secs(60));
 
-    // One broker for the whole program: it connects in the background and heals by itself.
+    // One client for the whole program. It connects and reconnects in the background.
     let broker = TicketBroker::connect(servers.split(','))?;
     for _ in 0..10 {
         let ticket = broker.acquire("ledger", wait, lease).await?;

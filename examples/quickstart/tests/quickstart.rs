@@ -1,4 +1,4 @@
-//! The three programs at once, twice each, against a real server.
+//! Runs two instances of each of the three programs concurrently against a real server.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::env;
@@ -21,10 +21,10 @@ fn start(program: impl AsRef<OsStr>, ledger: &Path, server: &Server) -> Child {
 }
 
 #[test]
-fn they_take_turns() {
+fn concurrent_writers_produce_a_gapless_ledger() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
-    let ledger = folder.path().join("ledger");
+    let dir = tempfile::tempdir().unwrap();
+    let ledger = dir.path().join("ledger");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/take-turns.sh");
     let programs =
         [env!("CARGO_BIN_EXE_quickstart"), env!("CARGO_BIN_EXE_quickstart-blocking"), script].repeat(2);

@@ -1,6 +1,6 @@
 """A shop with asyncio and SQLAlchemy: `asyncio_shop.py NAME BUYERS`.
 
-It prints what each buyer is told: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
+Prints each buyer's response: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 from ticketing.fencing import StaleToken
 from ticketing.fencing.sqlalchemy import guard_async
 
-#: `--no-fence` leaves it out, to show what happens then.
+#: `--no-fence` disables fencing to demonstrate the consequences.
 FENCED = "NO_FENCE" not in os.environ
 
 url = make_url(os.environ["DATABASE_URL"])
@@ -24,14 +24,14 @@ database = create_async_engine(url, connect_args={"timeout": 30} if "sqlite" in 
 
 
 async def serve(broker: ticketing.TicketBroker, buyer: str) -> str:
-    """Finds a seat for a buyer; what he is told."""
+    """Finds a seat for a buyer and returns the response."""
     while (seat := await free_seat()) is not None:
         try:
             ticket = await broker.acquire(f"seat:{seat}", wait=10, lease=3)
         except (ticketing.TicketTimeout, ticketing.TicketBusy, ticketing.TicketNotConnected):
-            continue  # Not our turn: we choose again.
+            continue  # Not granted: pick another seat.
         except ticketing.TicketIndeterminate:
-            continue  # Nobody knows whose turn it is: we stay out, and choose again.
+            continue  # Outcome unknown: treat it as not granted.
         try:
             async with fenced(ticket) as transaction:
                 taken = await transaction.scalar(text("SELECT buyer FROM seats WHERE id = :seat"), {"seat": seat})
@@ -42,16 +42,16 @@ async def serve(broker: ticketing.TicketBroker, buyer: str) -> str:
                     await transaction.execute(sale, {"buyer": buyer, "seat": seat})
                 return f"yours {seat}"
         except StaleToken:
-            return f"too-late {seat}"  # Others had their turn meanwhile. Nothing was written.
+            return f"too-late {seat}"  # The lock has had a newer holder. Nothing was written.
         finally:
-            with suppress(ticketing.TicketError):  # Then the lease ends the lock.
+            with suppress(ticketing.TicketError):  # If the release fails, the lease expires.
                 await ticket.release()
     return "sold-out"
 
 
 @asynccontextmanager
 async def fenced(ticket: ticketing.Ticket) -> AsyncIterator[AsyncConnection]:
-    """A transaction for the holder of a lock: to look as well as to write, for a late write must not come in between."""
+    """A fenced transaction. Reads use it too, so that no stale write can land between the read and the write."""
     async with database.begin() as transaction:
         if FENCED:
             await guard_async(transaction, ticket)
@@ -64,11 +64,11 @@ async def free_seat() -> int | None:
 
 
 async def pay(buyer: str, seat: int) -> None:
-    """Reserves the money at the bank, which takes its time."""
+    """Authorizes the payment at the bank, which is slow."""
     host, port = os.environ["BANK"].split(":")
-    bank_says, to_bank = await asyncio.open_connection(host, port)
+    from_bank, to_bank = await asyncio.open_connection(host, port)
     to_bank.write(f"{buyer} {seat}\n".encode())
-    await bank_says.readline()
+    await from_bank.readline()
     to_bank.close()
 
 
@@ -79,12 +79,12 @@ async def main(name: str, buyers: int) -> None:
         async def visit(buyer: str) -> None:
             async with at_once:
                 try:
-                    answer = await serve(broker, buyer)
+                    response = await serve(broker, buyer)
                 except Exception as error:
-                    # The database went away, say. It may have written before.
+                    # For example a lost database connection. The sale may have been committed.
                     print(buyer, error, file=sys.stderr)
-                    answer = "unknown"
-                print(buyer, answer, flush=True)
+                    response = "unknown"
+                print(buyer, response, flush=True)
 
         await asyncio.gather(*(visit(f"{name}-{number}") for number in range(buyers)))
     await database.dispose()

@@ -1,6 +1,6 @@
 """A shop as a web service with Django: `POST /buy/BUYER`.
 
-It prints the port that it listens on, and answers each buyer like the other shops.
+Prints the port that it listens on. Its responses are the same as those of the other shops.
 """
 
 import os
@@ -20,7 +20,7 @@ from django.urls import path
 from ticketing.fencing import StaleToken
 from ticketing.fencing.django import guard
 
-#: `--no-fence` leaves it out, to show what happens then.
+#: `--no-fence` disables fencing to demonstrate the consequences.
 FENCED = "NO_FENCE" not in os.environ
 
 url = urlsplit(os.environ["DATABASE_URL"])
@@ -44,14 +44,14 @@ class Seat(models.Model):
 
 
 def buy(request: HttpRequest, buyer: str) -> HttpResponse:
-    """Finds a seat for a buyer; what he is told. An error of the database is a 500: it may have written before."""
+    """Finds a seat for a buyer. A database error becomes a 500, and the sale may have been committed."""
     while (seat := Seat.objects.filter(buyer=None).order_by("?").first()) is not None:
         try:
             ticket = broker.acquire_sync(f"seat:{seat.id}", wait=10, lease=3)
         except (ticketing.TicketTimeout, ticketing.TicketBusy, ticketing.TicketNotConnected):
-            continue  # Not our turn: we choose again.
+            continue  # Not granted: pick another seat.
         except ticketing.TicketIndeterminate:
-            continue  # Nobody knows whose turn it is: we stay out, and choose again.
+            continue  # Outcome unknown: treat it as not granted.
         try:
             with fenced(ticket):
                 seat.refresh_from_db()
@@ -62,16 +62,16 @@ def buy(request: HttpRequest, buyer: str) -> HttpResponse:
                     seat.save()
                 return HttpResponse(f"yours {seat.id}")
         except StaleToken:
-            return HttpResponse(f"too-late {seat.id}")  # Others had their turn meanwhile. Nothing was written.
+            return HttpResponse(f"too-late {seat.id}")  # The lock has had a newer holder. Nothing was written.
         finally:
-            with suppress(ticketing.TicketError):  # Then the lease ends the lock.
+            with suppress(ticketing.TicketError):  # If the release fails, the lease expires.
                 ticket.release_sync()
     return HttpResponse("sold-out")
 
 
 @contextmanager
 def fenced(ticket: ticketing.Ticket) -> Iterator[None]:
-    """A transaction for the holder of a lock: to look as well as to write, for a late write must not come in between."""
+    """A fenced transaction. Reads use it too, so that no stale write can land between the read and the write."""
     with transaction.atomic():
         if FENCED:
             guard(ticket)
@@ -79,7 +79,7 @@ def fenced(ticket: ticketing.Ticket) -> Iterator[None]:
 
 
 def pay(buyer: str, seat: int) -> None:
-    """Reserves the money at the bank, which takes its time."""
+    """Authorizes the payment at the bank, which is slow."""
     host, port = os.environ["BANK"].split(":")
     with socket.create_connection((host, int(port))) as bank:
         bank.sendall(f"{buyer} {seat}\n".encode())

@@ -1,4 +1,4 @@
-// A fresh database for a test, with a fence and one seat to write to; the same manner in front of each driver.
+// Creates a database with one seat for each test, behind an interface that is the same for every driver.
 
 import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
@@ -11,7 +11,7 @@ import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { guardMysql, guardPg, guardSqlite } from 'ticketing/fencing';
 
-/** Where `tests/fencing/databases.py` has started them, as it says. */
+/** The ports that `tests/fencing/databases.py` printed. */
 const ports = JSON.parse(process.env.TICKETING_DATABASES);
 const SEATS = ['CREATE TABLE seats (id integer PRIMARY KEY, buyer varchar(40), writer varchar(20))', "INSERT INTO seats VALUES (12, 'nobody', '0')"];
 
@@ -52,14 +52,14 @@ async function sqlite(t) {
   const file = path.join(tmpdir(), `ticketing-${randomUUID()}.sqlite`);
   t.after(() => rm(file, { force: true }));
   const connect = async () => {
-    // It blocks its thread, so who waits for another one in the same thread would wait for ever.
+    // The driver is synchronous, so waiting for another connection on the same thread would deadlock.
     const database = new Sqlite(file, { timeout: 0 });
     t.after(() => database.close());
     const run = async (sql) => {
       const statement = database.prepare(sql);
       return statement.reader ? statement.raw().all() : statement.run();
     };
-    // As it would wait by itself, were the other one not of the same thread.
+    // Emulates the driver's busy timeout without blocking the thread.
     const begin = async () => {
       for (;;) {
         try {
@@ -77,10 +77,10 @@ async function sqlite(t) {
 
 export const kinds = { postgresql, mariadb, sqlite };
 
-/** One of that kind, with the seat. */
+/** Creates a database of this kind with the seats table. */
 export async function database(t, kind) {
-  const made = await kinds[kind](t);
-  const { run } = await made.connect();
+  const db = await kinds[kind](t);
+  const { run } = await db.connect();
   for (const statement of SEATS) await run(statement);
-  return { ...made, run };
+  return { ...db, run };
 }

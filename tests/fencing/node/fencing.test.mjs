@@ -1,4 +1,4 @@
-// The fence in front of each driver.
+// Tests the fencing helpers with each database driver.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -19,13 +19,13 @@ import { database, kinds } from './databases.mjs';
 const require = createRequire(import.meta.url);
 const DOMAIN = '0123456789abcdef'.repeat(2);
 const OTHER = 'f'.repeat(32);
-/** Generous: other work may fill the machine. */
-const PATIENCE_MS = 60_000;
-const MOST = 2n ** 64n - 1n;
+/** Generous, because the machine may be busy. */
+const TIMEOUT_MS = 60_000;
+const MAX_TOKEN = 2n ** 64n - 1n;
 
-const shown = (token, key = 'seat:12', domain = DOMAIN) => ({ key, token, domain });
+const claim = (token, key = 'seat:12', domain = DOMAIN) => ({ key, token, domain });
 
-/** One transaction: the guard, and the write. */
+/** Runs the guard and the write in one transaction. */
 async function sell(connection, ticket, buyer) {
   await connection.begin();
   await connection.guard(ticket);
@@ -35,110 +35,110 @@ async function sell(connection, ticket, buyer) {
 
 for (const kind of Object.keys(kinds)) {
   const fenced = async (t) => {
-    const made = await database(t, kind);
-    await made.run(schema(kind));
+    const db = await database(t, kind);
+    await db.run(schema(kind));
     const state = async () => {
-      const [[buyer]] = await made.run('SELECT buyer FROM seats');
-      const [[mark]] = await made.run(`SELECT CAST(token AS ${kind === 'mariadb' ? 'CHAR' : 'TEXT'}) FROM ticketing_fence WHERE lock_key = 'seat:12'`);
+      const [[buyer]] = await db.run('SELECT buyer FROM seats');
+      const [[mark]] = await db.run(`SELECT CAST(token AS ${kind === 'mariadb' ? 'CHAR' : 'TEXT'}) FROM ticketing_fence WHERE lock_key = 'seat:12'`);
       return [buyer, BigInt(mark)];
     };
-    return { ...made, connection: await made.connect(), state };
+    return { ...db, connection: await db.connect(), state };
   };
 
-  test(`${kind}: only a lesser token is refused, over all numbers of 64 bits`, async (t) => {
+  test(`${kind}: only a lower token is rejected, across the 64-bit range`, async (t) => {
     const { connection, state } = await fenced(t);
-    for (const edge of [7n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 63n, MOST - 1n]) {
-      await sell(connection, shown(edge), 'a');
-      await sell(connection, shown(edge + 1n), 'b');
-      await sell(connection, shown(edge + 1n), 'the same holder again');
+    for (const edge of [7n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 63n, MAX_TOKEN - 1n]) {
+      await sell(connection, claim(edge), 'a');
+      await sell(connection, claim(edge + 1n), 'b');
+      await sell(connection, claim(edge + 1n), 'the same holder again');
       for (const late of [0n, edge - 1n, edge]) {
-        const error = await sell(connection, shown(late), 'too late').catch((error) => error);
+        const error = await sell(connection, claim(late), 'too late').catch((error) => error);
         assert.ok(error instanceof StaleToken && error instanceof FencingError, error);
         assert.deepEqual([error.code, error.key, error.token, error.seen], ['stale_token', 'seat:12', late, edge + 1n]);
       }
       assert.deepEqual(await state(), ['the same holder again', edge + 1n]);
     }
-    await sell(connection, shown(1n, 'SEAT:12'), 'another lock');
-    await sell(connection, shown(1n, 'k'.repeat(128)), 'another lock');
+    await sell(connection, claim(1n, 'SEAT:12'), 'another lock');
+    await sell(connection, claim(1n, 'k'.repeat(128)), 'another lock');
   });
 
-  test(`${kind}: what was written before the guard is rolled back with it`, async (t) => {
+  test(`${kind}: writes before a failed guard are rolled back`, async (t) => {
     const { connection, state } = await fenced(t);
-    await sell(connection, shown(9n), 'b');
+    await sell(connection, claim(9n), 'b');
     await connection.begin();
     await connection.run("UPDATE seats SET buyer = 'too late'");
-    await assert.rejects(connection.guard(shown(8n)), StaleToken);
+    await assert.rejects(connection.guard(claim(8n)), StaleToken);
     assert.deepEqual(await state(), ['b', 9n]);
   });
 
-  test(`${kind}: another domain is refused and not compared`, async (t) => {
+  test(`${kind}: a token from another domain is rejected`, async (t) => {
     const { connection, state } = await fenced(t);
-    await sell(connection, shown(9n), 'b');
-    for (const token of [1n, MOST]) {
-      const error = await sell(connection, shown(token, 'seat:12', OTHER), 'of elsewhere').catch((error) => error);
+    await sell(connection, claim(9n), 'b');
+    for (const token of [1n, MAX_TOKEN]) {
+      const error = await sell(connection, claim(token, 'seat:12', OTHER), 'of elsewhere').catch((error) => error);
       assert.ok(error instanceof ForeignDomain, error);
       assert.deepEqual([error.domain, error.seenDomain], [OTHER, DOMAIN]);
     }
     assert.deepEqual(await state(), ['b', 9n]);
   });
 
-  test(`${kind}: a table that is missing or cannot hold every token is refused, with the cure`, async (t) => {
-    const made = await database(t, kind);
-    const connection = await made.connect();
-    const refused = async () => {
+  test(`${kind}: a missing or unsuitable table is rejected with the correct schema`, async (t) => {
+    const db = await database(t, kind);
+    const connection = await db.connect();
+    const expectRejected = async () => {
       await connection.begin();
       await connection.run("UPDATE seats SET buyer = 'unfenced'");
-      const error = await connection.guard(shown(1n)).catch((error) => error);
+      const error = await connection.guard(claim(1n)).catch((error) => error);
       assert.ok(error instanceof UnusableFence && error.message.endsWith(`\n${schema(kind)}`), error);
-      assert.deepEqual(await made.run('SELECT buyer FROM seats'), [['nobody']]);
+      assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['nobody']]);
     };
-    await refused();
+    await expectRejected();
     const key = kind === 'mariadb' ? 'varbinary(128)' : 'text';
     for (const columns of [`lock_key ${key} PRIMARY KEY, domain char(32), token bigint`, `lock_key ${key}, domain char(32), token ${kind === 'mariadb' ? 'bigint unsigned' : 'numeric(20, 0)'}`]) {
-      await made.run(`CREATE TABLE ticketing_fence (${columns})`);
-      await refused();
-      await made.run('DROP TABLE ticketing_fence');
+      await db.run(`CREATE TABLE ticketing_fence (${columns})`);
+      await expectRejected();
+      await db.run('DROP TABLE ticketing_fence');
     }
   });
 
-  test(`${kind}: without a transaction nothing is fenced`, async (t) => {
+  test(`${kind}: the guard requires a transaction`, async (t) => {
     const { connection } = await fenced(t);
-    await assert.rejects(connection.guard(shown(1n)), NoTransaction);
-    await sell(connection, shown(1n), 'a');
+    await assert.rejects(connection.guard(claim(1n)), NoTransaction);
+    await sell(connection, claim(1n), 'a');
   });
 
-  test(`${kind}: what is no ticket is refused`, async (t) => {
+  test(`${kind}: invalid tickets are rejected`, async (t) => {
     const { connection } = await fenced(t);
-    for (const token of [1, '1', undefined]) await assert.rejects(connection.guard(shown(token)), TypeError);
-    for (const ticket of [shown(-1n), shown(MOST + 1n), shown(1n, ''), shown(1n, 'k'.repeat(129)), shown(1n, 'k', null), shown(1n, 'k', 'F'.repeat(32))]) {
+    for (const token of [1, '1', undefined]) await assert.rejects(connection.guard(claim(token)), TypeError);
+    for (const ticket of [claim(-1n), claim(MAX_TOKEN + 1n), claim(1n, ''), claim(1n, 'k'.repeat(129)), claim(1n, 'k', null), claim(1n, 'k', 'F'.repeat(32))]) {
       await assert.rejects(connection.guard(ticket), RangeError);
     }
     await assert.rejects(connection.guard(null), TypeError);
-    await assert.rejects(connection.guard(shown(1n), { table: 'x; DROP TABLE seats' }), RangeError);
+    await assert.rejects(connection.guard(claim(1n), { table: 'x; DROP TABLE seats' }), RangeError);
   });
 
-  /** Greater and greater tokens; each holder may sleep anywhere. How many writes landed, and how many on a later one's. */
-  async function race(t, inOne, enough) {
-    const made = await fenced(t);
+  /** Races holders with increasing tokens and random pauses. Counts committed writes, and those that overwrote a newer holder's. */
+  async function race(t, sameTransaction, enough) {
+    const db = await fenced(t);
     let granted = 0n;
     let landed = 0;
     let broken = 0;
-    const end = performance.now() + PATIENCE_MS;
+    const end = performance.now() + TIMEOUT_MS;
     const holder = async () => {
-      const connection = await made.connect();
+      const connection = await db.connect();
       while (performance.now() < end && !enough(landed, broken)) {
         const token = ++granted;
-        const nap = () => sleep(Math.random() < 0.5 ? 0 : 5 * Math.random());
+        const pause = () => sleep(Math.random() < 0.5 ? 0 : 5 * Math.random());
         try {
-          await nap();
+          await pause();
           await connection.begin();
-          await connection.guard(shown(token));
-          if (!inOne) {
+          await connection.guard(claim(token));
+          if (!sameTransaction) {
             await connection.run('COMMIT');
-            await nap();
+            await pause();
             await connection.begin();
           }
-          await nap();
+          await pause();
           const [[before]] = await connection.run(`SELECT writer FROM seats WHERE id = 12${connection.lock}`);
           await connection.run(`UPDATE seats SET writer = '${token}' WHERE id = 12`);
           await connection.run('COMMIT');
@@ -154,42 +154,42 @@ for (const kind of Object.keys(kinds)) {
     return { landed, broken };
   }
 
-  test(`${kind}: no write lands on that of a later holder`, async (t) => {
+  test(`${kind}: no write overwrites a newer holder's`, async (t) => {
     const { landed, broken } = await race(t, true, (landed) => landed >= 30);
     assert.ok(landed >= 30, `${landed}`);
     assert.equal(broken, 0);
   });
 
-  test(`${kind}: and the race finds a fence that moves first`, async (t) => {
+  test(`${kind}: the race detects a guard in a separate transaction`, async (t) => {
     const { broken } = await race(t, false, (_, broken) => broken > 0);
     assert.ok(broken > 0);
   });
 }
 
-test('a pool has no transactions', async (t) => {
-  const made = await database(t, 'postgresql');
-  await made.run(schema('postgresql'));
-  const { host, port, user, database: name } = (await made.connect()).raw;
+test('a pool is rejected because it has no transaction', async (t) => {
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const { host, port, user, database: name } = (await db.connect()).raw;
   const pool = new pg.Pool({ host, port, user, database: name });
   t.after(() => pool.end());
-  await assert.rejects(guardPg(pool, shown(1n)), NoTransaction);
+  await assert.rejects(guardPg(pool, claim(1n)), NoTransaction);
 });
 
-test('on MySQL 8 the next holder sees what the last one wrote', async (t) => {
-  const made = await database(t, 'mariadb');
-  await made.run(schema('mysql'));
-  const [first, second] = [await made.connect(), await made.connect()];
-  // MySQL 8 keeps what it knows of tables in tables of InnoDB, and so reads one there.
+test('on MySQL 8 the next holder sees the previous write', async (t) => {
+  const db = await database(t, 'mariadb');
+  await db.run(schema('mysql'));
+  const [first, second] = [await db.connect(), await db.connect()];
+  // Emulate MySQL 8, whose data dictionary is in InnoDB tables: querying it starts the transaction's snapshot.
   const query = second.raw.query.bind(second.raw);
   second.raw.query = async (options) => {
     if (options.sql?.includes('information_schema')) await query('SELECT * FROM seats');
     return query(options);
   };
   await first.begin();
-  await first.guard(shown(7n));
+  await first.guard(claim(7n));
   await first.run("UPDATE seats SET buyer = 'the last one'");
   await second.begin();
-  const guarded = second.guard(shown(9n));
+  const guarded = second.guard(claim(9n));
   assert.equal(await Promise.race([guarded, sleep(300, 'waits')]), 'waits');
   await first.run('COMMIT');
   await guarded;
@@ -197,67 +197,67 @@ test('on MySQL 8 the next holder sees what the last one wrote', async (t) => {
   await second.run('ROLLBACK');
 });
 
-test('a connection of mysql2 with callbacks will do', async (t) => {
-  const made = await database(t, 'mariadb');
-  await made.run(schema('mysql'));
-  const { config } = (await made.connect()).raw;
+test('a callback-style mysql2 connection is supported', async (t) => {
+  const db = await database(t, 'mariadb');
+  await db.run(schema('mysql'));
+  const { config } = (await db.connect()).raw;
   const { port, database: name } = config;
   const connection = mysqlWithCallbacks.createConnection({ host: '127.0.0.1', port, user: 'root', database: name });
   t.after(() => connection.end());
-  await assert.rejects(guardMysql(connection, shown(1n)), NoTransaction);
+  await assert.rejects(guardMysql(connection, claim(1n)), NoTransaction);
   await connection.promise().beginTransaction();
-  await guardMysql(connection, shown(2n));
+  await guardMysql(connection, claim(2n));
   await connection.promise().commit();
-  // Without autocommit each statement begins a transaction where there is none.
+  // Without autocommit, any statement starts a transaction implicitly.
   await connection.promise().query('SET autocommit = 0');
-  await guardMysql(connection, shown(3n));
+  await guardMysql(connection, claim(3n));
   await connection.promise().rollback();
-  assert.deepEqual(await made.run('SELECT token FROM ticketing_fence'), [[2]]);
+  assert.deepEqual(await db.run('SELECT token FROM ticketing_fence'), [[2]]);
 });
 
-test('the transactions of better-sqlite3 see a refusal as any other error', async (t) => {
+test('better-sqlite3 transactions roll back on a rejected token', async (t) => {
   const { guardSqlite } = require('ticketing/fencing');
-  const made = await database(t, 'sqlite');
-  await made.run(schema('sqlite'));
-  const { raw } = await made.connect();
+  const db = await database(t, 'sqlite');
+  await db.run(schema('sqlite'));
+  const { raw } = await db.connect();
   const sale = raw.transaction((ticket, buyer) => {
     guardSqlite(raw, ticket);
     raw.prepare('UPDATE seats SET buyer = ?').run(buyer);
   });
-  sale(shown(9n), 'b');
-  assert.throws(() => sale(shown(8n), 'too late'), StaleToken);
-  assert.throws(() => raw.transaction(() => sale(shown(8n), 'too late'))(), StaleToken);
+  sale(claim(9n), 'b');
+  assert.throws(() => sale(claim(8n), 'too late'), StaleToken);
+  assert.throws(() => raw.transaction(() => sale(claim(8n), 'too late'))(), StaleToken);
   assert.equal(raw.inTransaction, false);
-  sale(shown(10n), 'c');
-  assert.deepEqual(await made.run('SELECT buyer FROM seats'), [['c']]);
+  sale(claim(10n), 'c');
+  assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['c']]);
 });
 
-/** The TypeScript of the manual. */
+/** The TypeScript example in the docs. */
 async function example() {
   const page = await readFile(new URL('../../../docs/fencing.md', import.meta.url), 'utf8');
   return page.match(/^```ts\n([\s\S]*?)^```/m)[1];
 }
 
-test('the example of the manual sells, unless a newer holder was there', async (t) => {
+test('the documented example sells unless a newer holder has written', async (t) => {
   const file = new URL('example.mjs', import.meta.url);
   await writeFile(file, ts.transpile(await example(), { target: ts.ScriptTarget.ES2022 }));
   t.after(() => rm(file));
   const manual = await import(file);
 
-  const made = await database(t, 'postgresql');
-  await made.run(schema('postgresql'));
-  const { raw } = await made.connect();
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const { raw } = await db.connect();
   const pool = new pg.Pool({ host: raw.host, port: raw.port, user: raw.user, database: raw.database });
   t.after(() => pool.end());
-  // In place of a broker: these tests run without the compiled addon.
-  const granting = (token) => ({ withLock: (key, _options, section) => section(shown(token, key)) });
+  // A stub client, because these tests run without the native addon.
+  const granting = (token) => ({ withLock: (key, _options, section) => section(claim(token, key)) });
 
   assert.equal(await manual.sell(granting(9n), pool, 'Ada'), true);
   assert.equal(await manual.sell(granting(8n), pool, 'too late'), false);
-  assert.deepEqual(await made.run('SELECT buyer FROM seats'), [['Ada']]);
+  assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['Ada']]);
 });
 
-test('programs in TypeScript compile, with the types of the drivers', async (t) => {
+test('TypeScript programs compile against the driver types', async (t) => {
   const here = fileURLToPath(new URL('.', import.meta.url));
   await writeFile(path.join(here, 'example.mts'), await example());
   t.after(() => rm(path.join(here, 'example.mts')));

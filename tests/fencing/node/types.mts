@@ -1,4 +1,4 @@
-// What the types allow and what they refuse; compiled, never run.
+// Type-level tests: compiled but never run.
 
 import Sqlite from 'better-sqlite3';
 import type { Connection as WithCallbacks } from 'mysql2';
@@ -22,12 +22,12 @@ await guardMysql(pooledToo, ticket);
 await guardMysql(withCallbacks, ticket);
 guardSqlite(new Sqlite(':memory:'), { key: 'k', token: 7n, domain: null });
 
-const made: string = schema('mariadb');
+const ddl: string = schema('mariadb');
 // @ts-expect-error: a token is a bigint
 guardSqlite(new Sqlite(':memory:'), { key: 'k', token: 7, domain: null });
-// @ts-expect-error: there is no such database
+// @ts-expect-error: unsupported database
 schema('oracle');
 
 export function seen(error: unknown): bigint | FencingErrorCode | string {
-  return error instanceof StaleToken ? error.seen : made;
+  return error instanceof StaleToken ? error.seen : ddl;
 }

@@ -1,16 +1,16 @@
-// The shop's database, PostgreSQL or SQLite: a program has one of the two.
+// The shop's database: PostgreSQL or SQLite. A real program needs only one of them.
 
 import pg from 'pg';
 import { guardPg, guardSqlite } from 'ticketing/fencing';
 
 const { DATABASE_URL, NO_FENCE } = process.env;
 
-/** `--no-fence` leaves it out, to show what happens then. */
+/** `--no-fence` disables fencing to demonstrate the consequences. */
 const fence = NO_FENCE === undefined;
 
 function postgres() {
   const pool = new pg.Pool({ connectionString: DATABASE_URL });
-  // Whoever asks over a lost connection is told so. These events, unheard, would end the program.
+  // Queries on a lost connection fail with their own error. Unhandled, these events would crash the process.
   pool.on('error', () => {});
   pool.on('connect', (client) => client.on('error', () => {}));
   return {
@@ -26,7 +26,7 @@ function postgres() {
         client.release();
         return rows;
       } catch (error) {
-        client.release(error); // closes the connection, and so ends the transaction
+        client.release(error); // closes the connection, which rolls back the transaction
         throw error;
       }
     },
@@ -48,7 +48,7 @@ async function sqlite() {
 }
 
 /**
- * `query(sql, ...values)` asks the database. `fenced(ticket, sql, ...values)` does so in a transaction for the holder of
- * a lock: to look as well as to write, for a late write must not come in between.
+ * `query(sql, ...values)` runs a statement. `fenced(ticket, sql, ...values)` runs it in a fenced transaction. Reads use
+ * that too, so that no stale write can land between the read and the write.
  */
 export const { query, fenced } = DATABASE_URL.startsWith('sqlite:') ? await sqlite() : postgres();

@@ -1,6 +1,6 @@
 // A shop with Node.js: `node shop.js NAME BUYERS`.
 //
-// It prints what each buyer is told: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
+// Prints each buyer's response: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
 
 import { once } from 'node:events';
 import net from 'node:net';
@@ -12,7 +12,7 @@ import { fenced, query } from './database.js';
 
 const broker = TicketBroker.connect(process.env.TICKETING_SERVERS.split(','));
 
-/** Finds a seat for a buyer; what he is told. */
+/** Finds a seat for a buyer and returns the response. */
 async function serve(buyer) {
   for (;;) {
     const [free] = await query('SELECT id FROM seats WHERE buyer IS NULL ORDER BY random() LIMIT 1');
@@ -22,9 +22,9 @@ async function serve(buyer) {
     try {
       ticket = await broker.acquire(`seat:${seat}`, { wait: 10, lease: 3 });
     } catch (error) {
-      // Not our turn: we choose again.
+      // Not granted: pick another seat.
       if (error instanceof TicketTimeout || error instanceof TicketBusy || error instanceof TicketNotConnected) continue;
-      // Nobody knows whose turn it is: we stay out, and choose again.
+      // Outcome unknown: treat it as not granted.
       if (error instanceof TicketIndeterminate) continue;
       throw error;
     }
@@ -36,16 +36,16 @@ async function serve(buyer) {
         return `yours ${seat}`;
       }
     } catch (error) {
-      // Others had their turn meanwhile. Nothing was written.
+      // The lock has had a newer holder. Nothing was written.
       if (error instanceof StaleToken) return `too-late ${seat}`;
       throw error;
     } finally {
-      await ticket.release().catch(() => {}); // Then the lease ends the lock.
+      await ticket.release().catch(() => {}); // If the release fails, the lease expires.
     }
   }
 }
 
-/** Reserves the money at the bank, which takes its time. */
+/** Authorizes the payment at the bank, which is slow. */
 async function pay(buyer, seat) {
   const [host, port] = process.env.BANK.split(':');
   const bank = net.connect(port, host);
@@ -57,19 +57,19 @@ async function pay(buyer, seat) {
 const [name, buyers] = process.argv.slice(2);
 let next = 0;
 
-/** Serves one buyer after the other. */
-async function counter() {
+/** Serves buyers sequentially. */
+async function worker() {
   while (next < buyers) {
     const buyer = `${name}-${next++}`;
-    const answer = await serve(buyer).catch((error) => {
-      // The database went away, say. It may have written before.
+    const response = await serve(buyer).catch((error) => {
+      // For example a lost database connection. The sale may have been committed.
       console.error(buyer, error);
       return 'unknown';
     });
-    console.log(buyer, answer);
+    console.log(buyer, response);
   }
 }
 
-await Promise.all(Array.from({ length: 16 }, counter));
+await Promise.all(Array.from({ length: 16 }, worker));
 await broker.close();
 process.exit();

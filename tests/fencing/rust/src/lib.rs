@@ -1,2 +1,2 @@
-//! The Rust of docs/fencing.md is compiled like any other example.
+//! Compiles the Rust examples in docs/fencing.md as doctests.
 #![cfg_attr(doctest, doc = include_str!("../../../../docs/fencing.md"))]

@@ -1,4 +1,4 @@
-//! The fence in front of sqlx, on real databases.
+//! Tests the sqlx fencing helpers against real databases.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -10,17 +10,17 @@ use sqlx::{Acquire as _, AssertSqlSafe, MySqlPool, PgPool, SqlitePool};
 use ticketing::Domain;
 use ticketing::fencing::{self, Claim, FencingError};
 
-const HERE: Domain = Domain([0x5a; 16]);
-const ELSEWHERE: Domain = Domain([0xff; 16]);
+const DOMAIN: Domain = Domain([0x5a; 16]);
+const OTHER_DOMAIN: Domain = Domain([0xff; 16]);
 
-fn shown(token: u64) -> Claim<'static> {
-    Claim { key: "seat:12", token, domain: Some(HERE) }
+fn claim(token: u64) -> Claim<'static> {
+    Claim { key: "seat:12", token, domain: Some(DOMAIN) }
 }
 
-/// Where `tests/fencing/databases.py` has started it, as it says.
+/// The port that `tests/fencing/databases.py` printed for this database.
 fn port(name: &str) -> u64 {
-    let told = env::var("TICKETING_DATABASES").expect("`cargo xtask fencing` starts the databases");
-    let ports: serde_json::Value = serde_json::from_str(&told).unwrap();
+    let json = env::var("TICKETING_DATABASES").expect("`cargo xtask fencing` starts the databases");
+    let ports: serde_json::Value = serde_json::from_str(&json).unwrap();
     ports[name].as_u64().unwrap()
 }
 
@@ -43,13 +43,13 @@ async fn fresh_mysql(name: &str) -> MySqlPool {
 async fn fresh_sqlite(name: &str) -> SqlitePool {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     for left in ["", "-wal", "-shm", "-journal"] {
-        // Of an earlier run, if at all.
+        // Remove the files of a previous run, if any.
         let _ = fs::remove_file(format!("{}{left}", file.display()));
     }
     SqlitePool::connect(&format!("sqlite://{}?mode=rwc", file.display())).await.unwrap()
 }
 
-/// The same tests for a database: sqlx has a type of its own for each.
+/// Generates the tests for one database. A macro, because sqlx has separate types for each.
 macro_rules! tests {
     ($module:ident, $fresh:ident, $begin:literal, $cast:literal, $signed:literal, $key:literal) => {
         mod $module {
@@ -100,14 +100,14 @@ macro_rules! tests {
             }
 
             #[tokio::test]
-            async fn only_a_lesser_token_is_refused_over_all_numbers_of_64_bits() {
+            async fn only_a_lower_token_is_rejected_across_the_64_bit_range() {
                 let pool = fenced!("numbers", fence::SCHEMA);
                 for edge in [7, (1 << 53), (1 << 63) - 1, 1 << 63, u64::MAX - 1] {
-                    sell!(pool, shown(edge), "a").unwrap();
-                    sell!(pool, shown(edge + 1), "b").unwrap();
-                    sell!(pool, shown(edge + 1), "the same holder again").unwrap();
+                    sell!(pool, claim(edge), "a").unwrap();
+                    sell!(pool, claim(edge + 1), "b").unwrap();
+                    sell!(pool, claim(edge + 1), "the same holder again").unwrap();
                     for late in [0, edge - 1, edge] {
-                        match sell!(pool, shown(late), "too late").unwrap_err() {
+                        match sell!(pool, claim(late), "too late").unwrap_err() {
                             FencingError::StaleToken { key, token, seen } => {
                                 assert_eq!((&*key, token, seen), ("seat:12", late, edge + 1));
                             }
@@ -119,32 +119,32 @@ macro_rules! tests {
             }
 
             #[tokio::test]
-            async fn another_domain_is_refused_and_not_compared() {
+            async fn token_from_another_domain_is_rejected() {
                 let pool = fenced!("domains", fence::SCHEMA);
-                sell!(pool, shown(9), "b").unwrap();
+                sell!(pool, claim(9), "b").unwrap();
                 for token in [1, u64::MAX] {
-                    let foreign = Claim { domain: Some(ELSEWHERE), ..shown(token) };
+                    let foreign = Claim { domain: Some(OTHER_DOMAIN), ..claim(token) };
                     match sell!(pool, foreign, "of elsewhere").unwrap_err() {
                         FencingError::ForeignDomain { domain, seen_domain, .. } => {
-                            assert_eq!((domain, seen_domain), (ELSEWHERE, HERE.to_string()));
+                            assert_eq!((domain, seen_domain), (OTHER_DOMAIN, DOMAIN.to_string()));
                         }
                         other => panic!("{other}"),
                     }
                 }
-                let nameless = sell!(pool, Claim { domain: None, ..shown(10) }, "of nowhere");
+                let nameless = sell!(pool, Claim { domain: None, ..claim(10) }, "of nowhere");
                 assert!(matches!(nameless, Err(FencingError::NoDomain { .. })));
                 assert_eq!(state!(pool), ("b".to_owned(), 9));
             }
 
             #[tokio::test]
-            async fn what_was_written_before_the_guard_is_rolled_back_with_it() {
+            async fn writes_before_a_failed_guard_are_rolled_back() {
                 let pool = fenced!("before", fence::SCHEMA);
-                sell!(pool, shown(9), "b").unwrap();
+                sell!(pool, claim(9), "b").unwrap();
                 let mut connection = pool.acquire().await.unwrap();
                 let mut transaction = connection.begin().await.unwrap();
                 execute!(&mut *transaction, "UPDATE seats SET buyer = 'too late'");
                 assert!(matches!(
-                    fence::guard(transaction, shown(8)).await,
+                    fence::guard(transaction, claim(8)).await,
                     Err(FencingError::StaleToken { .. })
                 ));
                 drop(connection);
@@ -152,7 +152,7 @@ macro_rules! tests {
             }
 
             #[tokio::test]
-            async fn a_table_that_is_missing_or_signed_is_refused_with_the_cure() {
+            async fn missing_or_signed_table_is_rejected_with_the_schema() {
                 let pool = fenced!("tables", "SELECT 1");
                 for columns in
                     ["", concat!("lock_key ", $key, " PRIMARY KEY, domain char(32), token ", $signed)]
@@ -160,7 +160,7 @@ macro_rules! tests {
                     if !columns.is_empty() {
                         execute!(&pool, format!("CREATE TABLE ticketing_fence ({columns})"));
                     }
-                    match sell!(pool, shown(1), "unfenced").unwrap_err() {
+                    match sell!(pool, claim(1), "unfenced").unwrap_err() {
                         FencingError::UnusableFence(why) => assert!(why.ends_with(fence::SCHEMA), "{why}"),
                         other => panic!("{other}"),
                     }
@@ -168,10 +168,10 @@ macro_rules! tests {
             }
 
             #[tokio::test]
-            async fn the_next_holder_waits_for_the_one_that_writes() {
+            async fn next_holder_waits_for_an_open_transaction() {
                 let pool = fenced!("waits", fence::SCHEMA);
-                let first = fence::guard(pool.begin_with($begin).await.unwrap(), shown(7)).await.unwrap();
-                let next = async { sell!(pool, shown(9), "next") };
+                let first = fence::guard(pool.begin_with($begin).await.unwrap(), claim(7)).await.unwrap();
+                let next = async { sell!(pool, claim(9), "next") };
                 tokio::pin!(next);
                 assert!(tokio::time::timeout(Duration::from_millis(300), &mut next).await.is_err());
                 first.commit().await.unwrap();
@@ -186,11 +186,11 @@ tests!(postgres, fresh_postgres, "BEGIN", "text", "bigint", "text");
 tests!(mysql, fresh_mysql, "BEGIN", "CHAR", "bigint", "varbinary(128)");
 tests!(sqlite, fresh_sqlite, "BEGIN IMMEDIATE", "text", "integer", "text");
 
-/// There, a plain read of what it knows of tables fixes what the transaction sees.
+/// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.
 #[tokio::test]
-async fn mysql_is_asked_about_the_table_only_behind_its_lock() {
+async fn mysql_checks_the_schema_only_after_locking_the_row() {
     let pool = fresh_mysql("behind_rust").await;
-    // The server was started without any table of its own.
+    // The server was started without system tables.
     let log = "CREATE DATABASE IF NOT EXISTS mysql;
         CREATE TABLE IF NOT EXISTS mysql.general_log (
             event_time timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6),
@@ -202,17 +202,18 @@ async fn mysql_is_asked_about_the_table_only_behind_its_lock() {
     let mut transaction = pool.begin().await.unwrap();
     let (session,): (u64,) =
         sqlx::query_as("SELECT connection_id()").fetch_one(&mut *transaction).await.unwrap();
-    fencing::mysql::guard(transaction, shown(7)).await.unwrap().commit().await.unwrap();
+    fencing::mysql::guard(transaction, claim(7)).await.unwrap().commit().await.unwrap();
     sqlx::raw_sql("SET GLOBAL general_log = 0").execute(&pool).await.unwrap();
 
-    let said = "SELECT argument FROM mysql.general_log WHERE thread_id = ? AND command_type = 'Execute'";
-    let said: Vec<(String,)> = sqlx::query_as(said).bind(session).fetch_all(&pool).await.unwrap();
-    let first = |part| said.iter().position(|(statement,)| statement.contains(part)).expect(part);
-    assert!(first("INSERT INTO ticketing_fence") < first("information_schema"), "{said:?}");
+    let statements =
+        "SELECT argument FROM mysql.general_log WHERE thread_id = ? AND command_type = 'Execute'";
+    let statements: Vec<(String,)> = sqlx::query_as(statements).bind(session).fetch_all(&pool).await.unwrap();
+    let first = |part| statements.iter().position(|(statement,)| statement.contains(part)).expect(part);
+    assert!(first("INSERT INTO ticketing_fence") < first("information_schema"), "{statements:?}");
 }
 
 #[test]
-fn the_schemas_are_those_of_the_documentation() {
+fn schemas_match_the_docs() {
     let page = include_str!("../../../../docs/fencing.md");
     for schema in [fencing::postgres::SCHEMA, fencing::mysql::SCHEMA, fencing::sqlite::SCHEMA] {
         assert!(page.contains(schema), "{schema}");

@@ -1,6 +1,6 @@
-//! The same as `waiter.py`, in Rust: `queue-waiter KEYS WAITERS`.
+//! The Rust version of `waiter.py`: `queue-waiter KEYS WAITERS`.
 
-#![allow(clippy::print_stdout, reason = "it tells who reads that")]
+#![allow(clippy::print_stdout, reason = "the demo reads this program's stdout")]
 
 use std::env;
 use std::error::Error;
@@ -21,46 +21,46 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let waiters: u32 = args.next().ok_or(usage)?.parse()?;
 
     let broker = TicketBroker::connect(env::var("TICKETING_SERVERS")?.split(','))?;
-    // Whoever waits for a connection goes on in any order.
+    // Acquires that wait for a connection would be sent in arbitrary order.
     broker.wait_ready(Duration::from_secs(60)).await?;
-    let mut turns = JoinSet::new();
+    let mut tasks = JoinSet::new();
     for number in 0..waiters {
         let key = format!("event-{}", number.checked_rem(keys).ok_or(usage)?);
-        turns.spawn(wait_for_turn(broker.clone(), key));
-        // So those of all clients come mixed.
+        tasks.spawn(wait_for_lock(broker.clone(), key));
+        // Interleave with the waiters of the other clients.
         sleep(Duration::from_millis(100)).await;
     }
-    while let Some(turn) = turns.join_next().await {
-        turn??;
+    while let Some(result) = tasks.join_next().await {
+        result??;
     }
     broker.close().await;
     Ok(())
 }
 
-async fn wait_for_turn(broker: TicketBroker, key: String) -> Result<(), TicketError> {
+async fn wait_for_lock(broker: TicketBroker, key: String) -> Result<(), TicketError> {
     let acquire = broker.acquire(&key, WAIT, LEASE);
     let placement = acquire.placement();
-    let (mut turn, place) = tokio::join!(acquire, tell_place(&key, placement));
+    let (mut result, place) = tokio::join!(acquire, report_position(&key, placement));
     let place = place?;
     let mut lost = 0;
     let ticket = loop {
-        match turn {
+        match result {
             Ok(ticket) => break ticket,
-            Err(error) if is_sent_away(&error) => {
-                // The place is lost: to the end of the queue.
+            Err(error) if is_retryable(&error) => {
+                // The queue position was lost: rejoin at the end.
                 lost += 1;
-                turn = broker.acquire(&key, WAIT, LEASE).await;
+                result = broker.acquire(&key, WAIT, LEASE).await;
             }
             Err(error) => return Err(error),
         }
     };
     println!("served {key} {place} {} {lost}", ticket.token());
-    // Where that fails, the lease ends the lock.
+    // If the release fails, the lease expires.
     let _ = ticket.release().await;
     Ok(())
 }
 
-async fn tell_place(key: &str, placement: Placement) -> Result<u32, TicketError> {
+async fn report_position(key: &str, placement: Placement) -> Result<u32, TicketError> {
     loop {
         let place = placement.place().await?.place;
         if place > 0 {
@@ -71,6 +71,6 @@ async fn tell_place(key: &str, placement: Placement) -> Result<u32, TicketError>
     }
 }
 
-fn is_sent_away(error: &TicketError) -> bool {
+fn is_retryable(error: &TicketError) -> bool {
     matches!(error.kind(), ErrorKind::Busy | ErrorKind::NotConnected | ErrorKind::Indeterminate)
 }

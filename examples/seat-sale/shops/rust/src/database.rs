@@ -1,4 +1,4 @@
-//! The shop's database, PostgreSQL or SQLite. A program of yours has one of the two.
+//! The shop's database: PostgreSQL or SQLite. A real program needs only one of them.
 
 use std::env;
 
@@ -31,7 +31,7 @@ impl Database {
         }
     }
 
-    /// Behind the fence like the sale: from here on no late write can come in between.
+    /// The read is fenced like the sale, so that no stale write can land between them.
     pub async fn is_free(&self, ticket: &Ticket, seat: i32) -> Result<bool, FencingError> {
         let buyer: Option<String>;
         match self {
@@ -76,7 +76,7 @@ async fn sqlite(pool: &SqlitePool, ticket: &Ticket) -> Result<Transaction<'stati
     if fenced() { fencing::sqlite::guard(transaction, ticket).await } else { Ok(transaction) }
 }
 
-/// `--no-fence` leaves it out, to show what happens then.
+/// `--no-fence` disables fencing to demonstrate the consequences.
 fn fenced() -> bool {
     env::var_os("NO_FENCE").is_none()
 }

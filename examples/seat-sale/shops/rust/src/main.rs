@@ -1,6 +1,6 @@
 //! A shop with tokio and sqlx: `seat-sale-shop NAME BUYERS`.
 //!
-//! It prints what each buyer is told: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
+//! Prints each buyer's response: `yours SEAT`, `too-late SEAT`, `sold-out` or `unknown`.
 
 mod database;
 
@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use database::Database;
 
-/// Whatever went wrong.
+/// Any error.
 type Failure = Box<dyn Error>;
 
 #[tokio::main]
@@ -29,39 +29,39 @@ async fn main() -> Result<(), Failure> {
 
     let visit = async |number| {
         let buyer = format!("{name}-{number}");
-        let answer = serve(&broker, &database, &buyer).await.unwrap_or_else(|error| {
-            // The database went away, say. It may have written before.
+        let response = serve(&broker, &database, &buyer).await.unwrap_or_else(|error| {
+            // For example a lost database connection. The sale may have been committed.
             eprintln!("{buyer} {error}");
             "unknown".to_owned()
         });
-        println!("{buyer} {answer}");
+        println!("{buyer} {response}");
     };
     stream::iter(0..buyers).for_each_concurrent(16, visit).await;
     broker.close().await;
     Ok(())
 }
 
-/// Finds a seat for a buyer; what he is told.
+/// Finds a seat for a buyer and returns the response.
 async fn serve(broker: &TicketBroker, database: &Database, buyer: &str) -> Result<String, Failure> {
     let (wait, lease) = (Duration::from_secs(10), Duration::from_secs(3));
     while let Some(seat) = database.free_seat().await? {
         let ticket = match broker.acquire(&format!("seat:{seat}"), wait, lease).await {
             Ok(ticket) => ticket,
             Err(error) => match error.kind() {
-                // Not our turn: we choose again.
+                // Not granted: pick another seat.
                 ErrorKind::Timeout | ErrorKind::Busy | ErrorKind::NotConnected => continue,
-                // Nobody knows whose turn it is: we stay out, and choose again.
+                // Outcome unknown: treat it as not granted.
                 ErrorKind::Indeterminate => continue,
                 _ => return Err(error.into()),
             },
         };
         let sold = sell(database, &ticket, seat, buyer).await;
-        // Where that fails, the lease ends the lock.
+        // If the release fails, the lease expires.
         let _ = ticket.release().await;
         match sold {
             Ok(true) => return Ok(format!("yours {seat}")),
             Ok(false) => {}
-            // Others had their turn meanwhile. Nothing was written.
+            // The lock has had a newer holder. Nothing was written.
             Err(error) if matches!(error.downcast_ref(), Some(FencingError::StaleToken { .. })) => {
                 return Ok(format!("too-late {seat}"));
             }
@@ -71,7 +71,7 @@ async fn serve(broker: &TicketBroker, database: &Database, buyer: &str) -> Resul
     Ok("sold-out".to_owned())
 }
 
-/// Sells a seat to a buyer while its lock is held; whether it was still free.
+/// Sells a seat while its lock is held. Returns whether the seat was still free.
 async fn sell(database: &Database, ticket: &Ticket, seat: i32, buyer: &str) -> Result<bool, Failure> {
     if !database.is_free(ticket, seat).await? {
         return Ok(false);
@@ -81,7 +81,7 @@ async fn sell(database: &Database, ticket: &Ticket, seat: i32, buyer: &str) -> R
     Ok(true)
 }
 
-/// Reserves the money at the bank, which takes its time.
+/// Authorizes the payment at the bank, which is slow.
 async fn pay(buyer: &str, seat: i32) -> Result<(), Failure> {
     let mut bank = TcpStream::connect(env::var("BANK")?).await?;
     bank.write_all(format!("{buyer} {seat}\n").as_bytes()).await?;
