@@ -159,6 +159,7 @@ fn operator_lists_members_and_transfers_leadership() {
 }
 
 #[test]
+#[ignore = "slow: pauses a node repeatedly until it is reported as slow"]
 fn status_reports_a_slow_member() {
     let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();

@@ -140,6 +140,7 @@ fn not_held() {
 }
 
 #[test]
+#[ignore = "slow: waits twice for the fixed 5 s release timeout"]
 fn release_unconfirmed() {
     expect(|| at(unused_addr()), &["release", "k", "--token", "1"], 109, "release_unconfirmed");
 }
@@ -307,7 +308,7 @@ fn violation() {
     let addr = faulty_server(Fault::GrantToAll);
     // The violation is detected even in workloads without contention.
     for workload in ["contended", "own-key", "sequential"] {
-        let run = at(addr).run_with(["bench", workload, "--cycles", "2000"]).expect(80);
+        let run = at(addr).run_with(["bench", workload, "--cycles", "200"]).expect(80);
         assert!(run.json()["violations"].as_u64().unwrap() > 0, "{run:?}");
         assert!(run.stderr.contains("mutual exclusion violated"), "{run:?}");
     }

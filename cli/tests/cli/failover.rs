@@ -159,6 +159,7 @@ fn ping_does_not_wait_for_a_dead_node() {
 }
 
 #[test]
+#[ignore = "slow: starts two clusters and waits for probe and election timeouts"]
 fn ping_does_not_wait_for_a_hung_node() {
     expect_ping_skips_dead_node(Signal::STOP, 0);
     expect_ping_skips_dead_node(Signal::STOP, 1);

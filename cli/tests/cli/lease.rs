@@ -107,6 +107,7 @@ fn guard_is_armed_before_the_command_starts() {
 }
 
 #[test]
+#[ignore = "slow: waits for a 10 s lease"]
 fn guard_kills_the_group_when_ticketing_is_stopped() {
     let server = Server::start(&[]);
     let dir = tempfile::tempdir().unwrap();

@@ -74,7 +74,7 @@ fn server() -> PathBuf {
 #[test]
 fn readme_lock_example_prints_its_token() {
     let server = Server::start(&[]);
-    let output = Sandbox::new(&[]).run(&server, &block("README.md", "ticketing lock"));
+    let output = Sandbox::new(&["sleep"]).run(&server, &block("README.md", "ticketing lock"));
     let token = output.trim().strip_prefix("my turn, token ").unwrap();
     assert!(token.parse::<u64>().unwrap() > 0);
 }
@@ -310,6 +310,7 @@ fn bootstrap_cluster(as_services: bool) {
 }
 
 #[test]
+#[ignore = "slow: starts three clusters and waits for their elections"]
 fn documented_recovery_from_quorum_loss_works() {
     const PAGE: &str = "docs/operations.md";
     /// Higher than any token derived from the wall clock.

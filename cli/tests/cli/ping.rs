@@ -28,19 +28,16 @@ fn ping_reports_each_server() {
     assert!(alive["round_trip_us"].as_u64().unwrap() > 0);
     assert_eq!((&gone["open"], &gone["round_trip_us"]), (&json!(false), &Value::Null));
     let reported = gone["error"].as_str().unwrap();
-    assert!(
-        reported.contains("cannot connect: Connection rejected"),
-        "the root cause is missing: {reported}"
-    );
+    assert!(reported.contains("cannot connect: Connection refused"), "the root cause is missing: {reported}");
 
     let run = bare()
         .run_with(["--server", &addr, "--server", &dead, "ping", "--timeout", "20", "--human"])
         .expect(0);
     assert!(
-        run.stdout.contains("leads") && run.stdout.contains(&addr) && run.stdout.contains(&dead),
+        run.stdout.contains("leader") && run.stdout.contains(&addr) && run.stdout.contains(&dead),
         "{run:?}"
     );
-    assert!(run.stdout.contains("Connection rejected"), "{run:?}");
+    assert!(run.stdout.contains("Connection refused"), "{run:?}");
 }
 
 #[test]
