@@ -100,7 +100,7 @@ class Cluster:
         async with process(os.environ["DEMO_SERVER"], "dev", environment=settings, end=signal.SIGTERM) as dev:
             assert dev.stdout is not None
             try:
-                banner = await dev.stdout.readuntil(b"End it:")
+                banner = await dev.stdout.readuntil(b"Ctrl-C")
             except asyncio.IncompleteReadError:
                 raise Failed("the lock servers did not start") from None
             yield Cluster(banner.decode())
