@@ -1,4 +1,4 @@
-//! Command lines of which each setting may also come from the environment.
+//! Command-line parsing where any option may also come from an environment variable.
 
 use std::ffi::OsString;
 
@@ -6,50 +6,51 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Error};
 
-use crate::older_names::only_older;
+use crate::legacy_names::legacy_fallback;
 
-/// Reads a command line, and what the environment of this process adds to it.
+/// Parses a command line together with the environment of this process.
 ///
 /// # Errors
-/// As clap has them, with the name of the variable where one is to blame. A variable that is set to
-/// nothing is an error, and not the same as none: it was meant to hold something.
+/// Returns clap's errors, naming the environment variable if it supplied the invalid value. An
+/// empty variable is an error rather than treated as unset, because it was probably meant to have a
+/// value.
 pub fn arguments(command: Command, line: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Error> {
-    let mut command = command.mut_args(by_its_older_name);
+    let mut command = command.mut_args(with_legacy_name);
     command.build();
     let found = match command.clone().try_get_matches_from(line) {
         Ok(found) => found,
-        Err(error) => return Err(name_the_variable(&mut command, error)),
+        Err(error) => return Err(with_variable_name(&mut command, error)),
     };
     let empty = empty_variable(&command, &found);
-    empty.map_or(Ok(found), |name| Err(is_empty(&mut command, &name)))
+    empty.map_or(Ok(found), |name| Err(empty_variable_error(&mut command, &name)))
 }
 
-/// The argument, with the variable by which it is set in this environment.
-fn by_its_older_name(argument: Arg) -> Arg {
+/// Binds the argument to the legacy name of its variable if only that name is set.
+fn with_legacy_name(argument: Arg) -> Arg {
     let is_set = |name: &str| std::env::var_os(name).is_some();
-    match variable(&argument).and_then(|name| only_older(&name, is_set)) {
-        Some(older) => argument.env(older),
+    match variable(&argument).and_then(|name| legacy_fallback(&name, is_set)) {
+        Some(legacy) => argument.env(legacy),
         None => argument,
     }
 }
 
-fn is_empty(command: &mut Command, variable: &str) -> Error {
+fn empty_variable_error(command: &mut Command, variable: &str) -> Error {
     let problem = format!("the environment variable {variable} is empty: give it a value, or unset it");
     command.error(ErrorKind::InvalidValue, problem)
 }
 
-/// Clap names only the flag that could have given the value.
-fn name_the_variable(command: &mut Command, mut error: Error) -> Error {
+/// Adds the variable's name to an error. Clap names only the corresponding flag.
+fn with_variable_name(command: &mut Command, mut error: Error) -> Error {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return error };
     let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) else { return error };
     let all = command.get_subcommands().chain([&*command]).flat_map(Command::get_arguments);
-    // A subcommand may have a flag of the same name that no variable gives.
+    // A subcommand may have a flag with the same name and no environment variable.
     let variable = all.filter(|argument| argument.to_string() == *flag).find_map(variable);
     let Some(variable) = variable.filter(|name| std::env::var(name).is_ok_and(|set| set == *value)) else {
         return error;
     };
     if value.is_empty() {
-        return is_empty(command, &variable);
+        return empty_variable_error(command, &variable);
     }
     let flag = format!("{flag}', given by '{variable}");
     error.insert(ContextKind::InvalidArg, ContextValue::String(flag));
@@ -60,7 +61,7 @@ fn variable(argument: &Arg) -> Option<String> {
     argument.get_env()?.to_str().map(str::to_owned)
 }
 
-/// The first variable that gave a setting of this command, or of its subcommand, and is empty.
+/// Returns the first empty variable that supplied an option of this command or its subcommand.
 fn empty_variable(command: &Command, found: &ArgMatches) -> Option<String> {
     let is_empty = |argument: &&Arg| {
         let id = argument.get_id().as_str();

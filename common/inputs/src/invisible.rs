@@ -1,23 +1,23 @@
-//! Characters that nobody sees, which come along when a secret is pasted.
+//! Detects invisible characters, which often end up in a secret through copy and paste.
 
 use std::fmt;
 
-/// One of them.
+/// An invisible character and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invisible {
-    /// Its place in the secret, from 1.
+    /// The 1-based character position in the secret.
     pub place: usize,
-    /// What it is.
+    /// The character.
     pub character: char,
 }
 
 impl Invisible {
-    /// What it is called, such as `U+00A0, no-break space`.
+    /// Returns the code point and, if known, its name, such as `U+00A0, no-break space`.
     #[must_use]
     pub fn name(&self) -> String {
         let code = format!("U+{:04X}", u32::from(self.character));
         let names = [
-            (' ', "a blank at its end"),
+            (' ', "leading or trailing space"),
             ('\u{a0}', "no-break space"),
             ('\u{ad}', "soft hyphen"),
             ('\u{200b}', "zero width space"),
@@ -34,16 +34,16 @@ impl Invisible {
 
 impl fmt::Display for Invisible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "character {} of it cannot be seen: {}", self.place, self.name())
+        write!(f, "invisible character at position {}: {}", self.place, self.name())
     }
 }
 
-/// The first invisible character of a secret, if it is text. It may be meant, but seldom is. A blank
-/// is one only where the secret begins or ends.
+/// Returns the first invisible character of a secret, if the secret is valid UTF-8. Such a
+/// character is legal but rarely intended. An ASCII space counts only if it is leading or trailing.
 ///
 /// ```
 /// let found = ticketing_inputs::invisible("k3Jt\u{200b}9xQ2".as_bytes()).unwrap();
-/// assert_eq!(found.to_string(), "character 5 of it cannot be seen: U+200B, zero width space");
+/// assert_eq!(found.to_string(), "invisible character at position 5: U+200B, zero width space");
 /// assert_eq!(ticketing_inputs::invisible(b"two words"), None);
 /// ```
 #[must_use]
@@ -58,8 +58,8 @@ pub fn invisible(secret: &[u8]) -> Option<Invisible> {
     Some(Invisible { place, character })
 }
 
-/// Whether nobody sees a character: Unicode's "default ignorable" ones, but for those that belong to a
-/// visible one before them, and every space.
+/// Returns whether a character is invisible: control characters, whitespace, and Unicode's
+/// default-ignorable code points except those that modify a preceding visible character.
 ///
 /// ```
 /// use ticketing_inputs::is_invisible;
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_sees_is_found_with_its_place() {
+    fn reports_invisible_character_and_position() {
         for (secret, expected) in [
             ("8f3a\u{200b}", Some((5, '\u{200b}'))),
             ("\u{feff}8f3a", Some((1, '\u{feff}'))),
@@ -102,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_of_the_secret_is_told() {
-        let told = invisible("k3Jt9xQ2\u{200e}mZ7wP4vL".as_bytes()).unwrap().to_string();
-        assert_eq!(told, "character 9 of it cannot be seen: U+200E");
+    fn message_does_not_leak_the_secret() {
+        let message = invisible("k3Jt9xQ2\u{200e}mZ7wP4vL".as_bytes()).unwrap().to_string();
+        assert_eq!(message, "invisible character at position 9: U+200E");
     }
 }

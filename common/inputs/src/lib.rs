@@ -1,11 +1,13 @@
-//! What people write for the product, read in the same way by servers, clients
-//! and the command line: text, secrets, certificates and keys, as whatever editor
-//! or system saved them, and the names of environment variables.
+//! Parsers for operator input, shared by the server, the client and the CLI: text files, secrets,
+//! PEM certificates and keys, and environment variable names. They accept the encodings and line
+//! endings that common editors produce.
 //!
-//! Bytes come in and values go out; who reads a file names it in the error.
+//! This crate is internal to Ticketing. Its API has no semver guarantee and may change in any release.
+//!
+//! The parsers take bytes and do no file I/O. The caller adds the file name to an error.
 //!
 //! ```
-//! // Saved by an editor of Windows, with a comment.
+//! // Saved by a Windows editor: byte order mark, CRLF, and a comment.
 //! let file = b"\xef\xbb\xbf# for the shop, since May\r\nk3Jt9xQ2mZ7wP4vL\r\n";
 //! assert_eq!(ticketing_inputs::secrets(file).unwrap(), [b"k3Jt9xQ2mZ7wP4vL"]);
 //! ```
@@ -13,9 +15,9 @@
 #[cfg(feature = "arguments")]
 mod arguments;
 mod invisible;
-mod older_names;
+mod legacy_names;
+mod paraphrases;
 mod pem;
-mod rewording;
 mod secrets;
 mod synonyms;
 mod text;
@@ -26,7 +28,7 @@ mod variables;
 #[cfg(feature = "arguments")]
 pub use arguments::arguments;
 pub use invisible::{Invisible, invisible, is_invisible};
-pub use older_names::variable;
+pub use legacy_names::variable;
 pub use pem::{BadPem, Item, certificates, private_key};
 pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
 pub use synonyms::Reader;

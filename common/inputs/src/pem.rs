@@ -1,4 +1,4 @@
-//! Certificates and private keys out of PEM.
+//! Reads certificates and private keys from PEM files.
 
 use std::fmt;
 
@@ -7,92 +7,92 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::trusted;
 
-/// Why there is no certificate, or no private key, to be had.
+/// Why a file yields no certificate or private key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPem {
-    /// Nothing of the kind, and nothing else that is known.
-    #[error("there is no {0} in it")]
+    /// The file has no PEM sections.
+    #[error("no {0} found")]
     Missing(Item),
-    /// Something else.
-    #[error("there is no {missing} in it, only: {found}")]
+    /// The file has only PEM sections of unrelated types.
+    #[error("no {missing} found, only: {found}")]
     Others {
-        /// What was wanted.
+        /// The expected item.
         missing: Item,
-        /// The labels of what is there.
+        /// The labels of the sections found.
         found: String,
     },
-    /// The one where the other belongs.
-    #[error("there is no {missing} in it, but a {found}: are two files swapped?")]
+    /// The file has a key where a certificate was expected, or the reverse.
+    #[error("no {missing} found, only a {found}: are two files swapped?")]
     Swapped {
-        /// What was wanted.
+        /// The expected item.
         missing: Item,
-        /// What is there.
+        /// The item found.
         found: Item,
     },
-    /// The binary form of the right thing.
-    #[error("it is a {0} in binary form (DER), and PEM is needed: openssl {tool} -inform DER -in FILE -out FILE.pem",
+    /// The file has the expected item, but DER-encoded.
+    #[error("the {0} is DER-encoded; convert it to PEM: openssl {tool} -inform DER -in FILE -out FILE.pem",
         tool = .0.tool())]
     Binary(Item),
-    /// A file of Windows or Java with everything in it.
-    #[error("it is a PKCS #12 archive (.pfx, .p12), and PEM is needed: openssl pkcs12 -in FILE {part} -out FILE.pem",
-        part = .0.in_an_archive())]
+    /// The file is a PKCS #12 archive, as used on Windows and by Java.
+    #[error("PKCS #12 archives (.pfx, .p12) are not supported; convert to PEM: openssl pkcs12 -in FILE {part} -out FILE.pem",
+        part = .0.pkcs12_flags())]
     Archive(Item),
-    /// A key behind a passphrase.
+    /// The private key is encrypted with a passphrase.
     #[error(
-        "the private key in it is protected by a passphrase, which nobody enters here: write it without one, \
-         readable by its user alone: openssl pkey -in FILE -out FILE.pem"
+        "passphrase-protected private keys are not supported; decrypt the key and make the file readable only by \
+         its owner: openssl pkey -in FILE -out FILE.pem"
     )]
     Encrypted,
-    /// Its end is missing.
-    #[error("it ends before its line -----END {0}-----")]
+    /// The file ends inside a section.
+    #[error("truncated PEM data: missing -----END {0}-----")]
     CutOff(String),
-    /// The end of one part is missing, and another follows.
-    #[error("what begins in line {line} has no line -----END {label}-----")]
+    /// A section has no END line, and another section follows.
+    #[error("the PEM section at line {line} has no -----END {label}----- line")]
     Unended {
-        /// Where it begins, from 1.
+        /// The 1-based line at which the section starts.
         line: usize,
-        /// What it is.
+        /// The label of the section.
         label: String,
     },
-    /// Its certificates cannot be had one by one.
+    /// The certificates are in a PKCS #7 or CMS bundle.
     #[error(
-        "what begins in line {line} is a bundle of certificates that is not read: put them there one by one, as this \
-         writes them to FILE.pem: openssl {tool}"
+        "the PEM section at line {line} is a certificate bundle, which is not supported; extract the \
+         certificates: openssl {tool}"
     )]
     Bundle {
-        /// Where it begins, from 1.
+        /// The 1-based line at which the section starts.
         line: usize,
-        /// What takes it apart.
+        /// The `openssl` arguments that extract the certificates.
         tool: &'static str,
     },
-    /// OpenSSL would not go by them, either.
+    /// The trust settings of every certificate exclude TLS servers. OpenSSL would also reject them.
     #[error(
-        "no certificate in it may vouch for TLS servers, as the trust settings say that OpenSSL added: write it \
-         without them: openssl x509 -in FILE -out FILE.pem"
+        "no certificate is trusted for TLS server authentication by its OpenSSL trust settings; remove the \
+         settings: openssl x509 -in FILE -out FILE.pem"
     )]
     Distrusted,
-    /// A line BEGIN or END that is none.
-    #[error("line {0} is a broken line BEGIN or END")]
+    /// A BEGIN or END line is malformed.
+    #[error("malformed BEGIN or END marker at line {0}")]
     BrokenMark(usize),
-    /// What stands between the two lines is something else.
-    #[error("the {item} in line {line} is damaged: {problem}")]
+    /// The body of a section cannot be decoded.
+    #[error("invalid {item} at line {line}: {problem}")]
     Damaged {
-        /// What was wanted.
+        /// The expected item.
         item: Item,
-        /// Where it begins, from 1.
+        /// The 1-based line at which the section starts.
         line: usize,
-        /// What the decoder says.
+        /// The decoder's error message.
         problem: String,
     },
 }
 
-/// What a certificate was called once.
-const OLD: &str = "X509 CERTIFICATE";
+/// The legacy PEM label of a certificate.
+const LEGACY: &str = "X509 CERTIFICATE";
 
-/// A certificate with settings of OpenSSL behind it.
+/// The PEM label of a certificate followed by OpenSSL trust settings.
 const TRUSTED: &str = "TRUSTED CERTIFICATE";
 
-/// What takes a section apart that is many certificates in one piece.
+/// Returns the `openssl` arguments that extract the certificates from a bundle with this label.
 fn bundle_tool(label: &str) -> Option<&'static str> {
     match label {
         "PKCS7" | "PKCS #7 SIGNED DATA" => Some("pkcs7 -in FILE -print_certs -out FILE.pem"),
@@ -101,12 +101,12 @@ fn bundle_tool(label: &str) -> Option<&'static str> {
     }
 }
 
-/// What is looked for.
+/// The kind of item to read from a PEM file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Item {
     /// `BEGIN CERTIFICATE`.
     Certificate,
-    /// `BEGIN PRIVATE KEY`, and the older forms.
+    /// `BEGIN PRIVATE KEY` and its legacy forms.
     PrivateKey,
 }
 
@@ -127,51 +127,51 @@ impl Item {
         }
     }
 
-    const fn in_an_archive(self) -> &'static str {
+    const fn pkcs12_flags(self) -> &'static str {
         match self {
             Self::Certificate => "-nokeys",
             Self::PrivateKey => "-nocerts -nodes",
         }
     }
 
-    /// Which of the two a PEM section with this label is.
+    /// Returns the kind of item that a PEM label denotes, if any.
     fn labelled(label: &str) -> Option<Self> {
         match label {
-            "CERTIFICATE" | OLD | TRUSTED => Some(Self::Certificate),
+            "CERTIFICATE" | LEGACY | TRUSTED => Some(Self::Certificate),
             _ if label.ends_with("PRIVATE KEY") => Some(Self::PrivateKey),
             _ => None,
         }
     }
 }
 
-/// The certificates in a PEM file, at least one, in their order. One that may not vouch for TLS servers,
-/// as the settings say that OpenSSL keeps beside it, does not count; nor does a bundle of them in one piece.
+/// Returns the certificates in a PEM file, in order; there is at least one. Skips bundles, and
+/// certificates whose OpenSSL trust settings exclude TLS server authentication.
 ///
 /// # Errors
-/// [`BadPem`] says what is there instead, and what to do about it.
+/// [`BadPem`] describes what the file contains instead and how to fix it.
 pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, BadPem> {
     let item = Item::Certificate;
     items(bytes, item, |section| match section.label {
-        OLD => section.read_as(item, "CERTIFICATE"),
+        LEGACY => section.read_as(item, "CERTIFICATE"),
         TRUSTED => section.read_as(item, "CERTIFICATE")?.map_or(Ok(None), |whole: CertificateDer<'_>| {
             let (certificate, is_trusted) =
-                trusted::certificate(&whole).ok_or_else(|| section.damaged(item, "its end is missing"))?;
+                trusted::certificate(&whole).ok_or_else(|| section.damaged(item, "truncated data"))?;
             Ok(is_trusted.then(|| certificate.to_vec().into()))
         }),
         label => section.read_as(item, label),
     })
 }
 
-/// The first private key in a PEM file.
+/// Returns the first private key in a PEM file.
 ///
 /// # Errors
-/// [`BadPem`] says what is there instead, and what to do about it.
+/// [`BadPem`] describes what the file contains instead and how to fix it.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, BadPem> {
     let keys = items(bytes, Item::PrivateKey, |section| section.read_as(Item::PrivateKey, section.label))?;
     keys.into_iter().next().ok_or(BadPem::Missing(Item::PrivateKey))
 }
 
-/// All of a kind, at least one. The last argument reads a section, if it is of that kind.
+/// Returns all items of the `wanted` kind, at least one. `read` returns `None` for a section of another kind.
 fn items<T>(
     bytes: &[u8],
     wanted: Item,
@@ -180,7 +180,7 @@ fn items<T>(
     if let Some(problem) = binary(bytes, wanted) {
         return Err(problem);
     }
-    // PEM is ASCII. Without its NULs UTF-16 is that too, also where it was appended to something else.
+    // PEM is ASCII, so removing NULs decodes UTF-16, even if it was appended to a UTF-8 file.
     let text = String::from_utf8_lossy(bytes).replace('\0', "");
     let sections = sections(&text)?;
     if wanted == Item::PrivateKey && is_encrypted(&sections) {
@@ -188,19 +188,19 @@ fn items<T>(
     }
     let found = sections.iter().filter_map(|section| read(section).transpose());
     let found = found.collect::<Result<Vec<_>, _>>()?;
-    if found.is_empty() { Err(instead(&sections, wanted)) } else { Ok(found) }
+    if found.is_empty() { Err(not_found(&sections, wanted)) } else { Ok(found) }
 }
 
-/// What stands between a line BEGIN and its line END.
+/// The content between a BEGIN line and its END line.
 struct Section<'a> {
-    /// Where it begins, from 1.
+    /// The 1-based number of the BEGIN line.
     line: usize,
     label: &'a str,
     body: Vec<&'a str>,
 }
 
 impl Section<'_> {
-    /// What the decoder makes of it under this label; `None` if that is of another kind.
+    /// Decodes the section as if it had this label. Returns `None` if the label denotes another kind.
     fn read_as<T: PemObject>(&self, item: Item, label: &str) -> Result<Option<T>, BadPem> {
         let body = self.body.join("\n");
         match T::from_pem_slice(
@@ -217,19 +217,19 @@ impl Section<'_> {
     }
 }
 
-/// All that is in a file. Where one was appended to another, END and BEGIN may share a line, and a byte
-/// order mark may stand between them.
+/// Splits a file into sections. In concatenated files, END and BEGIN may share a line, with or
+/// without a byte order mark between them.
 fn sections(text: &str) -> Result<Vec<Section<'_>>, BadPem> {
     let mut sections = Vec::new();
     let mut open = None::<Section<'_>>;
     for (text, line) in text.lines().zip(1..) {
-        let mut rest = bare(text);
+        let mut rest = trim_invisible(text);
         while !rest.is_empty() {
             rest = if let Some(mut section) = open.take() {
                 if let Some((last, after)) = rest.split_once(&format!("-----END {}-----", section.label)) {
                     section.body.push(last);
                     sections.push(section);
-                    bare(after)
+                    trim_invisible(after)
                 } else if rest.contains("-----BEGIN ") {
                     return Err(BadPem::Unended { line: section.line, label: section.label.to_owned() });
                 } else {
@@ -237,11 +237,11 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, BadPem> {
                     open = Some(section);
                     ""
                 }
-            } else if let Some(begun) = rest.strip_prefix("-----BEGIN ") {
-                let (label, after) = begun.split_once("-----").ok_or(BadPem::BrokenMark(line))?;
+            } else if let Some(after_begin) = rest.strip_prefix("-----BEGIN ") {
+                let (label, after) = after_begin.split_once("-----").ok_or(BadPem::BrokenMark(line))?;
                 open = Some(Section { line, label, body: Vec::new() });
-                bare(after)
-            } else if is_like_a_mark(rest) {
+                trim_invisible(after)
+            } else if looks_like_marker(rest) {
                 return Err(BadPem::BrokenMark(line));
             } else {
                 ""
@@ -254,18 +254,19 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, BadPem> {
     }
 }
 
-/// Without what nobody sees around it. A byte order mark of UTF-16 is no UTF-8.
-fn bare(text: &str) -> &str {
+/// Trims whitespace and byte order marks. A UTF-16 mark is invalid UTF-8 and appears as U+FFFD.
+fn trim_invisible(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '\u{feff}' | char::REPLACEMENT_CHARACTER))
 }
 
-/// Outside of a section a line is a comment, but for one that lost its dashes, its place or its other half.
-fn is_like_a_mark(line: &str) -> bool {
-    let says = |word| line.contains(word);
-    !line.starts_with('#') && line.ends_with(['-', '–', '—']) && (says("BEGIN ") || says("END "))
+/// Text outside a section is a comment, unless it looks like a marker that has mangled dashes, has
+/// a prefix, or lacks its counterpart.
+fn looks_like_marker(line: &str) -> bool {
+    let has = |word| line.contains(word);
+    !line.starts_with('#') && line.ends_with(['-', '–', '—']) && (has("BEGIN ") || has("END "))
 }
 
-/// The new form says so in its label, the old one in a line below it.
+/// PKCS #8 indicates encryption in the label, the legacy format in a header line.
 fn is_encrypted(sections: &[Section<'_>]) -> bool {
     let key = sections.iter().find(|section| Item::labelled(section.label) == Some(Item::PrivateKey));
     key.is_some_and(|key| {
@@ -274,8 +275,8 @@ fn is_encrypted(sections: &[Section<'_>]) -> bool {
     })
 }
 
-/// What is there in place of what is wanted.
-fn instead(sections: &[Section<'_>], missing: Item) -> BadPem {
+/// Builds the error for a file that lacks the expected item.
+fn not_found(sections: &[Section<'_>], missing: Item) -> BadPem {
     let bundle = |section: &Section<'_>| {
         Some(BadPem::Bundle { line: section.line, tool: bundle_tool(section.label)? })
     };
@@ -286,7 +287,7 @@ fn instead(sections: &[Section<'_>], missing: Item) -> BadPem {
     }
     let labels = sections.iter().map(|section| section.label).collect::<Vec<_>>();
     if let Some(found) = labels.iter().find_map(|label| Item::labelled(label)) {
-        // Only these are there and left out.
+        // Certificates that are present can only have been skipped because of their trust settings.
         return if found == missing { BadPem::Distrusted } else { BadPem::Swapped { missing, found } };
     }
     if labels.is_empty() {
@@ -296,7 +297,7 @@ fn instead(sections: &[Section<'_>], missing: Item) -> BadPem {
     }
 }
 
-/// What is wrong with a file that holds ASN.1 itself, as the first bytes inside its outermost sequence tell.
+/// Detects a raw ASN.1 file and identifies its type by the first bytes of the outermost sequence.
 fn binary(bytes: &[u8], wanted: Item) -> Option<BadPem> {
     let [0x30, length @ 0x81..=0x84, rest @ ..] = bytes else { return None };
     let found = match rest.get(usize::from(length & 0x0f)..)? {
@@ -311,14 +312,14 @@ fn binary(bytes: &[u8], wanted: Item) -> Option<BadPem> {
 mod tests {
     use super::*;
 
-    /// A certificate and its key, as PEM.
+    /// Returns a certificate and its key as PEM.
     fn pair() -> (String, String) {
         let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         (pair.cert.pem(), pair.signing_key.serialize_pem())
     }
 
     #[test]
-    fn how_it_was_saved_hides_nothing() {
+    fn accepts_any_encoding_and_whitespace() {
         let (certificate, key) = pair();
         let two = format!("{certificate}{}", pair().0);
         let expected = certificates(two.as_bytes()).unwrap();
@@ -326,29 +327,29 @@ mod tests {
         let utf16 = |text: &str| {
             std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect::<Vec<_>>()
         };
-        let ways: [fn(&str) -> String; 5] = [
+        let variants: [fn(&str) -> String; 5] = [
             |text| format!("\u{feff}{text}"),
             |text| format!("\u{feff}{}", text.replace('\n', "\r\n")),
             |text| text.trim_end().to_owned(),
             |text| text.replace('\n', " \t\n"),
             |text| text.lines().map(|line| format!("    {line}\n")).collect(),
         ];
-        for way in ways {
-            assert_eq!(certificates(way(&two).as_bytes()).unwrap(), expected, "{}", way(&two));
-            assert!(private_key(way(&key).as_bytes()).is_ok(), "{}", way(&key));
+        for variant in variants {
+            assert_eq!(certificates(variant(&two).as_bytes()).unwrap(), expected, "{}", variant(&two));
+            assert!(private_key(variant(&key).as_bytes()).is_ok(), "{}", variant(&key));
         }
         assert_eq!(certificates(&utf16(&two)).unwrap(), expected);
-        assert_eq!(certificates(&utf16(&two)[2..]).unwrap(), expected, "without its mark");
+        assert_eq!(certificates(&utf16(&two)[2..]).unwrap(), expected, "without a byte order mark");
         let little = key.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         assert!(private_key(&little).is_ok());
-        // As a comment in Latin-1.
+        // A comment in Latin-1.
         let commented = [b"subject=M\xfcller\n", two.as_bytes()].concat();
         assert_eq!(certificates(&commented).unwrap(), expected);
     }
 
-    /// As `cat new.pem >> ca.pem` does where the last line of the file has no end.
+    /// Covers `cat new.pem >> ca.pem` when the file has no trailing newline.
     #[test]
-    fn what_was_appended_is_read_too() {
+    fn reads_concatenated_files() {
         let [first, second] = [pair().0, pair().0];
         let expected = certificates(format!("{first}{second}").as_bytes()).unwrap();
         let utf16 = |mark: &str| {
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn none_is_dropped_in_silence() {
+    fn malformed_sections_are_not_skipped_silently() {
         let [first, second] = [pair().0, pair().0];
         let lines = first.lines().count();
         let unended = first.replace("-----END CERTIFICATE-----\n", "");
@@ -386,14 +387,14 @@ mod tests {
         assert_eq!(certificates(format!("{first}{commented}").as_bytes()).unwrap().len(), 1);
     }
 
-    /// As `openssl x509 -trustout` writes it, with `-addtrust serverAuth -setalias nodes`.
+    /// Output of `openssl x509 -trustout -addtrust serverAuth -setalias nodes`.
     const FOR_SERVERS: &str = include_str!("../tests/trusted.pem");
 
     #[test]
-    fn every_form_of_a_certificate_is_read() {
+    fn reads_all_certificate_labels() {
         let [first, second] = [pair().0, pair().0];
         let expected = certificates(format!("{first}{second}").as_bytes()).unwrap();
-        for label in [OLD, TRUSTED] {
+        for label in [LEGACY, TRUSTED] {
             let second = second.replace("CERTIFICATE", label);
             assert_eq!(
                 certificates(format!("{first}{second}").as_bytes()).as_ref(),
@@ -403,10 +404,10 @@ mod tests {
         }
         let both = certificates(format!("{first}{FOR_SERVERS}").as_bytes()).unwrap();
         assert_eq!(both.len(), 2);
-        // Without the settings behind it.
+        // The trust settings have been stripped.
         assert!(rustls::RootCertStore::empty().add(both[1].clone()).is_ok());
 
-        // The last letters of the use: for mail only.
+        // Change the last byte of the OID from serverAuth to emailProtection.
         let for_mail = FOR_SERVERS.replace("BQUHAwEM", "BQUHAwQM");
         assert_eq!(certificates(format!("{first}{for_mail}").as_bytes()).unwrap(), expected[..1]);
         assert_eq!(certificates(for_mail.as_bytes()), Err(BadPem::Distrusted));
@@ -414,43 +415,40 @@ mod tests {
             let bundle = second.replace("CERTIFICATE", label);
             assert_eq!(certificates(format!("{first}{bundle}").as_bytes()).unwrap(), expected[..1]);
             let error = certificates(format!("\n{bundle}").as_bytes()).unwrap_err().to_string();
-            assert!(error.contains("line 2 is a bundle") && error.contains(tool), "{error}");
+            assert!(error.contains("line 2 is a certificate bundle") && error.contains(tool), "{error}");
         }
     }
 
     #[test]
-    fn what_is_there_instead_is_named() {
+    fn error_names_what_was_found() {
         let (certificate, key) = pair();
         let half = |text: &str| text[..text.len() / 2].to_owned();
         let relabelled = |text: &str, from: &str, to: &str| text.replace(from, to);
-        for (file, told) in [
-            (String::new(), "there is no certificate in it"),
-            (key.clone(), "there is no certificate in it, but a private key: are two files swapped?"),
-            (
-                relabelled(&certificate, "CERTIFICATE", "X509 CRL"),
-                "there is no certificate in it, only: X509 CRL",
-            ),
+        for (file, message) in [
+            (String::new(), "no certificate found"),
+            (key.clone(), "no certificate found, only a private key: are two files swapped?"),
+            (relabelled(&certificate, "CERTIFICATE", "X509 CRL"), "no certificate found, only: X509 CRL"),
             (
                 relabelled(&certificate, "CERTIFICATE", "PKCS7"),
-                "what begins in line 1 is a bundle of certificates",
+                "the PEM section at line 1 is a certificate bundle",
             ),
-            (half(&certificate), "it ends before its line -----END CERTIFICATE-----"),
+            (half(&certificate), "truncated PEM data: missing -----END CERTIFICATE-----"),
             (
                 certificate.replacen("CERTIFICATE-----\n", "CERTIFICATE-\n", 1),
-                "line 1 is a broken line BEGIN or END",
+                "malformed BEGIN or END marker at line 1",
             ),
-            (certificate.replacen("MII", "M*I", 1), "the certificate in line 1 is damaged"),
+            (certificate.replacen("MII", "M*I", 1), "invalid certificate at line 1"),
         ] {
             let error = certificates(file.as_bytes()).unwrap_err().to_string();
-            assert!(error.starts_with(told), "{error}");
+            assert!(error.starts_with(message), "{error}");
         }
-        for (file, told) in [
-            (String::new(), "there is no private key in it"),
-            (certificate, "there is no private key in it, but a certificate: are two files swapped?"),
-            (relabelled(&key, "PRIVATE", "PUBLIC"), "there is no private key in it, only: PUBLIC KEY"),
+        for (file, message) in [
+            (String::new(), "no private key found"),
+            (certificate, "no private key found, only a certificate: are two files swapped?"),
+            (relabelled(&key, "PRIVATE", "PUBLIC"), "no private key found, only: PUBLIC KEY"),
             (
                 relabelled(&key, "PRIVATE", "ENCRYPTED PRIVATE"),
-                "the private key in it is protected by a passphrase",
+                "passphrase-protected private keys are not supported",
             ),
             (
                 key.replacen(
@@ -458,17 +456,17 @@ mod tests {
                     "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n",
                     1,
                 ),
-                "the private key in it is protected by a passphrase",
+                "passphrase-protected private keys are not supported",
             ),
-            (half(&key), "it ends before its line -----END PRIVATE KEY-----"),
+            (half(&key), "truncated PEM data: missing -----END PRIVATE KEY-----"),
         ] {
             let error = private_key(file.as_bytes()).unwrap_err().to_string();
-            assert!(error.starts_with(told), "{error}");
+            assert!(error.starts_with(message), "{error}");
         }
     }
 
     #[test]
-    fn binary_files_are_known() {
+    fn detects_der_and_pkcs12_files() {
         let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let (certificate, key) = (pair.cert.der().to_vec(), pair.signing_key.serialize_der());
         assert_eq!(certificates(&certificate), Err(BadPem::Binary(Item::Certificate)));
@@ -477,7 +475,7 @@ mod tests {
         assert_eq!(certificates(&key), Err(swapped));
         let archive = b"\x30\x82\x09\x00\x02\x01\x03\x30";
         assert_eq!(private_key(archive).unwrap_err(), BadPem::Archive(Item::PrivateKey));
-        let told = BadPem::Binary(Item::Certificate).to_string();
-        assert!(told.contains("openssl x509 -inform DER"), "{told}");
+        let message = BadPem::Binary(Item::Certificate).to_string();
+        assert!(message.contains("openssl x509 -inform DER"), "{message}");
     }
 }

@@ -1,30 +1,30 @@
-//! Other words for a setting, as other products call theirs.
+//! Matches the names that other products use for a Ticketing setting.
 //!
-//! Programs around the product have variables with its prefix, too. So a word counts only for whom
-//! the setting concerns, and only with a value that would do for it.
+//! Other software may also use the `TICKETING_` prefix. A synonym therefore matches only in the
+//! program that reads the setting, and only if the value is plausible for it.
 
-use crate::values::{is_for_listening, names_servers};
+use crate::values::{is_listen_address, is_server_list};
 
-/// Who looks at the environment, and can use what it is told.
+/// The program that reads the environment. It determines which suggestions are useful.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// The command line.
+    /// The `ticketing` CLI.
     Client,
-    /// The server and its commands.
+    /// `ticketing-server` and its subcommands.
     Server,
 }
 
 struct Synonym {
     reader: Reader,
     meant: &'static str,
-    /// One of these words is in the name,
+    /// The name must contain one of these words.
     words: &'static [&'static str],
-    /// and beside it none but these.
-    beside: &'static [&'static str],
+    /// The only other words that the name may contain.
+    extra_words: &'static [&'static str],
     fits: fn(&str) -> bool,
 }
 
-const PLACES: &[&str] = &[
+const ADDRESS_WORDS: &[&str] = &[
     "ADDR",
     "ADDRESS",
     "ADDRESSES",
@@ -48,41 +48,43 @@ const SYNONYMS: [Synonym; 4] = [
     Synonym {
         reader: Reader::Client,
         meant: "TICKETING_SERVERS",
-        words: PLACES,
-        beside: &["CLUSTER", "LEADER", "LIST", "LOCK", "LOCKS"],
-        fits: names_servers,
+        words: ADDRESS_WORDS,
+        extra_words: &["CLUSTER", "LEADER", "LIST", "LOCK", "LOCKS"],
+        fits: is_server_list,
     },
     Synonym {
         reader: Reader::Server,
         meant: "TICKETING_CLUSTER",
         words: &["MEMBERS", "NODES", "PEERS", "SERVERS"],
-        beside: &["CLUSTER", "LIST"],
+        extra_words: &["CLUSTER", "LIST"],
         fits: |value| value.contains('=') && value.contains('@'),
     },
     Synonym {
         reader: Reader::Server,
         meant: "TICKETING_LISTEN",
         words: &["ADDR", "ADDRESS", "BIND", "ENDPOINT", "HOST", "HOSTNAME", "LISTEN", "PORT", "URI", "URL"],
-        beside: &["CLIENT", "IP", "LOCK", "ON", "SERVER", "TCP", "TO"],
-        fits: is_for_listening,
+        extra_words: &["CLIENT", "IP", "LOCK", "ON", "SERVER", "TCP", "TO"],
+        fits: is_listen_address,
     },
     Synonym {
         reader: Reader::Server,
         meant: "TICKETING_LOG_LEVEL",
         words: &["LEVEL", "LOG", "LOGGING", "VERBOSITY"],
-        beside: &["SERVER"],
+        extra_words: &["SERVER"],
         fits: |value| {
             ["error", "warn", "info", "debug", "trace"].iter().any(|level| value.eq_ignore_ascii_case(level))
         },
     },
 ];
 
-/// The setting for which this name, without its prefix, is another word.
+/// Returns the setting for which `name` (without the prefix) is a synonym.
 pub(crate) fn synonym(reader: Reader, name: &str, value: &str) -> Option<&'static str> {
     let fits = |synonym: &&Synonym| {
         synonym.reader == reader
             && name.split('_').any(|word| synonym.words.contains(&word))
-            && name.split('_').all(|word| synonym.words.contains(&word) || synonym.beside.contains(&word))
+            && name
+                .split('_')
+                .all(|word| synonym.words.contains(&word) || synonym.extra_words.contains(&word))
             && (synonym.fits)(value.trim())
     };
     SYNONYMS.iter().find(fits).map(|synonym| synonym.meant)
@@ -93,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_told_how_the_servers_are_named() {
+    fn suggests_servers_variable_to_a_client() {
         for value in [
             "locks:5225",
             "10.0.0.1:5225, 10.0.0.2:7000",
@@ -111,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_of_a_server_is_no_synonym_of_one() {
+    fn ignores_values_that_are_not_server_addresses() {
         for value in [
             "https://shop.example:443",
             "http://shop.example:8080/tickets",
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_told_its_own_settings() {
+    fn suggests_server_settings_to_a_server() {
         for (name, value, meant) in [
             ("ADDRESS", "10.0.0.1:5225", Some("TICKETING_LISTEN")),
             ("BIND", "0.0.0.0", Some("TICKETING_LISTEN")),
@@ -144,7 +146,7 @@ mod tests {
             ("SERVER_PORT", "7000", Some("TICKETING_LISTEN")),
             ("NODES", "a=10.0.0.1:5226@10.0.0.1:5225,b=…", Some("TICKETING_CLUSTER")),
             ("LOG", "debug", Some("TICKETING_LOG_LEVEL")),
-            // Those of others.
+            // Variables of other software.
             ("LOG", "/var/log/shop", None),
             ("URL", "https://shop.example", None),
             ("SMTP_PORT", "25", None),

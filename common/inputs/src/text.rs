@@ -1,35 +1,35 @@
-//! Text, in the encodings that editors save it in.
+//! Decodes text in the encodings that editors commonly use.
 
 use std::borrow::Cow;
 
-/// From so many bytes on, what is UTF-8 is hardly UTF-16 by chance.
+/// UTF-16 data of at least this many bytes is unlikely to be valid UTF-8 by chance.
 const MIN_APPENDED: usize = 12;
 
-/// Why bytes are no text.
+/// Why the input cannot be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// Another encoding, or no text at all.
-    #[error("line {0} has bytes that are not UTF-8: save it as UTF-8")]
+    /// This line uses an unsupported encoding or is binary.
+    #[error("invalid UTF-8 at line {0}: save the file as UTF-8")]
     NotUtf8(usize),
-    /// It has the mark of UTF-16, and what follows is something else.
-    #[error("it begins like UTF-16 and does not go on like it: save it as UTF-8")]
+    /// A UTF-16 byte order mark is followed by invalid UTF-16.
+    #[error("invalid UTF-16 after the byte order mark: save the file as UTF-8")]
     NotUtf16,
-    /// Something else was appended to UTF-16.
-    #[error("line {0} is no UTF-16, as what stands before it is: save it all as UTF-8")]
+    /// UTF-8 was appended to a UTF-16 file at this line.
+    #[error("encoding changes from UTF-16 to UTF-8 at line {0}: save the file as UTF-8")]
     Appended(usize),
-    /// As UTF-16 without its mark has them.
-    #[error("line {0} has a NUL character, as UTF-16 without a byte order mark has: save it as UTF-8")]
+    /// This line has a NUL character, which suggests UTF-16 without a byte order mark.
+    #[error("NUL character at line {0} (UTF-16 without a byte order mark?): save the file as UTF-8")]
     Nul(usize),
 }
 
-/// The text in these bytes: UTF-8, with or without a byte order mark, or UTF-16 with one.
+/// Decodes UTF-8 with or without a byte order mark, or UTF-16 with one.
 ///
 /// ```
 /// assert_eq!(ticketing_inputs::text(b"\xff\xfeh\0i\0").unwrap(), "hi");
 /// ```
 ///
 /// # Errors
-/// [`NotText`] says what to do about it.
+/// [`NotText`] describes the problem and how to fix it.
 pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes
         && let Some(line) = appended(bytes)
@@ -64,14 +64,15 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     }
 }
 
-/// Every other byte of most text is NUL in UTF-16, and random bytes have none in such a row.
+/// In most UTF-16 text every other byte is NUL. Random bytes do not have that pattern.
 fn is_like_utf16(bytes: &[u8]) -> bool {
     let (pairs, _) = bytes.as_chunks::<2>();
     let is_wide = |pair: &&[u8; 2]| pair.contains(&0) && **pair != [0, 0];
     pairs.len() > 2 && pairs.iter().filter(is_wide).count() > pairs.len() / 2
 }
 
-/// The line in which UTF-16 goes over into UTF-8. Such an end would be read as rare characters, half as many.
+/// Returns the line at which UTF-16 changes to UTF-8. Otherwise such a tail would decode as half as
+/// many arbitrary characters.
 fn appended(bytes: &[u8]) -> Option<usize> {
     let utf16 = bytes.iter().rposition(|&byte| byte == 0)?;
     let tail = bytes.get(utf16 + 1..)?;
@@ -80,7 +81,7 @@ fn appended(bytes: &[u8]) -> Option<usize> {
     is_text.then(|| line_at(&bytes[..bytes.len() - line.len()]))
 }
 
-/// The number of the line that follows what stands before it.
+/// Returns the 1-based line number at the end of `before`.
 fn line_at(before: &[u8]) -> usize {
     before.split(|&byte| byte == b'\n').count()
 }
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_encoding_with_a_mark_is_read() {
+    fn decodes_all_supported_encodings() {
         let utf16 = |mark: u16, bytes: fn(u16) -> [u8; 2]| {
             std::iter::once(mark).chain("é\r\n𝄞".encode_utf16()).flat_map(bytes).collect::<Vec<_>>()
         };
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_told_with_its_line() {
+    fn decoding_errors_report_the_line() {
         for (bytes, expected) in [
             (&b"one\ntwo\nM\xfcller"[..], NotText::NotUtf8(3)),
             (b"\xff\xfea\0b", NotText::NotUtf16),

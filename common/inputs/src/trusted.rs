@@ -1,14 +1,15 @@
-//! `BEGIN TRUSTED CERTIFICATE`: a certificate as OpenSSL keeps it, with settings behind it that say
-//! what it may vouch for.
+//! Parses `BEGIN TRUSTED CERTIFICATE`, OpenSSL's format for a certificate followed by trust
+//! settings that restrict its purposes.
 
 const SEQUENCE: u8 = 0x30;
-const REFUSED: u8 = 0xa0;
+const REJECTED_USES: u8 = 0xa0;
 
-/// As object identifiers: TLS servers, and everything.
+/// The DER-encoded OIDs `serverAuth` and `anyExtendedKeyUsage`.
 const USES: [&[u8]; 2] =
     [&[0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01], &[0x06, 0x04, 0x55, 0x1d, 0x25, 0x00]];
 
-/// The certificate alone, and whether its settings let it vouch for TLS servers. `None`: it is damaged.
+/// Returns the certificate without its trust settings, and whether they permit TLS server
+/// authentication. Returns `None` if the data is malformed.
 pub(crate) fn certificate(bytes: &[u8]) -> Option<(&[u8], bool)> {
     let (_, _, settings) = element(bytes)?;
     let (certificate, _) = bytes.split_at(bytes.len() - settings.len());
@@ -21,7 +22,7 @@ pub(crate) fn certificate(bytes: &[u8]) -> Option<(&[u8], bool)> {
         let has_ours = USES.iter().any(|ours| uses.windows(ours.len()).any(|used| used == *ours));
         is_trusted &= match kind {
             SEQUENCE => has_ours,
-            REFUSED => !has_ours,
+            REJECTED_USES => !has_ours,
             _ => true,
         };
         settings = rest;
@@ -29,7 +30,7 @@ pub(crate) fn certificate(bytes: &[u8]) -> Option<(&[u8], bool)> {
     Some((certificate, is_trusted))
 }
 
-/// The kind and the content of the first element, and what follows it.
+/// Returns the tag and content of the first DER element, and the remaining bytes.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[kind, length], rest) = bytes.split_first_chunk::<2>()?;
     let (length, rest) = match length {
@@ -48,9 +49,9 @@ fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 mod tests {
     use super::*;
 
-    /// The settings are those that `openssl x509 -trustout` writes.
+    /// The settings are encoded as `openssl x509 -trustout` writes them.
     #[test]
-    fn the_settings_decide() {
+    fn trust_settings_are_honored() {
         let certificate = [&[SEQUENCE, 0x81, 0x80][..], &[7; 0x80]].concat();
         let use_of = |last: u8| [0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, last];
         let (servers, mail) = (use_of(1), use_of(4));
@@ -64,10 +65,10 @@ mod tests {
             (list(SEQUENCE, &any), true),
             (list(SEQUENCE, &mail), false),
             (list(SEQUENCE, &[mail, servers].concat()), true),
-            (list(REFUSED, &servers), false),
-            (list(REFUSED, &any), false),
-            (list(REFUSED, &mail), true),
-            ([list(SEQUENCE, &any), list(REFUSED, &servers), alias].concat(), false),
+            (list(REJECTED_USES, &servers), false),
+            (list(REJECTED_USES, &any), false),
+            (list(REJECTED_USES, &mail), true),
+            ([list(SEQUENCE, &any), list(REJECTED_USES, &servers), alias].concat(), false),
         ] {
             let file = [&*certificate, &list(SEQUENCE, &settings)].concat();
             assert_eq!(super::certificate(&file), Some((&*certificate, is_trusted)), "{settings:x?}");

@@ -1,26 +1,27 @@
-//! What the value of a variable looks like: whether it would do for a setting.
+//! Heuristics for whether the value of a variable is plausible for a setting.
 
 use std::net::IpAddr;
 
 use crate::secrets::MIN_SECRET_BYTES;
 
-/// Addresses may be those of a shop, but hardly with a port and without a path.
-pub(crate) fn names_servers(value: &str) -> bool {
+/// Matches a list of server addresses. Addresses of other services rarely have a port and no path.
+pub(crate) fn is_server_list(value: &str) -> bool {
     value.trim_end_matches(',').split(',').all(|address| {
-        place(address).is_some_and(|(host, _)| {
-            // Where a server listens on every address, nobody finds one.
+        host_and_port(address).is_some_and(|(host, _)| {
+            // A wildcard address is for listening, not for connecting.
             !host.is_empty() && host != "*" && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
         })
     })
 }
 
-/// `0.0.0.0`, `0.0.0.0:5225`, `:5225` and `5225`.
-pub(crate) fn is_for_listening(value: &str) -> bool {
-    value.parse::<u16>().is_ok() || value.parse::<IpAddr>().is_ok() || place(value).is_some()
+/// Matches `0.0.0.0`, `0.0.0.0:5225`, `:5225` and `5225`.
+pub(crate) fn is_listen_address(value: &str) -> bool {
+    value.parse::<u16>().is_ok() || value.parse::<IpAddr>().is_ok() || host_and_port(value).is_some()
 }
 
-/// Host and port; the host may be missing. A web server has another port than ours.
-fn place(address: &str) -> Option<(&str, u16)> {
+/// Splits an address into a possibly empty host and a port. Other schemes, such as `http`, match
+/// only with Ticketing's default port.
+fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (scheme, rest) = address.trim().split_once("://").unwrap_or(("tcp", address.trim()));
     let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
     let port = port.parse::<u16>().ok()?;
@@ -38,7 +39,7 @@ pub(crate) fn is_path(value: &str) -> bool {
     !value.is_empty() && !value.contains("://") && !is_number(value)
 }
 
-/// A fencing token is a number, and no secret.
+/// Numbers are excluded because they are probably fencing tokens.
 pub(crate) fn is_secret(value: &str) -> bool {
     value.len() >= MIN_SECRET_BYTES
         && !value.contains("://")
@@ -46,7 +47,7 @@ pub(crate) fn is_secret(value: &str) -> bool {
         && value.parse::<u64>().is_err()
 }
 
-/// With or without a unit.
+/// Matches a number with an optional unit.
 pub(crate) fn is_number(value: &str) -> bool {
     let unit = value.trim_start_matches(|digit: char| digit.is_ascii_digit());
     unit.len() < value.len() && unit.len() <= 3

@@ -1,18 +1,18 @@
-//! The environment variables of the whole product. Server and clients often share one
-//! environment, so each of them knows the other's.
+//! All environment variables of Ticketing. The server and clients often share an environment, so
+//! each must recognize the other's variables.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 
-use crate::older_names::newer;
-use crate::rewording::{PREFIX, reworded};
+use crate::legacy_names::current_name;
+use crate::paraphrases::{PREFIX, paraphrased};
 use crate::synonyms::{Reader, synonym};
 
-/// So many letters may be missing, too many, or others, where one name is meant for another:
-/// one in four, since short names are soon like others, and no more than this.
-const MOST_SLIPS: usize = 2;
+/// The maximum edit distance at which a name counts as a typo. The distance is also limited to a
+/// quarter of the name's length, because short names resemble each other too easily.
+const MAX_EDIT_DISTANCE: usize = 2;
 
-/// Those that the command line reads, and those that it gives to what it runs.
+/// The variables that the CLI reads or exports to child processes.
 pub const CLIENT_VARIABLES: &[&str] = &[
     "TICKETING_CLIENT_NAME",
     "TICKETING_CLIENT_SECRET",
@@ -27,13 +27,13 @@ pub const CLIENT_VARIABLES: &[&str] = &[
     "TICKETING_TOKEN",
 ];
 
-/// What `ticketing lock` gives to its command, and nothing of ours reads.
-const GIVEN: &[&str] = &["TICKETING_DOMAIN", "TICKETING_KEY", TOKEN];
+/// The variables that `ticketing lock` exports to its command. Ticketing itself never reads them.
+const EXPORTED: &[&str] = &["TICKETING_DOMAIN", "TICKETING_KEY", TOKEN];
 
-/// The fencing token. People take it for the client secret.
+/// The fencing token, which users mistake for the client secret.
 const TOKEN: &str = "TICKETING_TOKEN";
 
-/// Those that the server and its commands read.
+/// The variables that the server and its subcommands read.
 pub const SERVER_VARIABLES: &[&str] = &[
     "TICKETING_ADMIN",
     "TICKETING_ADMIN_ALLOW_REMOTE",
@@ -94,14 +94,14 @@ impl Reader {
     }
 }
 
-/// A variable that no part of the product reads, and whose name is like that of one.
+/// A variable that Ticketing does not read, but whose name resembles one that it does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// Its name.
+    /// The name of the variable.
     pub name: String,
-    /// The one that was meant.
+    /// The variable that was probably intended.
     pub meant: &'static str,
-    /// Who has found it.
+    /// The program that found it.
     pub reader: Reader,
 }
 
@@ -120,9 +120,8 @@ impl fmt::Display for Unknown {
     }
 }
 
-/// Those of these variables that look like slips of the pen, or like other words for what the reader
-/// has. Programs around the product have variables of their own, also with its prefix, and want to
-/// hear nothing of them.
+/// Returns the variables that look like typos or synonyms of the reader's settings. Other variables
+/// with the `TICKETING_` prefix are not reported, because they may belong to other software.
 ///
 /// ```
 /// let environment = [("TICKETING_SERVER".into(), "locks:5225".into()), ("HOME".into(), "/root".into())];
@@ -133,52 +132,55 @@ pub fn unknown_variables(
     reader: Reader,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Vec<Unknown> {
-    let read = |reader: Reader| reader.variables().iter().copied().filter(|name| !GIVEN.contains(name));
-    // Of two that are as near, the reader's own is meant.
+    let read = |reader: Reader| reader.variables().iter().copied().filter(|name| !EXPORTED.contains(name));
+    // On a tie, the reader's own variable wins.
     let known = || read(reader).chain(read(reader.other()));
     let environment = environment.into_iter().collect::<Vec<_>>();
     let is_set = |meant: &&'static str| {
-        environment.iter().any(|(name, _)| known().any(|known| name == known && newer(known) == newer(meant)))
+        environment
+            .iter()
+            .any(|(name, _)| known().any(|known| name == known && current_name(known) == current_name(meant)))
     };
     let mut unknown = Vec::new();
     for (name, value) in &environment {
         let Some(own) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
-        let is_given = GIVEN.iter().any(|given| name == *given);
+        let is_exported = EXPORTED.iter().any(|given| name == *given);
         let is_read = known().any(|known| name == known);
-        if is_read || (is_given && name != TOKEN) || is_of_kubernetes(own, value) {
+        if is_read || (is_exported && name != TOKEN) || is_kubernetes_service_link(own, value) {
             continue;
         }
         let written = own.to_uppercase();
         let value = value.to_string_lossy();
-        let other_words = || {
-            let meant = reworded(&written, &value, read(reader));
-            // Where the setting is there, such a name is hardly meant for it.
+        let paraphrase = || {
+            let meant = paraphrased(&written, &value, read(reader));
+            // If the real setting is also present, this variable is probably unrelated.
             meant.or_else(|| synonym(reader, &written, &value)).filter(|meant| !is_set(meant))
         };
-        let slip = || if is_given { None } else { slip(&written, known) };
-        if let Some(meant) = other_words().or_else(slip) {
-            unknown.push(Unknown { name: format!("{PREFIX}{own}"), meant: newer(meant), reader });
+        let typo = || if is_exported { None } else { typo(&written, known) };
+        if let Some(meant) = paraphrase().or_else(typo) {
+            unknown.push(Unknown { name: format!("{PREFIX}{own}"), meant: current_name(meant), reader });
         }
     }
     unknown.sort_by(|one, other| one.name.cmp(&other.name));
     unknown
 }
 
-/// The variable of which this name, without its prefix, is a misspelt or a longer form.
-fn slip<I: Iterator<Item = &'static str>>(written: &str, known: impl Fn() -> I) -> Option<&'static str> {
+/// Returns the variable of which `written` (without the prefix) is a misspelled or longer form.
+fn typo<I: Iterator<Item = &'static str>>(written: &str, known: impl Fn() -> I) -> Option<&'static str> {
     let own = |known: &'static str| known.strip_prefix(PREFIX).unwrap_or(known);
-    // As its flag is called: --secret-file is TICKETING_CLIENT_SECRET_FILE.
+    // Named after the flag: --secret-file corresponds to TICKETING_CLIENT_SECRET_FILE.
     let is_end = |known: &&str| written.contains('_') && known.ends_with(&format!("_{written}"));
-    let slips = |known: &&'static str| strsim::osa_distance(written, own(known));
-    let most = MOST_SLIPS.min(written.len() / 4);
-    let nearest = || known().min_by_key(slips).filter(|known| slips(known) <= most);
+    let distance = |known: &&'static str| strsim::osa_distance(written, own(known));
+    let max_distance = MAX_EDIT_DISTANCE.min(written.len() / 4);
+    let nearest = || known().min_by_key(distance).filter(|known| distance(known) <= max_distance);
     known()
         .find(is_end)
         .or_else(nearest)
         .or_else(|| known().find(|known| is_longer_form(written, own(known))))
 }
 
-/// `TLS_CERTIFICATE` and `TLS_CERT_FILE` for `TLS_CERT`. A name of one word is the beginning of too many.
+/// Matches `TLS_CERTIFICATE` and `TLS_CERT_FILE` for `TLS_CERT`. One-word names are excluded
+/// because they are a prefix of too many others.
 fn is_longer_form(written: &str, known: &str) -> bool {
     let Some(rest) = written.strip_prefix(known).filter(|rest| !rest.is_empty() && known.contains('_'))
     else {
@@ -187,9 +189,9 @@ fn is_longer_form(written: &str, known: &str) -> bool {
     ["_FILE", "_PATH", "_PEM"].contains(&rest) || rest.bytes().all(|byte| byte.is_ascii_uppercase())
 }
 
-/// Kubernetes tells each container of each service by such variables; a service may be called
-/// `ticketing`, or `ticketing-` and more.
-fn is_of_kubernetes(name: &str, value: &OsStr) -> bool {
+/// Matches the service discovery variables that Kubernetes injects into every container. A service
+/// may be named `ticketing` or `ticketing-*`.
+fn is_kubernetes_service_link(name: &str, value: &OsStr) -> bool {
     let value = value.to_string_lossy();
     let is_link = |text: &str| ["tcp://", "udp://", "sctp://"].iter().any(|scheme| text.starts_with(scheme));
     let named = |part: &str| name == part || name.ends_with(&format!("_{part}"));
@@ -219,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_near_miss_is_told_what_was_meant() {
+    fn suggests_the_intended_name_for_a_typo() {
         for (name, meant) in [
             ("TICKETING_SERVER", Some("TICKETING_SERVERS")),
             ("TICKETING_DATADIR", Some("TICKETING_DATA_DIR")),
@@ -236,7 +238,7 @@ mod tests {
             ("TICKETING_ADDRESS", None),
             ("TICKETING_DATA_DIR_BACKUP", None),
             ("TICKETING_KEYBOARD", None),
-            // Those of a command that has several locks.
+            // Exported to a command that holds several locks.
             ("TICKETING_KEY_1", None),
             ("TICKETING_TOKEN_32", None),
             ("TICKETING_PORT", None),
@@ -249,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn the_reader_is_told_what_is_of_use_to_it() {
-        for (reader, name, told) in [
+    fn suggestion_depends_on_the_reader() {
+        for (reader, name, suggestion) in [
             (Reader::Client, "TICKETING_ADDRESS", "did you mean TICKETING_SERVERS?"),
             (Reader::Server, "TICKETING_ADDRESS", "did you mean TICKETING_LISTEN?"),
             (Reader::Client, "TICKETING_SERVER", "did you mean TICKETING_SERVERS?"),
@@ -259,12 +261,12 @@ mod tests {
         ] {
             let unknown = unknown_by(reader, name, "locks:5225").unwrap().to_string();
             assert!(unknown.contains(&format!("{name} has no effect")), "{unknown}");
-            assert!(unknown.ends_with(told), "{unknown}");
+            assert!(unknown.ends_with(suggestion), "{unknown}");
         }
     }
 
     #[test]
-    fn what_is_known_or_of_somebody_else_is_none() {
+    fn ignores_known_and_unrelated_variables() {
         for name in CLIENT_VARIABLES.iter().chain(SERVER_VARIABLES).chain(&[
             "PATH",
             "MY_TICKETING_SERVER",
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tests_and_builds_read_is_left_alone() {
+    fn ignores_test_and_build_variables() {
         for name in [
             "BIN_DIR",
             "BUILT",
@@ -297,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_setting_is_there_no_other_word_is_told() {
+    fn ignores_synonym_if_the_setting_is_present() {
         let variable = |name: &str, value: &str| (name.into(), value.into());
         let other = variable("TICKETING_SECRET", "k3Jt9xQ2mZ7wP4vL");
         assert_eq!(unknown_variables(Reader::Client, [other.clone()]).len(), 1);
@@ -307,9 +309,9 @@ mod tests {
         }
     }
 
-    /// For services called `ticketing` and `ticketing-server`.
+    /// Covers services named `ticketing` and `ticketing-*`.
     #[test]
-    fn what_kubernetes_sets_is_left_alone() {
+    fn ignores_kubernetes_service_links() {
         for (name, value) in [
             ("SERVICE_HOST", "10.0.0.1"),
             ("SERVICE_PORT", "5225"),

@@ -1,11 +1,12 @@
-//! Timers for deadlines that lie a whole number of seconds ahead, O(1) each.
+//! O(1) timers with whole-second durations.
 //!
-//! Whoever waits 30 seconds and came later is also due later. So there is one
-//! list for each number of seconds, and each list is sorted by itself: setting
-//! a timer appends, cancelling one unlinks, and the next deadline of all is the
-//! earliest of the list heads. No rounding to a tick, no scan, no heap.
+//! This crate is internal to Ticketing. Its API has no semver guarantee and may change in any release.
 //!
-//! Time is an argument: nanoseconds of any clock that does not go back.
+//! Timers with the same duration expire in the order in which they were set. One linked list per
+//! duration therefore stays sorted: setting a timer appends, cancelling unlinks, and the next
+//! deadline is the earliest list head. There is no rounding to ticks, no scan and no heap.
+//!
+//! The caller passes in the time, as nanoseconds of any monotonic clock.
 //!
 //! ```
 //! use ticketing_timers::Timers;
@@ -29,14 +30,14 @@ use slots::ensure;
 /// Nanoseconds in a second.
 pub const SECOND: u64 = 1_000_000_000;
 
-/// The most seconds that a timer may lie ahead.
+/// The maximum duration of a timer, in seconds.
 pub const MAX_SECS: u16 = 1023;
 
 const LISTS: usize = MAX_SECS as usize + 1;
 const NONE: u32 = u32::MAX;
 
-/// A timer that was set. It is valid until the timer fires or is cancelled;
-/// after that the same value may name another timer, so its owner forgets it.
+/// A handle to a timer. It is valid until the timer fires or is cancelled. The value may then be
+/// reused for another timer, so the caller must discard it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimerId(u32);
 
@@ -55,12 +56,12 @@ struct List {
     tail: u32,
 }
 
-/// A set of timers, each with a value that it gives back when due.
+/// A set of timers, each with a value that is returned when it fires.
 #[derive(Debug)]
 pub struct Timers<T> {
     nodes: Slots<Node<T>>,
     lists: Box<[List; LISTS]>,
-    /// One bit for each list that is not empty.
+    /// A bitmap of the non-empty lists.
     occupied: [u64; LISTS / 64],
 }
 
@@ -71,7 +72,7 @@ impl<T> Default for Timers<T> {
 }
 
 impl<T> Timers<T> {
-    /// No timers.
+    /// Creates an empty set.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -81,23 +82,22 @@ impl<T> Timers<T> {
         }
     }
 
-    /// How many timers are set.
+    /// Returns the number of timers.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Whether none is set.
+    /// Returns whether the set is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Sets a timer that is due `secs` seconds after `from`; more than
-    /// [`MAX_SECS`] count as that many.
+    /// Sets a timer that is due `secs` seconds after `from`. `secs` is clamped to [`MAX_SECS`].
     ///
-    /// `from` is usually "now". An earlier value is taken too (a lease that
-    /// began before), at the cost of a walk past the later ones of that list.
+    /// `from` is usually the current time. An earlier value, as for a lease that is already
+    /// running, costs a walk past the later timers of the same duration.
     pub fn set(&mut self, from: u64, secs: u16, value: T) -> TimerId {
         let secs = secs.min(MAX_SECS);
         let deadline = from.saturating_add(u64::from(secs) * SECOND);
@@ -107,53 +107,53 @@ impl<T> Timers<T> {
         }
         let next = self.nodes.get(before).map_or(self.lists[usize::from(secs)].head, |node| node.next);
         let id = self.nodes.insert(Node { deadline, previous: before, next, secs, value });
-        self.join(secs, before, id);
-        self.join_back(secs, id, next);
+        self.link_next(secs, before, id);
+        self.link_previous(secs, id, next);
         TimerId(id)
     }
 
-    /// Takes a timer back and returns its value; `None` if it is not set.
+    /// Cancels a timer and returns its value, or `None` if it is not set.
     pub fn cancel(&mut self, id: TimerId) -> Option<T> {
         let Node { previous, next, secs, value, .. } = self.nodes.remove(id.0)?;
-        self.join(secs, previous, next);
-        self.join_back(secs, previous, next);
+        self.link_next(secs, previous, next);
+        self.link_previous(secs, previous, next);
         Some(value)
     }
 
-    /// When the next timer is due.
+    /// Returns the earliest deadline.
     #[must_use]
     pub fn next_deadline(&self) -> Option<u64> {
         self.earliest().map(|(_, deadline)| deadline)
     }
 
-    /// The value of the earliest timer whose deadline is `now` or earlier. The timer stays set.
+    /// Returns the value of the earliest timer that is due at `now`, without removing it.
     #[must_use]
     pub fn due(&self, now: u64) -> Option<&T> {
         let (index, deadline) = self.earliest()?;
         if deadline > now { None } else { self.nodes.get(index).map(|node| &node.value) }
     }
 
-    /// Takes out one timer whose deadline is `now` or earlier, the earliest first.
+    /// Removes the earliest timer that is due at `now` and returns its value.
     pub fn pop_due(&mut self, now: u64) -> Option<T> {
         let (index, deadline) = self.earliest()?;
         if deadline > now { None } else { self.cancel(TimerId(index)) }
     }
 
-    /// Deadline and value of a timer that is set.
+    /// Returns the deadline and value of a timer.
     #[must_use]
     pub fn get(&self, id: TimerId) -> Option<(u64, &T)> {
         self.nodes.get(id.0).map(|node| (node.deadline, &node.value))
     }
 
-    /// The values of all timers, in no order.
+    /// Iterates over the values of all timers in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.nodes.iter().map(|(_, node)| &node.value)
     }
 
-    /// Walks all lists, for tests: nothing calls it in production.
+    /// Checks the invariants of all lists. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         self.nodes.check()?;
         let mut listed = 0;
@@ -161,21 +161,18 @@ impl<T> Timers<T> {
         let words = (0..).step_by(64).zip(&self.occupied).filter(|(_, bits)| **bits != 0);
         for secs in words.flat_map(|(first, _)| first..first + 64).filter(is_occupied) {
             let list = self.lists[usize::from(secs)];
-            ensure(list.head != NONE, "there is a bit for each list with a timer alone")?;
+            ensure(list.head != NONE, "only non-empty lists are marked as occupied")?;
             let (mut previous, mut next, mut latest) = (NONE, list.head, 0);
             while next != NONE {
-                let node = self.nodes.get(next).ok_or("each timer of a list is set")?;
-                ensure(
-                    (node.previous, node.secs) == (previous, secs),
-                    "lists of timers are linked both ways",
-                )?;
-                ensure(latest <= node.deadline, "lists of timers are sorted")?;
+                let node = self.nodes.get(next).ok_or("every listed timer exists")?;
+                ensure((node.previous, node.secs) == (previous, secs), "timer lists are doubly linked")?;
+                ensure(latest <= node.deadline, "timer lists are sorted")?;
                 (previous, next, latest) = (next, node.next, node.deadline);
                 listed += 1;
             }
-            ensure(list.tail == previous, "a list of timers ends with its tail")?;
+            ensure(list.tail == previous, "a timer list ends at its tail")?;
         }
-        ensure(listed == self.len(), "each timer is in one list that has its bit")
+        ensure(listed == self.len(), "every timer is in exactly one occupied list")
     }
 
     fn earliest(&self) -> Option<(u32, u64)> {
@@ -194,8 +191,8 @@ impl<T> Timers<T> {
         best
     }
 
-    /// Makes `next` the one after `previous`, or the head of the list.
-    fn join(&mut self, secs: u16, previous: u32, next: u32) {
+    /// Links `next` after `previous`, or makes it the head of the list.
+    fn link_next(&mut self, secs: u16, previous: u32, next: u32) {
         if let Some(node) = self.nodes.get_mut(previous) {
             node.next = next;
             return;
@@ -206,8 +203,8 @@ impl<T> Timers<T> {
         *word = if next == NONE { *word & !bit } else { *word | bit };
     }
 
-    /// Makes `previous` the one before `next`, or the tail of the list.
-    fn join_back(&mut self, secs: u16, previous: u32, next: u32) {
+    /// Links `previous` before `next`, or makes it the tail of the list.
+    fn link_previous(&mut self, secs: u16, previous: u32, next: u32) {
         match self.nodes.get_mut(next) {
             Some(node) => node.previous = previous,
             None => self.lists[usize::from(secs)].tail = previous,
@@ -221,7 +218,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn an_earlier_start_is_sorted_in() {
+    fn earlier_start_is_inserted_in_order() {
         let mut timers = Timers::new();
         timers.set(30, 5, 'c');
         timers.set(10, 5, 'a');
@@ -232,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_far_ahead_is_capped_and_a_spent_one_is_unknown() {
+    fn duration_is_clamped_and_second_cancel_returns_none() {
         let mut timers = Timers::new();
         let id = timers.set(0, u16::MAX, ());
         assert_eq!(timers.next_deadline(), Some(u64::from(MAX_SECS) * SECOND));
@@ -242,7 +239,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn agrees_with_a_plain_list(steps in prop::collection::vec((0u8..4, 0u16..4, 0u64..3 * SECOND), 1..200)) {
+        fn matches_a_vec_model(steps in prop::collection::vec((0u8..4, 0u16..4, 0u64..3 * SECOND), 1..200)) {
             let mut timers = Timers::new();
             let mut model: Vec<(u64, usize, TimerId)> = Vec::new();
             let mut now = 0;

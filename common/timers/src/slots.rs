@@ -1,23 +1,22 @@
-//! Values under small numbers, whose memory goes back when they go.
+//! A slab that frees memory as values are removed.
 
 use std::array;
 
-/// Values that are allocated together: one bit of a `u64` each.
+/// Values per allocation, one for each bit of a `u64`.
 const CHUNK: usize = 64;
 const FULL: u64 = u64::MAX;
 
 #[derive(Debug)]
 struct Chunk<T> {
     values: [Option<T>; CHUNK],
-    /// One bit for each value that is there.
+    /// A bitmap of the occupied slots.
     used: u64,
 }
 
-/// A set of values, each under a number that stays the same while it is there.
+/// A slab: each value has a small ID that is stable until the value is removed.
 ///
-/// Every operation is O(1). Values live in chunks of 64; a chunk without any is
-/// given back, so that one long-lived value does not hold the memory of a crowd
-/// that came and went around it.
+/// Every operation is O(1). Values are stored in chunks of 64, and an empty chunk is freed, so that
+/// one long-lived value does not pin the memory of a past burst.
 ///
 /// ```
 /// use ticketing_timers::Slots;
@@ -31,15 +30,14 @@ struct Chunk<T> {
 #[derive(Debug)]
 pub struct Slots<T> {
     chunks: Vec<Option<Box<Chunk<T>>>>,
-    /// Each chunk that has room, once; also those that were given back.
-    with_room: Vec<u32>,
-    /// A chunk for whatever comes next, so that a value that comes and goes does
-    /// not cost an allocation each time.
+    /// The index of every chunk with a free slot, including freed chunks, without duplicates.
+    non_full: Vec<u32>,
+    /// A cached empty chunk, so that repeatedly inserting and removing one value does not allocate.
     spare: Option<Box<Chunk<T>>>,
     len: usize,
 }
 
-/// The invariant, if it does not hold.
+/// Returns `invariant` as the error unless it holds.
 pub(crate) fn ensure(holds: bool, invariant: &'static str) -> Result<(), &'static str> {
     holds.then_some(()).ok_or(invariant)
 }
@@ -51,38 +49,38 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// No values.
+    /// Creates an empty slab.
     #[must_use]
     pub const fn new() -> Self {
-        Self { chunks: Vec::new(), with_room: Vec::new(), spare: None, len: 0 }
+        Self { chunks: Vec::new(), non_full: Vec::new(), spare: None, len: 0 }
     }
 
-    /// How many values there are.
+    /// Returns the number of values.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the slab is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The value under this number.
+    /// Returns the value with this ID.
     #[must_use]
     pub fn get(&self, id: u32) -> Option<&T> {
         let chunk = self.chunks.get(id as usize / CHUNK)?.as_ref()?;
         chunk.values[id as usize % CHUNK].as_ref()
     }
 
-    /// The value under this number.
+    /// Returns the value with this ID.
     pub fn get_mut(&mut self, id: u32) -> Option<&mut T> {
         let chunk = self.chunks.get_mut(id as usize / CHUNK)?.as_mut()?;
         chunk.values[id as usize % CHUNK].as_mut()
     }
 
-    /// The values and their numbers.
+    /// Iterates over the IDs and values.
     pub fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         let chunks = (0..).step_by(CHUNK).zip(&self.chunks);
         let filled = chunks.filter_map(|(first, chunk)| Some((first, chunk.as_ref()?)));
@@ -91,28 +89,28 @@ impl<T> Slots<T> {
         })
     }
 
-    /// A number above those of all values.
+    /// Returns an exclusive upper bound on the IDs in use.
     #[must_use]
     pub fn end(&self) -> u32 {
         u32::try_from(self.chunks.len() * CHUNK).unwrap_or(u32::MAX)
     }
 
-    /// The number that the next value gets.
+    /// Returns the ID that the next inserted value will get.
     #[must_use]
     pub fn next_id(&self) -> u32 {
-        let number = self.with_room.last().map_or(self.chunks.len(), |&number| number as usize);
+        let number = self.non_full.last().map_or(self.chunks.len(), |&number| number as usize);
         let used = self.chunks.get(number).and_then(Option::as_ref).map_or(0, |chunk| chunk.used);
         // 2^32 values do not fit into memory.
         u32::try_from(number * CHUNK).unwrap_or(u32::MAX) + used.trailing_ones()
     }
 
-    /// Adds a value and returns its number.
+    /// Inserts a value and returns its ID.
     pub fn insert(&mut self, value: T) -> u32 {
         let id = self.next_id();
         let (number, slot) = (id as usize / CHUNK, id as usize % CHUNK);
         if number == self.chunks.len() {
             self.chunks.push(None);
-            self.with_room.push(id / 64);
+            self.non_full.push(id / 64);
         }
         let spare = &mut self.spare;
         let empty = || Box::new(Chunk { values: array::from_fn(|_| None), used: 0 });
@@ -120,44 +118,44 @@ impl<T> Slots<T> {
         chunk.values[slot] = Some(value);
         chunk.used |= 1 << slot;
         if chunk.used == FULL {
-            self.with_room.pop();
+            self.non_full.pop();
         }
         self.len += 1;
         id
     }
 
-    /// Walks all chunks, for tests: nothing calls it in production.
+    /// Checks the invariants of all chunks. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
-        let (mut len, mut with_room) = (0, Vec::new());
+        let (mut len, mut non_full) = (0, Vec::new());
         for (number, chunk) in (0..).zip(&self.chunks) {
             let used = chunk.as_ref().map_or(0, |chunk| chunk.used);
             let values = chunk.iter().flat_map(|chunk| &chunk.values).enumerate();
             let found = values.fold(0, |bits, (slot, value)| bits | u64::from(value.is_some()) << slot);
-            ensure(used == found, "a chunk has one bit for each value")?;
+            ensure(used == found, "a chunk's bitmap matches its values")?;
             len += used.count_ones() as usize;
-            with_room.extend((used != FULL).then_some(number));
+            non_full.extend((used != FULL).then_some(number));
         }
         ensure(len == self.len, "the length is the number of values")?;
-        let mut listed = self.with_room.clone();
+        let mut listed = self.non_full.clone();
         listed.sort_unstable();
-        ensure(listed == with_room, "each chunk with room is listed once")
+        ensure(listed == non_full, "every non-full chunk is listed once")
     }
 
-    /// Takes a value out.
+    /// Removes and returns the value with this ID.
     pub fn remove(&mut self, id: u32) -> Option<T> {
         let (number, slot) = (id as usize / CHUNK, id as usize % CHUNK);
-        let place = self.chunks.get_mut(number)?;
-        let chunk = place.as_mut()?;
+        let entry = self.chunks.get_mut(number)?;
+        let chunk = entry.as_mut()?;
         let value = chunk.values[slot].take()?;
         if chunk.used == FULL {
-            self.with_room.push(id / 64);
+            self.non_full.push(id / 64);
         }
         chunk.used &= !(1 << slot);
         if chunk.used == 0 {
-            self.spare = place.take();
+            self.spare = entry.take();
         }
         self.len -= 1;
         Some(value)
@@ -170,7 +168,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_chunk_without_values_is_given_back() {
+    fn empty_chunks_are_freed() {
         let mut slots = Slots::new();
         let ids = (0..100_000).map(|value| slots.insert(value)).collect::<Vec<_>>();
         let survivors = [7, 99_999];
@@ -182,12 +180,16 @@ mod tests {
         for value in 0..99_998 {
             slots.insert(value);
         }
-        assert_eq!(slots.chunks.len(), 100_000_usize.div_ceil(CHUNK), "room is used before there is more");
+        assert_eq!(
+            slots.chunks.len(),
+            100_000_usize.div_ceil(CHUNK),
+            "free slots are reused before the slab grows"
+        );
     }
 
     proptest! {
         #[test]
-        fn agrees_with_a_plain_list(steps in prop::collection::vec((0u8..5, any::<prop::sample::Index>()), 1..3000)) {
+        fn matches_a_vec_model(steps in prop::collection::vec((0u8..5, any::<prop::sample::Index>()), 1..3000)) {
             let mut slots = Slots::new();
             let mut model: Vec<(u32, usize)> = Vec::new();
             for (value, (what, index)) in steps.into_iter().enumerate() {

@@ -1,14 +1,14 @@
-//! Names that say the same as that of a setting, in other words or in another order:
+//! Matches variable names that paraphrase or reorder the name of a setting, such as
 //! `TICKETING_CONFIG_FILE`, `TICKETING_PASSWORD`, `TICKETING_PEER_CA`.
 
 use std::collections::BTreeSet;
 
-use crate::values::{is_for_listening, is_number, is_path, is_pem_file, is_secret};
+use crate::values::{is_listen_address, is_number, is_path, is_pem_file, is_secret};
 
-/// What the names of all our variables begin with.
+/// The prefix of all Ticketing environment variables.
 pub(crate) const PREFIX: &str = "TICKETING_";
 
-/// Words that a name can have or lack and mean the same.
+/// Words that do not affect the meaning of a name.
 const FILLERS: &[&str] = &[
     "ACCESS",
     "ADDR",
@@ -36,9 +36,9 @@ const FILLERS: &[&str] = &[
     "TLS",
 ];
 
-/// Of these variables the one with the same meaning, if the value would do for it. A name is written
-/// without its prefix.
-pub(crate) fn reworded(
+/// Returns the `known` variable that means the same as `name` (given without the prefix), if
+/// `value` is plausible for it.
+pub(crate) fn paraphrased(
     name: &str,
     value: &str,
     known: impl IntoIterator<Item = &'static str>,
@@ -51,7 +51,7 @@ pub(crate) fn reworded(
         Some("TOKEN" | "SECRET") => !names_a_file && is_secret(value),
         Some("FILE") => names_a_file && is_path(value),
         Some("CONFIG" | "DIR") => is_path(value),
-        Some("ADMIN" | "ADVERTISE" | "LISTEN") => is_for_listening(value),
+        Some("ADMIN" | "ADVERTISE" | "LISTEN") => is_listen_address(value),
         Some("CLUSTER" | "INIT" | "NAME" | "SERVERS" | "SLOT") => false,
         _ => is_number(value),
     };
@@ -61,7 +61,7 @@ pub(crate) fn reworded(
     })
 }
 
-/// The words that count, in one form each.
+/// Returns the significant words of a name, each in its canonical form.
 fn meaning(name: &str) -> BTreeSet<&str> {
     let words = name.split('_').filter(|word| !FILLERS.contains(word)).map(|word| match word {
         "CACERT" => "CA",
@@ -74,7 +74,7 @@ fn meaning(name: &str) -> BTreeSet<&str> {
         word => word,
     });
     let mut words = words.collect::<BTreeSet<_>>();
-    // A CA is given as its certificate.
+    // `CA_CERT` means the same as `CA`.
     if words.contains("CA") {
         words.remove("CERT");
     }
@@ -89,7 +89,7 @@ mod tests {
     const SECRET: &str = "k3Jt9xQ2mZ7wP4vL";
 
     #[test]
-    fn other_words_for_a_setting_are_known() {
+    fn matches_paraphrased_names() {
         for (name, value, meant) in [
             ("DATA", "/var/lib/ticketing", "TICKETING_DATA_DIR"),
             ("DATA", "data", "TICKETING_DATA_DIR"),
@@ -120,17 +120,17 @@ mod tests {
             ("PEER_ROUND_TRIP_MS", "300", "TICKETING_PEER_ROUND_TRIP"),
         ] {
             let known = SERVER_VARIABLES.iter().copied();
-            assert_eq!(reworded(name, value, known), Some(meant), "{name} {value}");
+            assert_eq!(paraphrased(name, value, known), Some(meant), "{name} {value}");
         }
         for name in ["CA_FILE", "CACERT", "TLS_CA_CERT", "SSL_CA_BUNDLE"] {
             let known = CLIENT_VARIABLES.iter().copied();
-            assert_eq!(reworded(name, "ca.pem", known), Some("TICKETING_TLS_CA"), "{name}");
+            assert_eq!(paraphrased(name, "ca.pem", known), Some("TICKETING_TLS_CA"), "{name}");
         }
     }
 
-    /// Programs around the product have variables with its prefix, too.
+    /// Other software may also use the `TICKETING_` prefix.
     #[test]
-    fn a_value_of_another_kind_is_of_somebody_else() {
+    fn ignores_names_with_implausible_values() {
         for (name, value) in [
             ("DATA", "https://shop.example/data"),
             ("DATA", "3"),
@@ -148,10 +148,10 @@ mod tests {
             ("SERVER", "locks:5225"),
             ("FILE", "/x"),
         ] {
-            assert_eq!(reworded(name, value, SERVER_VARIABLES.iter().copied()), None, "{name} {value}");
+            assert_eq!(paraphrased(name, value, SERVER_VARIABLES.iter().copied()), None, "{name} {value}");
         }
         let clients = || CLIENT_VARIABLES.iter().copied();
-        assert_eq!(reworded("CA", "california", clients()), None);
-        assert_eq!(reworded("CERT", "/etc/shop/cert.pem", clients()), None);
+        assert_eq!(paraphrased("CA", "california", clients()), None);
+        assert_eq!(paraphrased("CERT", "/etc/shop/cert.pem", clients()), None);
     }
 }
