@@ -1,8 +1,8 @@
-//! The incremental reader.
+//! The incremental decoder.
 //!
-//! What it says depends on the bytes alone, never on how they were cut: a
-//! verdict falls at a fixed byte of the stream (a bad op at that byte, an
-//! overlong frame at its 193rd byte, everything else at the LF).
+//! Its output depends only on the bytes, never on how they are split into reads. Every error is
+//! detected at a fixed offset: an unknown op at that byte, an oversized frame at its 193rd byte,
+//! and anything else at the LF.
 
 use std::marker::PhantomData;
 
@@ -13,33 +13,33 @@ use crate::limits::{LEASE_SECS, MAX_FRAME_BYTES};
 use crate::message::{ClientMessage, ServerMessage};
 use crate::reason::Reason;
 
-/// Why a stream of frames cannot be read on. Fatal to the connection.
+/// A decoding error. It is fatal to the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A frame with more than 192 bytes.
-    #[error("a frame has more than {MAX_FRAME_BYTES} bytes")]
+    /// A frame is longer than 192 bytes.
+    #[error("frame exceeds {MAX_FRAME_BYTES} bytes")]
     LineTooLong,
-    /// An op that this direction and extension do not have.
+    /// The op is not defined for this direction and the negotiated extensions.
     #[error("unknown op {0:#04x}")]
     BadOp(u8),
-    /// The key of a frame breaks a rule.
-    #[error("bad key: {0}")]
+    /// The key is invalid.
+    #[error("invalid key: {0}")]
     BadKey(InvalidKey),
     /// A lease outside 1 to 250 seconds.
-    #[error("a lease of {0} s; it must be {start} to {end} s", start = LEASE_SECS.start(), end = LEASE_SECS.end())]
+    #[error("invalid lease of {0} s: must be {start} to {end} s", start = LEASE_SECS.start(), end = LEASE_SECS.end())]
     BadLease(u8),
-    /// The text of an `M`, `L` or `E` frame is not what the contract says.
-    #[error("bad text in a frame of op {0:?}")]
+    /// The text of an `M`, `L` or `E` frame is invalid.
+    #[error("invalid text in {0:?} frame")]
     BadText(char),
 }
 
 impl Malformed {
-    /// The reason with which a server answers.
+    /// Returns the reason that a server sends for this error.
     #[must_use]
     pub const fn reason(self) -> Reason {
         match self {
             Self::LineTooLong => Reason::LineTooLong,
-            // Only a server writes texts, so no server ever reads a bad one.
+            // Only servers send text frames, so a server never decodes `BadText`.
             Self::BadOp(_) | Self::BadText(_) => Reason::BadOp,
             Self::BadKey(_) => Reason::BadKey,
             Self::BadLease(_) => Reason::BadLease,
@@ -55,16 +55,16 @@ mod sealed {
     impl Sealed for super::ToClient {}
 }
 
-/// Which way a stream goes, and so which frames it has.
+/// The direction of a stream, which determines its frame type.
 pub trait Direction: sealed::Sealed {
-    /// Its frames, borrowed from the bytes that were fed.
+    /// The frame type, which borrows from the input.
     type Frame<'a>: Copy;
 
-    /// Bytes of the fixed header of `op`; `None`: not an op of this direction.
+    /// Returns the header length of `op`, or `None` if this direction has no such op.
     #[doc(hidden)]
     fn header_bytes(op: u8, extensions: Extensions) -> Option<usize>;
 
-    /// Gives `header` (of exactly that length) and `text` their meaning.
+    /// Parses a frame. `header` has exactly the length that `header_bytes` returned.
     #[doc(hidden)]
     fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<Self::Frame<'a>, Malformed>;
 }
@@ -222,8 +222,8 @@ fn address(op: u8, text: &[u8]) -> Result<&str, Malformed> {
 }
 
 fn reason(text: &[u8]) -> Result<&str, Malformed> {
-    let legal = !text.is_empty() && text.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
-    if legal { address(b'E', text) } else { Err(Malformed::BadText('E')) }
+    let is_valid = !text.is_empty() && text.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    if is_valid { address(b'E', text) } else { Err(Malformed::BadText('E')) }
 }
 
 fn u64_at(header: &[u8], at: usize) -> u64 {
@@ -238,34 +238,34 @@ fn u32_at(header: &[u8], at: usize) -> u32 {
     u32::from_be_bytes(bytes)
 }
 
-/// Reads frames out of a stream that arrives in pieces.
+/// Decodes frames from a stream that arrives in pieces.
 ///
-/// It holds at most one incomplete frame (192 bytes), and nothing between
-/// frames: an idle connection costs no buffer.
+/// It buffers at most one incomplete frame (192 bytes) and nothing between frames, so an idle
+/// connection holds no buffer.
 #[derive(Debug)]
 pub struct Decoder<D> {
-    /// The bytes of the frame that is not complete yet.
-    open: Vec<u8>,
+    /// The bytes of the incomplete frame.
+    partial: Vec<u8>,
     extensions: Extensions,
-    broken: Option<Malformed>,
+    error: Option<Malformed>,
     empty_frames: u64,
     direction: PhantomData<D>,
 }
 
 impl<D: Direction> Decoder<D> {
-    /// A reader at a frame boundary.
+    /// Creates a decoder positioned at a frame boundary.
     #[must_use]
     pub const fn new(extension: Extension) -> Self {
         Self::with(Extensions::of(extension))
     }
 
-    /// The same, for what was agreed on in the handshake.
+    /// Like [`new`](Self::new), for the set of extensions negotiated in the handshake.
     #[must_use]
     pub const fn with(extensions: Extensions) -> Self {
-        Self { open: Vec::new(), extensions, broken: None, empty_frames: 0, direction: PhantomData }
+        Self { partial: Vec::new(), extensions, error: None, empty_frames: 0, direction: PhantomData }
     }
 
-    /// How many empty frames, which are signs of life, have come so far.
+    /// Returns the number of empty frames (heartbeats) received so far.
     ///
     /// ```
     /// use ticketing_protocol::{ClientToServer, Decoder, Extension};
@@ -283,38 +283,38 @@ impl<D: Direction> Decoder<D> {
     /// that it completes. Empty frames are skipped.
     ///
     /// # Errors
-    /// [`Malformed`] when the stream cannot be read on; the frames before that
-    /// place have been given out. From then on every call says the same.
+    /// Returns [`Malformed`] if the stream is invalid. All frames before the error have been passed
+    /// to `on_frame`. Every later call returns the same error.
     pub fn feed(&mut self, input: &[u8], mut on_frame: impl FnMut(D::Frame<'_>)) -> Result<(), Malformed> {
-        if let Some(malformed) = self.broken {
+        if let Some(malformed) = self.error {
             return Err(malformed);
         }
         let outcome = self.read(input, &mut on_frame);
         if let Err(malformed) = outcome {
-            self.broken = Some(malformed);
-            self.open = Vec::new();
+            self.error = Some(malformed);
+            self.partial = Vec::new();
         }
-        debug_assert!(self.open.len() <= MAX_FRAME_BYTES, "an open frame is longer than any may be");
+        debug_assert!(self.partial.len() <= MAX_FRAME_BYTES, "partial frame exceeds the size limit");
         outcome
     }
 
-    /// Whether the stream stands inside a frame: its first byte has come, its LF has not.
+    /// Returns whether a frame has started and its LF has not arrived yet.
     #[must_use]
     pub const fn is_mid_frame(&self) -> bool {
-        !self.open.is_empty()
+        !self.partial.is_empty()
     }
 
     fn read(&mut self, mut input: &[u8], on_frame: &mut impl FnMut(D::Frame<'_>)) -> Result<(), Malformed> {
-        if !self.open.is_empty() {
-            // With one byte more than the longest frame there is always a verdict.
-            let had = self.open.len();
-            let taken = input.len().min(MAX_FRAME_BYTES + 1 - had);
-            self.open.extend_from_slice(&input[..taken]);
-            match self.next(&self.open)? {
+        if !self.partial.is_empty() {
+            // One byte beyond the maximum frame length always yields a frame or an error.
+            let buffered = self.partial.len();
+            let taken = input.len().min(MAX_FRAME_BYTES + 1 - buffered);
+            self.partial.extend_from_slice(&input[..taken]);
+            match self.next(&self.partial)? {
                 Some((frame, used)) => {
                     on_frame(frame);
-                    input = &input[used - had..];
-                    self.open.clear();
+                    input = &input[used - buffered..];
+                    self.partial.clear();
                 }
                 None => return Ok(()),
             }
@@ -333,15 +333,16 @@ impl<D: Direction> Decoder<D> {
             }
         }
         if input.is_empty() {
-            // Give back what the last incomplete frame took.
-            self.open = Vec::new();
+            // Free the buffer of the last incomplete frame.
+            self.partial = Vec::new();
         } else {
-            self.open.extend_from_slice(input);
+            self.partial.extend_from_slice(input);
         }
         Ok(())
     }
 
-    /// The frame at the start of `input` and its length with LF; `None`: not complete.
+    /// Returns the frame at the start of `input` and its length including the LF, or `None` if it
+    /// is incomplete.
     fn next<'a>(&self, input: &'a [u8]) -> Result<Option<(D::Frame<'a>, usize)>, Malformed> {
         let Some((&op, after_op)) = input.split_first() else {
             return Ok(None);
@@ -350,13 +351,13 @@ impl<D: Direction> Decoder<D> {
         let Some((header, after_header)) = after_op.split_at_checked(header_bytes) else {
             return Ok(None);
         };
-        let most_text = MAX_FRAME_BYTES - 1 - header_bytes;
-        match after_header.iter().take(most_text + 1).position(|&byte| byte == b'\n') {
+        let max_text = MAX_FRAME_BYTES - 1 - header_bytes;
+        match after_header.iter().take(max_text + 1).position(|&byte| byte == b'\n') {
             Some(text_bytes) => {
                 let frame = D::read(op, header, &after_header[..text_bytes])?;
                 Ok(Some((frame, 1 + header_bytes + text_bytes + 1)))
             }
-            None if after_header.len() > most_text => Err(Malformed::LineTooLong),
+            None if after_header.len() > max_text => Err(Malformed::LineTooLong),
             None => Ok(None),
         }
     }
@@ -368,26 +369,26 @@ mod tests {
 
     use super::*;
 
-    /// What an open frame may occupy: the vector doubles on its way to 193 bytes.
-    const MOST_CAPACITY: usize = 2 * MAX_FRAME_BYTES;
+    /// The capacity limit for a partial frame. The `Vec` doubles as it grows to 193 bytes.
+    const MAX_CAPACITY: usize = 2 * MAX_FRAME_BYTES;
 
-    /// Feeds `pieces` and checks after each what is held.
+    /// Feeds `pieces` and checks the buffer size after each.
     fn assert_bounded<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) {
         let mut decoder = Decoder::<ClientToServer>::new(Extension::On);
         for piece in pieces {
             let outcome = decoder.feed(piece, |_| ());
-            assert!(decoder.open.len() <= MAX_FRAME_BYTES);
-            assert!(decoder.open.capacity() <= MOST_CAPACITY);
+            assert!(decoder.partial.len() <= MAX_FRAME_BYTES);
+            assert!(decoder.partial.capacity() <= MAX_CAPACITY);
             if outcome.is_err() || !decoder.is_mid_frame() {
-                assert_eq!(decoder.open.capacity(), 0);
+                assert_eq!(decoder.partial.capacity(), 0);
             }
         }
     }
 
     proptest! {
         #[test]
-        fn no_stream_makes_it_hold_more_than_one_frame(
-            // `R` and a line feed often, so that frames open and close.
+        fn buffers_at_most_one_frame(
+            // Favor `R` and LF so that frames start and end often.
             stream in prop::collection::vec(prop_oneof![Just(b'R'), Just(b'\n'), any::<u8>()], 0..2_000),
             piece in 1..500_usize,
         ) {
@@ -396,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_read_leaves_nothing_large_behind() {
+    fn large_read_does_not_leave_a_large_buffer() {
         let frames = b"R\0\0\0\0\0\0\0\x01key\n".repeat(5_000);
         for cut in 0..30 {
             let (first, rest) = frames.split_at(cut);
@@ -408,19 +409,19 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_open_frame_is_held_and_the_next_byte_ends_it() {
+    fn buffers_192_bytes_and_rejects_the_next() {
         for piece in [1, 7, 191, 192] {
             let mut decoder = Decoder::<ServerToClient>::new(Extension::Off);
             for bytes in [b'L'; 192].chunks(piece) {
                 assert_eq!(decoder.feed(bytes, |_| ()), Ok(()));
             }
-            assert_eq!(decoder.open.len(), MAX_FRAME_BYTES);
+            assert_eq!(decoder.partial.len(), MAX_FRAME_BYTES);
             assert_eq!(decoder.feed(b"x", |_| ()), Err(Malformed::LineTooLong));
         }
     }
 
     #[test]
-    fn every_op_that_a_direction_lacks_is_refused_at_its_byte() {
+    fn unknown_ops_are_rejected_immediately() {
         fn taken<D: Direction>(extensions: impl Into<Extensions>) -> String {
             let extensions = extensions.into();
             let taken =

@@ -1,6 +1,6 @@
-//! What the two ends may say beyond the base protocol.
+//! Optional extensions to the base protocol.
 
-/// Whether extension 1 was agreed on in the handshake.
+/// Whether extension 1 was negotiated in the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Extension {
     /// Base version 1: `G`, `C`, `P` and `V` are unknown ops.
@@ -10,7 +10,7 @@ pub enum Extension {
     On,
 }
 
-/// The extensions that are spoken on a connection, or that one end offers.
+/// A set of extensions, either offered by one side or negotiated for a connection.
 ///
 /// ```
 /// use ticketing_protocol::Extensions;
@@ -23,30 +23,30 @@ pub enum Extension {
 pub struct Extensions(u8);
 
 impl Extensions {
-    /// The base protocol alone.
+    /// Only the base protocol.
     pub const NONE: Self = Self(0);
     /// Extension 1.
     pub const FIRST: Self = Self(1);
-    /// Extension 2, places that outlive their connection, with extension 1, on which it stands.
+    /// Extension 2 (queue positions survive a reconnect) and extension 1, which it requires.
     pub const PLACES: Self = Self(3);
-    /// Extension 3, leases that are renewed, with extension 1, on which it stands.
+    /// Extension 3 (lease renewal) and extension 1, which it requires.
     pub const RENEWALS: Self = Self(5);
-    /// Every extension that this crate knows.
+    /// Every extension that this crate supports.
     pub const ALL: Self = Self(7);
 
-    /// Those that both have.
+    /// Returns the intersection of the two sets.
     #[must_use]
     pub const fn common(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Whether all of the `others` are among them.
+    /// Returns whether this set includes all of `others`.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
         self.0 & others.0 == others.0
     }
 
-    /// What a set of announced numbers means: one without those that it stands on does not count.
+    /// Builds a set from announced extension numbers, ignoring those whose prerequisite is missing.
     pub(crate) fn announced(numbers: impl Iterator<Item = u8>) -> Self {
         let bits = numbers.fold(0, |bits, number| match number {
             b'1' => bits | 1,
@@ -57,7 +57,7 @@ impl Extensions {
         if bits & 1 == 0 { Self::NONE } else { Self(bits) }
     }
 
-    /// The fields that announce them in a handshake.
+    /// Returns the handshake fields that announce this set.
     pub(crate) const fn fields(self) -> &'static str {
         match self.0 {
             0 => "",

@@ -1,25 +1,25 @@
-//! What travels in each direction, and how it is written.
+//! Frame types and their encoding.
 //!
-//! A frame is `op | fixed header of that op | text | LF`. The header is binary
-//! and may hold 0x0A, so a reader counts it off before it looks for the LF.
+//! A frame is `op | fixed header of that op | text | LF`. The header is binary and may contain
+//! 0x0A, so a decoder skips it by length before searching for the LF.
 
 use crate::key::Key;
 
 /// A request, from client to server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientFrame<'a> {
-    /// `A`: queue for the key.
+    /// `A`: acquire the lock, waiting in its queue if necessary.
     Acquire {
-        /// How long to wait, in seconds; 0 is one immediate try that never queues.
+        /// The maximum wait in seconds. 0 tries once without queueing.
         wait: u8,
-        /// After how many seconds the server takes the lock back, 1 to 250.
+        /// The lease (TTL) in seconds, 1 to 250.
         lease: u8,
-        /// Chosen by the client, new for every acquire.
+        /// An ID that the client generates, unique to this acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `R`: give the lock back.
+    /// `R`: release the lock.
     Release {
         /// The fencing token of the grant.
         token: u64,
@@ -33,14 +33,14 @@ pub enum ClientFrame<'a> {
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `P` (extension 1): ask for a place in the queue.
+    /// `P` (extension 1): query the queue position.
     Place {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `V` (extension 1): settle an acquire whose answer was lost.
+    /// `V` (extension 1): determine the outcome of an acquire whose response was lost.
     Verify {
         /// Owner of the acquire.
         owner: u64,
@@ -49,38 +49,38 @@ pub enum ClientFrame<'a> {
     },
 }
 
-/// An answer or a notice, from server to client.
+/// A response or notification from server to client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerFrame<'a> {
-    /// `A`: the lock is yours.
+    /// `A`: the lock was granted.
     Granted {
-        /// Fencing token, greater than every one before it in this domain.
+        /// The fencing token, greater than all earlier tokens in this domain.
         token: u64,
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `G` (extension 1, in place of `A`): the lock is yours, until then.
+    /// `G` (extension 1, replaces `A`): the lock was granted, with the end of its lease.
     GrantedUntil {
-        /// Fencing token, greater than every one before it in this domain.
+        /// The fencing token, greater than all earlier tokens in this domain.
         token: u64,
         /// Owner of the acquire.
         owner: u64,
-        /// Milliseconds from the receipt of the acquire to the end of the
-        /// lease, rounded down; 0: unknown.
+        /// Milliseconds from the receipt of the acquire to the end of the lease, rounded down. 0
+        /// means unknown.
         ends_ms: u32,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `T`: the wait ran out.
+    /// `T`: the wait timed out.
     TimedOut {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `B`: not acquired, and this acquire never will be.
+    /// `B`: the acquire was rejected and will never be granted.
     Busy {
         /// Owner of the acquire.
         owner: u64,
@@ -94,37 +94,37 @@ pub enum ServerFrame<'a> {
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `N`: not held under that token.
+    /// `N`: the lock is not held with that token.
     NotHeld {
         /// Token of the release.
         token: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `P` (extension 1): place in the queue.
+    /// `P` (extension 1): the queue position.
     Place {
         /// Owner of the acquire.
         owner: u64,
-        /// 1 is the head of the queue; 0: not queued at this node.
+        /// The 1-based queue position, or 0 if the owner is not queued on this node.
         place: u32,
-        /// How many wait for the key.
+        /// The length of the queue.
         waiters: u32,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `M`: this node does not lead; a hint about who does.
+    /// `M`: this node is not the leader. Carries a leader hint.
     Moved {
-        /// `host:port` of the leader, or empty: not known.
+        /// `host:port` of the leader, or empty if unknown.
         address: &'a str,
     },
-    /// `L`: who leads now.
+    /// `L`: announces the current leader.
     Leader {
-        /// `host:port` of the leader, or empty: not known.
+        /// `host:port` of the leader, or empty if unknown.
         address: &'a str,
     },
-    /// `E`: the connection ends, for this [`Reason`](crate::Reason).
+    /// `E`: the server is closing the connection for this [`Reason`](crate::Reason).
     Error {
-        /// `[a-z_]+`; a client must survive one that it does not know.
+        /// Matches `[a-z_]+`. Clients must tolerate unknown reasons.
         reason: &'a str,
     },
 }
@@ -149,8 +149,8 @@ impl ClientFrame<'_> {
 impl ServerFrame<'_> {
     /// Appends the frame to `out`, LF included.
     ///
-    /// An address longer than a frame allows is written as empty ("not known"):
-    /// no hint is better than a connection that ends over one.
+    /// An address that does not fit in a frame is encoded as empty (unknown), because omitting the
+    /// hint is better than breaking the connection.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             Self::Granted { token, owner, key } => {
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_that_no_frame_can_carry_is_written_as_not_known() {
+    fn unencodable_leader_hint_is_sent_as_unknown() {
         let written = |address: &str| {
             let mut out = Vec::new();
             ServerFrame::Moved { address }.encode(&mut out);

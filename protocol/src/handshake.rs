@@ -1,4 +1,4 @@
-//! Greeting, challenge and response: once, after TCP and TLS, before any frame.
+//! The challenge-response handshake. It runs once, after TCP and TLS setup and before any frame.
 //!
 //! ```text
 //! server  TICKETING/1;domain=<32 hex>;node=<decimal>;run=<8 hex>;ext=1;names=1;own=1;self=<host:port> <nonce> LF
@@ -6,9 +6,8 @@
 //! server  its first frame, or after a pause an E frame
 //! ```
 //!
-//! The response is base64url without padding of SHA-256(secret, nonce): the
-//! secret itself never crosses the wire, and a new nonce for every connection
-//! makes a recorded response worthless.
+//! The response is the unpadded base64url encoding of SHA-256(secret, nonce). The secret is never
+//! transmitted, and a fresh nonce per connection prevents replay.
 
 use std::fmt;
 
@@ -20,13 +19,13 @@ use subtle::ConstantTimeEq as _;
 use crate::extensions::Extensions;
 use crate::limits::{MAX_GREETING_BYTES, MAX_RESPONSE_BYTES};
 
-/// The greeting word of this version.
-const WORD: &str = "TICKETING/1";
+/// The protocol identifier that starts a greeting.
+const PROTOCOL_ID: &str = "TICKETING/1";
 
-/// The fields of a server that shows operators who its clients are.
+/// Greeting fields that ask the client to identify itself, for display to operators.
 const WANTS_INTRODUCTIONS: &str = ";names=1;own=1";
 
-/// The field of a cluster node that wants its leader notices acknowledged.
+/// The greeting field with which a cluster node requests acknowledgements of leader notices.
 const WANTS_ACKS: &str = ";ack=1";
 
 /// A client acknowledges an `L` frame by cancelling owner 0 on this key, which changes nothing.
@@ -35,7 +34,7 @@ pub const ACK_KEY: &str = "L";
 /// Length of the base64url text of a SHA-256 digest.
 const DIGEST_CHARS: usize = 43;
 
-/// A fencing domain: tokens compare only within one.
+/// A fencing domain. Fencing tokens are comparable only within one domain.
 ///
 /// ```
 /// use ticketing_protocol::handshake::Domain;
@@ -47,12 +46,12 @@ const DIGEST_CHARS: usize = 43;
 pub struct Domain(pub [u8; 16]);
 
 impl Domain {
-    /// Reads 32 hexadecimal digits of either case.
+    /// Parses 32 hexadecimal digits of either case.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        // `from_str_radix` would take a sign.
-        let legal = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let number = if legal { u128::from_str_radix(text, 16).ok()? } else { return None };
+        // `from_str_radix` alone would accept a sign.
+        let is_valid = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let number = if is_valid { u128::from_str_radix(text, 16).ok()? } else { return None };
         Some(Self(number.to_be_bytes()))
     }
 }
@@ -69,58 +68,58 @@ impl fmt::Debug for Domain {
     }
 }
 
-/// What the server says first.
+/// The server's first line.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Greeting<'a> {
     /// The fencing domain.
     pub domain: Option<Domain>,
-    /// The server's node id.
+    /// The server's node ID.
     pub node: Option<u64>,
-    /// The server's own client address, as `L` and `M` of any node name it.
+    /// The server's client address, as it appears in `L` and `M` frames from any node.
     pub own_address: Option<&'a str>,
-    /// Whether the server speaks extension 1.
+    /// Whether the server supports extension 1.
     pub extension: bool,
-    /// The challenge: 22 characters of base64url from our servers, any visible
-    /// ASCII from others of the family.
+    /// The challenge. Ticketing servers send 22 base64url characters; compatible servers may send
+    /// any visible ASCII.
     pub nonce: &'a str,
 }
 
-/// Why a line of the handshake makes no sense.
+/// Why a handshake line is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadHandshake {
-    /// The line has more bytes than the contract allows.
-    #[error("the line is longer than the {max} bytes that the protocol allows")]
+    /// The line exceeds the length limit.
+    #[error("handshake line exceeds {max} bytes")]
     TooLong {
         /// The limit.
         max: usize,
     },
-    /// Not a greeting at all: another service, or TLS on a plain connection.
-    #[error("this is not a Ticketing greeting (another service on that port, or TLS on one end only?)")]
+    /// The line is not a greeting: another service, or TLS on a plaintext connection.
+    #[error("not a Ticketing greeting (another service on that port, or TLS on one end only?)")]
     NotAGreeting,
-    /// A version of the protocol that this client does not speak.
-    #[error("the server speaks another version of the protocol; this client speaks version 1")]
+    /// The server uses a protocol version that this client does not support.
+    #[error("unsupported server protocol version; this client supports version 1")]
     UnknownVersion,
-    /// A known field with a value that makes no sense, or twice.
-    #[error("the field {0:?} has a bad value or stands twice")]
+    /// A known field has an invalid value or is repeated.
+    #[error("invalid or duplicate handshake field {0:?}")]
     BadField(&'static str),
     /// The response is not 43 characters with optional fields.
-    #[error("the response is not 43 characters of base64url with optional fields")]
+    #[error("invalid handshake response: expected 43 base64url characters and optional fields")]
     BadResponse,
 }
 
 impl<'a> Greeting<'a> {
     /// Appends the line to `out`, LF included.
     ///
-    /// An address that is empty or does not fit is left out: clients then match
-    /// hints literally.
+    /// An address that is empty or does not fit is omitted. Clients then match leader hints literally.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let extensions = if self.extension { Extensions::FIRST } else { Extensions::NONE };
         self.encode_offering(extensions, None, false, out);
     }
 
-    /// The same, of a server that speaks these extensions, whatever [`extension`](Self::extension)
-    /// says, that names its [run](run()) if it serves alone, and that wants an [`Introduction`] or not.
-    /// A cluster node that wants one also [wants acknowledgements](wants_acks).
+    /// Like [`encode`](Self::encode), but offers `extensions` regardless of
+    /// [`extension`](Self::extension), includes the [run ID](run()) of a standalone server, and
+    /// optionally requests an [`Introduction`]. A cluster node that requests one also [requests
+    /// acknowledgements](wants_acks).
     pub fn encode_offering(
         &self,
         extensions: Extensions,
@@ -128,7 +127,7 @@ impl<'a> Greeting<'a> {
         wants_introductions: bool,
         out: &mut Vec<u8>,
     ) {
-        let mut line = String::from(WORD);
+        let mut line = String::from(PROTOCOL_ID);
         if let Some(domain) = self.domain {
             line += &format!(";domain={domain}");
         }
@@ -158,13 +157,13 @@ impl<'a> Greeting<'a> {
         out.extend_from_slice(line.as_bytes());
     }
 
-    /// Reads a line, without its LF.
+    /// Parses a line without its LF.
     ///
-    /// Any greeting word is taken, so that other servers of the family can be
-    /// used; fields count only behind our own word.
+    /// Any protocol identifier is accepted, so that compatible servers can be used. Fields are
+    /// parsed only after `TICKETING/1`.
     ///
     /// # Errors
-    /// [`BadHandshake`] says what is wrong with it.
+    /// Returns [`BadHandshake`] if the line is invalid.
     pub fn parse(line: &'a [u8]) -> Result<Self, BadHandshake> {
         if line.len() > MAX_GREETING_BYTES {
             return Err(BadHandshake::TooLong { max: MAX_GREETING_BYTES });
@@ -179,9 +178,9 @@ impl<'a> Greeting<'a> {
         }
         let mut greeting = Self { nonce, ..Self::default() };
         let mut fields = head.split(';');
-        let word = fields.next().unwrap_or_default();
-        if word != WORD {
-            let other_version = word.starts_with("TICKETING/");
+        let protocol_id = fields.next().unwrap_or_default();
+        if protocol_id != PROTOCOL_ID {
+            let other_version = protocol_id.starts_with("TICKETING/");
             return if other_version { Err(BadHandshake::UnknownVersion) } else { Ok(greeting) };
         }
         for field in fields {
@@ -192,7 +191,7 @@ impl<'a> Greeting<'a> {
                 "self" => {
                     set(&mut greeting.own_address, "self", Some(value).filter(|value| !value.is_empty()))?;
                 }
-                // One field an extension: a later server may announce several.
+                // Each extension has its own field, so `ext` may repeat.
                 "ext" => greeting.extension |= value == "1",
                 _ => {}
             }
@@ -201,7 +200,7 @@ impl<'a> Greeting<'a> {
     }
 }
 
-/// The extensions that a greeting announces; it stands without its LF.
+/// Returns the extensions that a greeting (without its LF) announces.
 ///
 /// ```
 /// use ticketing_protocol::{Extensions, handshake::offered};
@@ -212,10 +211,10 @@ pub fn offered(greeting: &[u8]) -> Extensions {
     announced(fields(greeting))
 }
 
-/// The run of a server that serves alone, by a greeting without its LF: a number that no other
-/// server has, nor the same one after a restart. Nodes of a cluster have none, nor have older servers.
+/// Returns the run ID of a standalone server from a greeting without its LF. The ID is unique to
+/// the server process and changes on restart. Cluster nodes and older servers send none.
 ///
-/// Two servers alone may name the same fencing domain, and yet each grants the same locks by itself.
+/// Two standalone servers can have the same fencing domain and still grant the same locks independently.
 ///
 /// ```
 /// use ticketing_protocol::handshake::run;
@@ -242,22 +241,22 @@ pub fn wants_acks(greeting: &[u8]) -> bool {
 }
 
 fn hexadecimal(value: &[u8]) -> Option<u32> {
-    // `from_str_radix` would take a sign.
+    // `from_str_radix` alone would accept a sign.
     let digits = std::str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_hexdigit))?;
     u32::from_str_radix(digits, 16).ok()
 }
 
-/// What a client says of itself, for operators. Nothing is decided by it.
+/// How a client identifies itself to operators. It does not affect any decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Introduction<'a> {
-    /// How it calls itself.
+    /// The client's name.
     pub name: Option<&'a str>,
-    /// The [`owner_prefix`] of its first acquire, from whose owner it counts up.
+    /// The [`owner_prefix`] of the client's first acquire. Later owner IDs count up from that one.
     pub owner_prefix: Option<u32>,
 }
 
 impl Introduction<'_> {
-    /// What of it a server asks for, by its greeting without the LF.
+    /// Keeps only the fields that a greeting (without its LF) requests.
     ///
     /// ```
     /// use ticketing_protocol::handshake::Introduction;
@@ -275,7 +274,7 @@ impl Introduction<'_> {
     }
 }
 
-/// The upper 32 bits of an owner, which tell its client.
+/// Returns the upper 32 bits of an owner ID, which identify the client.
 ///
 /// ```
 /// assert_eq!(ticketing_protocol::handshake::owner_prefix(0x2a_0000_0007), 0x2a);
@@ -285,15 +284,15 @@ pub const fn owner_prefix(owner: u64) -> u32 {
     (owner >> 32) as u32
 }
 
-/// The fields of a greeting behind our own word.
+/// Returns the fields of a greeting, or none unless it starts with `TICKETING/1`.
 fn fields(greeting: &[u8]) -> impl Iterator<Item = &[u8]> {
     let head = greeting.split(|&byte| byte == b' ').next().unwrap_or_default();
-    let (word, fields) = head.split_at(head.len().min(WORD.len()));
-    let is_ours = word == WORD.as_bytes() && fields.first().is_none_or(|&byte| byte == b';');
+    let (protocol_id, fields) = head.split_at(head.len().min(PROTOCOL_ID.len()));
+    let is_ours = protocol_id == PROTOCOL_ID.as_bytes() && fields.first().is_none_or(|&byte| byte == b';');
     (if is_ours { fields } else { &[] }).split(|&byte| byte == b';')
 }
 
-/// One field an extension: a later end may announce several.
+/// Collects the `ext` fields. Each extension has its own.
 fn announced<'a>(fields: impl Iterator<Item = &'a [u8]>) -> Extensions {
     Extensions::announced(fields.filter_map(|field| match field.strip_prefix(b"ext=")? {
         &[number] => Some(number),
@@ -310,7 +309,7 @@ fn set<T>(slot: &mut Option<T>, name: &'static str, value: Option<T>) -> Result<
 }
 
 fn decimal(text: &str) -> Option<u64> {
-    // `parse` would take a sign.
+    // `parse` alone would accept a sign.
     if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
 }
 
@@ -318,32 +317,31 @@ const fn is_value_byte(byte: u8) -> bool {
     byte.is_ascii_graphic() && byte != b';'
 }
 
-/// What the client answers.
+/// The client's reply to the greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Response<'a> {
-    /// The 43 characters.
+    /// The 43-character digest.
     digest: &'a [u8],
-    /// Whether the client wants extension 1.
+    /// Whether the client requests extension 1.
     pub extension: bool,
-    /// All extensions that the client wants.
+    /// All extensions that the client requests.
     pub extensions: Extensions,
-    /// Who it says it is. A name is never empty, and has no control characters.
+    /// The client's self-reported identity. A name is never empty and has no control characters.
     pub introduction: Introduction<'a>,
 }
 
 impl<'a> Response<'a> {
-    /// Reads a line, without its LF. Unknown fields are ignored.
+    /// Parses a line without its LF. Unknown fields are ignored.
     ///
     /// # Errors
-    /// [`BadHandshake`] where the line can be no response at all; whether the
-    /// digest is right is [`Response::proves`]'s to say.
+    /// Returns [`BadHandshake`] if the line is malformed. Use [`Response::proves`] to verify the digest.
     pub fn parse(line: &'a [u8]) -> Result<Self, BadHandshake> {
         if line.len() > MAX_RESPONSE_BYTES {
             return Err(BadHandshake::TooLong { max: MAX_RESPONSE_BYTES });
         }
         let (digest, fields) = line.split_at_checked(DIGEST_CHARS).ok_or(BadHandshake::BadResponse)?;
         let mut fields = fields.split(|&byte| byte == b';');
-        // Nothing stands between the digest and the first semicolon.
+        // The first semicolon must directly follow the digest.
         if fields.next() != Some(b"") {
             return Err(BadHandshake::BadResponse);
         }
@@ -355,8 +353,7 @@ impl<'a> Response<'a> {
         Ok(Self { digest, extension: extensions.has(Extensions::FIRST), extensions, introduction })
     }
 
-    /// Whether the response proves the knowledge of `secret`, in a time that
-    /// does not depend on how near it is.
+    /// Returns whether the response proves knowledge of `secret`. The comparison is constant-time.
     ///
     /// ```
     /// use ticketing_protocol::handshake::{Response, encode_response};
@@ -374,7 +371,7 @@ impl<'a> Response<'a> {
     }
 }
 
-/// The 43 characters that prove the knowledge of `secret` for this `nonce`.
+/// Returns the 43-character digest that proves knowledge of `secret` for this `nonce`.
 ///
 /// ```
 /// use ticketing_protocol::handshake::digest;
@@ -386,15 +383,15 @@ pub fn digest(secret: &[u8], nonce: &str) -> String {
     URL_SAFE_NO_PAD.encode(hash)
 }
 
-/// Appends the client's answer to `out`, LF included.
+/// Appends the client's response to `out`, LF included.
 pub fn encode_response(secret: &[u8], nonce: &str, extension: bool, out: &mut Vec<u8>) {
     let extensions = if extension { Extensions::FIRST } else { Extensions::NONE };
     encode_response_wanting(secret, nonce, extensions, Introduction::default(), out);
 }
 
-/// The same, of a client that wants these extensions and introduces itself so.
+/// Like [`encode_response`], with a set of extensions and an introduction.
 ///
-/// Of the name goes what fits; characters that the line cannot have are left out.
+/// The name is truncated to fit, and characters that the line cannot carry are removed.
 pub fn encode_response_wanting(
     secret: &[u8],
     nonce: &str,
@@ -409,22 +406,22 @@ pub fn encode_response_wanting(
     }
     let name = introduction.name.unwrap_or_default();
     let room = MAX_RESPONSE_BYTES.saturating_sub(line.len() + FIELD.len());
-    let mut said = String::new();
+    let mut sent_name = String::new();
     for character in name.chars().filter(|&character| !character.is_control() && character != ';') {
-        if said.len() + character.len_utf8() > room {
+        if sent_name.len() + character.len_utf8() > room {
             break;
         }
-        said.push(character);
+        sent_name.push(character);
     }
-    if !said.is_empty() {
+    if !sent_name.is_empty() {
         line += FIELD;
-        line += &said;
+        line += &sent_name;
     }
     line.push('\n');
     out.extend_from_slice(line.as_bytes());
 }
 
-/// The nonce made of 16 random bytes: 22 characters of base64url.
+/// Encodes 16 random bytes as a nonce of 22 base64url characters.
 ///
 /// ```
 /// assert_eq!(ticketing_protocol::handshake::nonce([0; 16]).len(), 22);
@@ -446,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_reads_back() {
+    fn greeting_round_trips() {
         let full = Greeting {
             domain: Some(Domain([0xab; 16])),
             node: Some(u64::MAX),
@@ -461,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_does_not_fit_is_left_out() {
+    fn unencodable_address_is_omitted() {
         let long = "h".repeat(250);
         let greeting = Greeting { own_address: Some(&long), nonce: "n", ..Greeting::default() };
         assert_eq!(line(&greeting), b"TICKETING/1 n");
@@ -475,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn other_words_and_unknown_fields_are_taken() {
+    fn accepts_other_protocol_ids_and_unknown_fields() {
         let other = Greeting::parse(b"HELLO;ext=1;domain=zz n0nce").unwrap();
         assert_eq!(other, Greeting { nonce: "n0nce", ..Greeting::default() });
         let later = Greeting::parse(b"TICKETING/1;new=thing;flag;ext=2 n").unwrap();
@@ -483,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_greetings_are_told_apart() {
+    fn invalid_greetings_report_the_cause() {
         let long = [b'a'; 257];
         for (bytes, expected) in [
             (&long[..], BadHandshake::TooLong { max: 256 }),
@@ -506,8 +503,8 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_said_as_far_as_it_fits() {
-        let said = |name: &str| {
+    fn client_name_is_sanitized_and_truncated() {
+        let sent_name = |name: &str| {
             let mut line = Vec::new();
             let introduction = Introduction { name: Some(name), owner_prefix: Some(42) };
             encode_response_wanting(b"", "n", Extensions::ALL, introduction, &mut line);
@@ -517,14 +514,14 @@ mod tests {
             assert_eq!(response.introduction.owner_prefix, Some(42));
             response.introduction.name.map(str::to_owned)
         };
-        assert_eq!(said("").as_deref(), None);
-        assert_eq!(said("\n;\u{1b}").as_deref(), None);
-        assert_eq!(said("a;b\nc d@\u{fc}").as_deref(), Some("abc d@\u{fc}"));
-        assert_eq!(said(&"\u{fc}".repeat(100)), Some("\u{fc}".repeat(24)));
+        assert_eq!(sent_name("").as_deref(), None);
+        assert_eq!(sent_name("\n;\u{1b}").as_deref(), None);
+        assert_eq!(sent_name("a;b\nc d@\u{fc}").as_deref(), Some("abc d@\u{fc}"));
+        assert_eq!(sent_name(&"\u{fc}".repeat(100)), Some("\u{fc}".repeat(24)));
     }
 
     #[test]
-    fn responses_are_read_by_count() {
+    fn parses_fixed_length_digest_and_fields() {
         let good = digest(b"", "n");
         let text = |tail: &str| format!("{good}{tail}").into_bytes();
         assert!(!Response::parse(&text("")).unwrap().extension);

@@ -6,9 +6,9 @@ use crate::limits::MAX_KEY_BYTES;
 
 /// The name of a lock: 1 to 128 bytes of UTF-8 without space, LF or CR.
 ///
-/// Keys are compared byte by byte: no normalisation, no case folding. Control
-/// characters other than LF and CR are legal. A value of this type is the proof
-/// that the rules hold, so nothing that takes one checks again.
+/// Keys are compared byte by byte, without normalization or case folding. Control characters other
+/// than LF and CR are allowed. A `Key` is always valid, so code that receives one need not check it
+/// again.
 ///
 /// ```
 /// use ticketing_protocol::Key;
@@ -20,10 +20,10 @@ use crate::limits::MAX_KEY_BYTES;
 pub struct Key<'a>(&'a str);
 
 impl<'a> Key<'a> {
-    /// Checks the rules.
+    /// Validates a key.
     ///
     /// # Errors
-    /// [`InvalidKey`] says which rule is broken and where.
+    /// [`InvalidKey`] reports the violated rule and the offset.
     pub fn new(text: &'a str) -> Result<Self, InvalidKey> {
         if text.is_empty() {
             return Err(InvalidKey::Empty);
@@ -37,10 +37,10 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// Checks the rules on raw bytes, UTF-8 included.
+    /// Validates a key given as raw bytes, including its UTF-8 encoding.
     ///
     /// # Errors
-    /// [`InvalidKey`] says which rule is broken and where.
+    /// [`InvalidKey`] reports the violated rule and the offset.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, InvalidKey> {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::new(text),
@@ -54,7 +54,7 @@ impl<'a> Key<'a> {
         self.0
     }
 
-    /// The key as the bytes that travel.
+    /// The key as it is sent on the wire.
     #[must_use]
     pub const fn as_bytes(self) -> &'a [u8] {
         self.0.as_bytes()
@@ -73,16 +73,16 @@ impl fmt::Display for Key<'_> {
     }
 }
 
-/// Which rule a key breaks.
+/// Why a key is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKey {
     /// A key needs at least one byte.
     #[error("the key is empty; it needs 1 to {MAX_KEY_BYTES} bytes")]
     Empty,
-    /// More bytes than the contract allows.
+    /// The key exceeds the length limit.
     #[error("the key has {bytes} bytes; at most {MAX_KEY_BYTES} are allowed (hash a longer name)")]
     TooLong {
-        /// How many bytes it has.
+        /// The length of the key.
         bytes: usize,
     },
     /// A space, LF or CR.
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_is_told_with_its_place() {
+    fn errors_report_the_rule_and_offset() {
         let long = "k".repeat(129);
         for (bytes, expected) in [
             (&b""[..], InvalidKey::Empty),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn legal_keys_pass_untouched() {
+    fn valid_keys_are_not_normalized() {
         let longest = "k".repeat(128);
         // NUL, tab, a C1 control, four-byte code points, both forms of é.
         for text in ["a", &longest, "\0", "\t", "\u{85}", "🎟🎟", "\u{e9}", "e\u{301}"] {

@@ -1,14 +1,12 @@
-//! The wire protocol of Ticketing: bytes in, frames out; no IO, no clock, no allocation a frame.
+//! The Ticketing wire protocol: a codec with no I/O, no clock and no per-frame allocation.
 //!
-//! Server and client share this crate, so there is one place where a byte gets its meaning.
+//! The server and the client share this crate, so the format is defined in one place.
 //!
-//! * [`limits`]: every number of the contract, with its unit.
-//! * [`Key`]: a lock's name, checked once and carried as a proof of that.
-//! * [`ClientFrame`], [`ServerFrame`]: what travels in each direction, and how it is written;
-//!   [`ClientMessage`], [`ServerMessage`]: the same with every later [extension](Extensions).
-//! * [`Decoder`]: the incremental reader; any split of a stream gives the same frames.
-//! * [`Reason`]: why a server closes a connection.
-//! * [`handshake`]: greeting, challenge and response.
+//! * [`limits`]: the size limits and timeouts of the protocol.
+//! * [`Key`]: a validated lock name.
+//! * [`ClientFrame`], [`ServerFrame`]: the frames of the base protocol and extension 1.
+//! * [`ClientMessage`], [`ServerMessage`]: the frames of all [extensions](Extensions).
+//! * [`Decoder`]: the incremental decoder. It yields the same frames however a stream is split.
 //!
 //! ```
 //! use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key};

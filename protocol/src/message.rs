@@ -1,5 +1,4 @@
-//! What travels in each direction with any extension: the frames of [`ClientFrame`] and
-//! [`ServerFrame`], and those that came after them.
+//! The frames of all extensions: [`ClientFrame`] and [`ServerFrame`], plus those of extensions 2 and 3.
 
 use crate::frame::{ClientFrame, ServerFrame, end, one_number};
 use crate::key::Key;
@@ -7,20 +6,20 @@ use crate::key::Key;
 /// A request of any extension, from client to server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientMessage<'a> {
-    /// Of the base protocol, or of extension 1.
+    /// A frame of the base protocol or extension 1.
     Frame(ClientFrame<'a>),
-    /// `W` (extension 2): I still wait for this acquire, which was sent on another connection.
+    /// `W` (extension 2): resume waiting for an acquire that was sent on another connection.
     Attach {
-        /// After how many seconds the server takes the lock back, 1 to 250.
+        /// The lease (TTL) in seconds, 1 to 250.
         lease: u8,
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `K` (extension 3): hold the lock for longer.
+    /// `K` (extension 3): renew the lease.
     Renew {
-        /// After how many seconds from now the server takes the lock back, 1 to 250.
+        /// The new lease in seconds from now, 1 to 250.
         lease: u8,
         /// The fencing token of the grant.
         token: u64,
@@ -29,31 +28,31 @@ pub enum ClientMessage<'a> {
     },
 }
 
-/// An answer or a notice of any extension, from server to client.
+/// A response or notification of any extension, from server to client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerMessage<'a> {
-    /// Of the base protocol, or of extension 1.
+    /// A frame of the base protocol or extension 1.
     Frame(ServerFrame<'a>),
-    /// `W` (extension 2): this server does not lead; ask the one that does.
+    /// `W` (extension 2): this server is not the leader. The client should reattach at the leader.
     Elsewhere {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `U` (extension 2): nobody of that owner waits for the key here, or holds it.
+    /// `U` (extension 2): this owner neither holds the key nor waits for it here.
     Unknown {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: Key<'a>,
     },
-    /// `K` (extension 3): the lock is held for so long.
+    /// `K` (extension 3): the result of a renewal.
     Renewed {
         /// The fencing token of the grant.
         token: u64,
-        /// Milliseconds from the receipt of the request to the new end; 0: not now, the old end
-        /// stands.
+        /// Milliseconds from the receipt of the request to the new end of the lease. 0 means that
+        /// the lease was not extended and its previous end still applies.
         ends_ms: u32,
         /// The lock's name.
         key: Key<'a>,

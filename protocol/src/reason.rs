@@ -2,29 +2,29 @@
 
 use std::fmt;
 
-/// The reason text of an `E` frame. Every one closes the connection.
+/// The reason in an `E` frame. Every `E` frame closes the connection.
 ///
-/// A client must survive a reason that it does not know, so it reads the text
-/// of an [`Error`](crate::ServerFrame::Error) frame and asks [`Reason::parse`].
+/// Clients must tolerate unknown reasons, so an [`Error`](crate::ServerFrame::Error) frame carries
+/// text, which [`Reason::parse`] converts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// A frame has more than 192 bytes.
+    /// A frame is longer than 192 bytes.
     LineTooLong,
-    /// An op that is not known, or not switched on for this connection.
+    /// The op is unknown or not enabled for this connection.
     BadOp,
-    /// The key breaks a rule of [`Key`](crate::Key).
+    /// The key is not a valid [`Key`](crate::Key).
     BadKey,
     /// A lease outside 1 to 250 seconds.
     BadLease,
     /// A frame was not complete 5 s after its first byte.
     FrameTimeout,
-    /// The handshake's answer was wrong, late or too long.
+    /// The handshake response was wrong, late or too long.
     AuthFailed,
-    /// The server has no room for another connection.
+    /// The server has reached its connection limit.
     TooManyConnections,
-    /// The client does not read its answers.
+    /// The client is not reading its responses.
     Overloaded,
-    /// A learner, or a node that is starting.
+    /// The node is a learner or is still starting.
     NotActive,
     /// The server is draining.
     ShuttingDown,
@@ -62,7 +62,7 @@ impl Reason {
         }
     }
 
-    /// The reason with this text, or `None` for one of a later server.
+    /// Parses the wire text. Returns `None` for an unknown reason, such as one from a newer server.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| reason.as_str() == text)
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_reads_back() {
+    fn every_reason_round_trips() {
         for reason in Reason::ALL {
             assert_eq!(Reason::parse(reason.as_str()), Some(reason));
         }

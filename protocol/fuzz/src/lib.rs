@@ -1,8 +1,7 @@
-//! What the fuzz targets check, written once: the libFuzzer targets and the
-//! bounded tests of the protocol crate run the same bodies.
+//! The bodies of the fuzz targets, shared by the libFuzzer targets and the bounded tests of the
+//! protocol crate.
 //!
-//! The oracle of the decoder is a second reader that is slow and obvious: it
-//! takes one byte at a time and never looks ahead.
+//! The oracle for the decoder is a simple reference decoder that reads one byte at a time without lookahead.
 
 use ticketing_protocol::handshake::{Domain, Greeting, Response, digest, encode_response};
 use ticketing_protocol::{ClientFrame, ClientMessage, ClientToServer, Decoder, Direction, Extensions};
@@ -18,8 +17,8 @@ pub fn decode_server(data: &[u8]) {
     decode::<ToClient>(data);
 }
 
-/// The first byte says how to read the rest: its lowest bits are the extensions,
-/// all of them choose the places where the stream is cut.
+/// The first byte configures the run: its low bits select the extensions, and the whole byte seeds
+/// the positions at which the stream is split.
 fn decode<D: Side>(data: &[u8]) {
     let Some((&how, stream)) = data.split_first() else { return };
     let extensions = match how & 3 {
@@ -35,16 +34,16 @@ fn decode<D: Side>(data: &[u8]) {
     check_stream::<D>(extensions, stream, cuts);
 }
 
-/// Reads `stream` whole, byte by byte, and in pieces of the lengths `cuts`
-/// (then the rest), and panics unless all agree with the slow reader about
-/// every frame, about the verdict and about the byte at which it falls.
+/// Decodes `stream` whole, byte by byte, and in pieces of the lengths in `cuts` followed by the
+/// rest. Panics unless every run matches the reference decoder on the frames, the error and its
+/// offset.
 pub fn check_stream<D: Side>(
     extensions: impl Into<Extensions>,
     stream: &[u8],
     cuts: impl IntoIterator<Item = usize>,
 ) {
     let extensions = extensions.into();
-    let expected = read_slowly::<D>(extensions, stream);
+    let expected = reference_decode::<D>(extensions, stream);
     check_pieces::<D>(extensions, [stream], &expected);
     check_pieces::<D>(extensions, stream.chunks(1), &expected);
     let mut rest = stream;
@@ -53,7 +52,7 @@ pub fn check_stream<D: Side>(
         let length = cuts.next().unwrap_or(rest.len()).min(rest.len());
         let (piece, after) = rest.split_at(length);
         rest = after;
-        // An empty piece is a legal read, but it is no progress.
+        // An empty piece is a valid read, so stop only at the end of the stream.
         (!piece.is_empty() || !rest.is_empty()).then_some(piece)
     });
     check_pieces::<D>(extensions, pieces, &expected);
@@ -62,7 +61,7 @@ pub fn check_stream<D: Side>(
 fn check_pieces<'a, D: Side>(
     extensions: Extensions,
     pieces: impl IntoIterator<Item = &'a [u8]>,
-    expected: &Reading,
+    expected: &ReferenceResult,
 ) {
     let mut decoder = Decoder::<D>::with(extensions);
     let mut frames = Vec::new();
@@ -71,74 +70,73 @@ fn check_pieces<'a, D: Side>(
         let before = fed;
         fed += piece.len();
         let outcome = decoder.feed(piece, |frame| frames.push(D::written(frame)));
-        match (outcome, expected.verdict) {
-            (Ok(()), verdict) => {
-                assert!(verdict.is_none_or(|(_, at)| fed < at), "read past a verdict {verdict:?}");
+        match (outcome, expected.error) {
+            (Ok(()), error) => {
+                assert!(error.is_none_or(|(_, at)| fed < at), "read past the expected error {error:?}");
                 assert_eq!(decoder.is_mid_frame(), expected.open_after[fed], "after {fed} bytes");
             }
             (Err(malformed), Some((kind, at))) => {
                 assert_eq!(kind_of(malformed), kind);
-                assert!(before < at && at <= fed, "verdict between {before} and {fed}, not at {at}");
-                assert_stays_broken(decoder, malformed);
+                assert!(before < at && at <= fed, "error between {before} and {fed}, not at {at}");
+                assert_error_is_sticky(decoder, malformed);
                 break;
             }
-            (Err(malformed), None) => panic!("{malformed} after {fed} bytes of a legal stream"),
+            (Err(malformed), None) => panic!("{malformed} after {fed} bytes of a valid stream"),
         }
     }
     assert_eq!(frames, expected.frames);
 }
 
-fn assert_stays_broken<D: Side>(mut decoder: Decoder<D>, malformed: Malformed) {
+fn assert_error_is_sticky<D: Side>(mut decoder: Decoder<D>, malformed: Malformed) {
     for more in [&b""[..], b"\n", b"R\0\0\0\0\0\0\0\x01k\n"] {
-        let again = decoder.feed(more, |_| panic!("a frame after the verdict"));
+        let again = decoder.feed(more, |_| panic!("frame decoded after an error"));
         assert_eq!(again, Err(malformed));
         assert!(!decoder.is_mid_frame());
     }
 }
 
-/// What a stream says.
-struct Reading {
-    /// Its frames, as the bytes that stood there.
+/// The output of the reference decoder.
+struct ReferenceResult {
+    /// The raw bytes of each frame.
     frames: Vec<Vec<u8>>,
-    /// Why it cannot be read on, and after how many bytes that is certain.
-    verdict: Option<(&'static str, usize)>,
-    /// After each number of bytes: whether a frame is open.
+    /// The error kind, and the number of bytes after which it is detected.
+    error: Option<(&'static str, usize)>,
+    /// For each prefix length, whether the prefix ends inside a frame.
     open_after: Vec<bool>,
 }
 
-fn read_slowly<D: Side>(extensions: Extensions, stream: &[u8]) -> Reading {
-    let mut reading = Reading { frames: Vec::new(), verdict: None, open_after: vec![false] };
+fn reference_decode<D: Side>(extensions: Extensions, stream: &[u8]) -> ReferenceResult {
+    let mut result = ReferenceResult { frames: Vec::new(), error: None, open_after: vec![false] };
     let mut frame: Vec<u8> = Vec::new();
     for (index, &byte) in stream.iter().enumerate() {
-        let mut verdict = None;
+        let mut error = None;
         let op = *frame.first().unwrap_or(&byte);
         let header = D::OPS.iter().find(|(known, _, needed)| *known == op && extensions.has(*needed));
         match header {
             None if byte == b'\n' && frame.is_empty() => {}
-            None => verdict = Some("bad_op"),
+            None => error = Some("bad_op"),
             Some((_, header, _)) if byte == b'\n' && frame.len() > *header => {
-                verdict = D::fault(op, &frame[1..1 + header], &frame[1 + header..]);
+                error = D::fault(op, &frame[1..1 + header], &frame[1 + header..]);
                 frame.push(byte);
-                if verdict.is_none() {
-                    reading.frames.push(std::mem::take(&mut frame));
+                if error.is_none() {
+                    result.frames.push(std::mem::take(&mut frame));
                 }
             }
             Some(_) => {
                 frame.push(byte);
-                verdict = (frame.len() > 192).then_some("line_too_long");
+                error = (frame.len() > 192).then_some("line_too_long");
             }
         }
-        if let Some(kind) = verdict {
-            reading.verdict = Some((kind, index + 1));
+        if let Some(kind) = error {
+            result.error = Some((kind, index + 1));
             break;
         }
-        reading.open_after.push(!frame.is_empty());
+        result.open_after.push(!frame.is_empty());
     }
-    reading
+    result
 }
 
-/// The name of a verdict in the test vectors; towards a client it is also the
-/// reason that the server sends.
+/// Returns the name of an error in the test vectors. A server sends the same name as its `E` reason.
 pub fn kind_of(malformed: Malformed) -> &'static str {
     match malformed {
         Malformed::LineTooLong => "line_too_long",
@@ -149,15 +147,15 @@ pub fn kind_of(malformed: Malformed) -> &'static str {
     }
 }
 
-/// What the slow reader knows of a direction.
+/// The reference decoder's definition of a direction.
 pub trait Side: Direction {
-    /// Op, bytes of its fixed header, the extensions that it needs.
+    /// Each op with its header length and the extensions that it requires.
     const OPS: &'static [(u8, usize, Extensions)];
 
-    /// The bytes of a frame.
+    /// Encodes a frame.
     fn written(frame: Self::Frame<'_>) -> Vec<u8>;
 
-    /// What is wrong with a complete frame.
+    /// Validates a complete frame and returns the error kind, if any.
     fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str>;
 }
 
@@ -176,7 +174,7 @@ const REQUESTS: [(u8, usize, Extensions); 7] = [
     (b'K', 9, RENEWALS),
 ];
 
-const ANSWERS: [(u8, usize, Extensions); 13] = [
+const RESPONSES: [(u8, usize, Extensions); 13] = [
     (b'A', 16, NONE),
     (b'G', 20, FIRST),
     (b'T', 8, NONE),
@@ -210,7 +208,7 @@ impl Side for ToServer {
 }
 
 impl Side for ToClient {
-    const OPS: &'static [(u8, usize, Extensions)] = &ANSWERS;
+    const OPS: &'static [(u8, usize, Extensions)] = &RESPONSES;
 
     fn written(message: ServerMessage<'_>) -> Vec<u8> {
         let mut out = Vec::new();
@@ -241,7 +239,7 @@ impl Side for ClientToServer {
 }
 
 impl Side for ServerToClient {
-    const OPS: &'static [(u8, usize, Extensions)] = ANSWERS.split_at(10).0;
+    const OPS: &'static [(u8, usize, Extensions)] = RESPONSES.split_at(10).0;
 
     fn written(frame: ServerFrame<'_>) -> Vec<u8> {
         let mut out = Vec::new();
@@ -269,8 +267,7 @@ fn key_fault(text: &[u8]) -> Option<&'static str> {
     (!legal).then_some("bad_key")
 }
 
-/// Body of the target `handshake`: both sides, each reading what the other may
-/// send.
+/// Body of the target `handshake`: parses the input as a greeting and as a response.
 pub fn handshake(data: &[u8]) {
     greeting(data);
     response(data);
@@ -288,7 +285,7 @@ fn greeting(data: &[u8]) {
     let mut line = Vec::new();
     greeting.encode(&mut line);
     assert_eq!(line.pop(), Some(b'\n'));
-    // Our own word may be longer than the one that was read.
+    // Our protocol identifier may be longer than the one that was parsed.
     if line.len() <= 256 {
         assert_eq!(Greeting::parse(&line), Ok(greeting));
     }
@@ -300,14 +297,14 @@ fn response(data: &[u8]) {
         assert!(data.len() <= 128);
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
     }
-    // Any bytes can be the token; the right answer opens, any other character does not.
+    // Any bytes can be the secret. The correct digest verifies, and changing any character fails.
     for extension in [false, true] {
         let mut line = Vec::new();
         encode_response(data, nonce, extension, &mut line);
         assert_eq!(line.pop(), Some(b'\n'));
-        let answer = Response::parse(&line).expect("our own answer");
-        assert!(answer.proves(data, nonce) && answer.extension == extension);
+        let parsed = Response::parse(&line).expect("an encoded response parses");
+        assert!(parsed.proves(data, nonce) && parsed.extension == extension);
         line[data.len() % 43] ^= 1;
-        assert!(!Response::parse(&line).expect("of the same form").proves(data, nonce));
+        assert!(!Response::parse(&line).expect("the format is unchanged").proves(data, nonce));
     }
 }

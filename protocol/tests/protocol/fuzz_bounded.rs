@@ -1,25 +1,18 @@
-//! The fuzz targets on stable Rust and for a bounded time: over every seed, and
-//! over mutations of the seeds that are the same in every run.
+//! Runs the fuzz targets on stable Rust with a bounded number of inputs: every seed, and
+//! deterministic mutations of the seeds.
 //!
-//! The seeds in `fuzz/seeds` are made from the golden vectors; after a change
-//! of those, `UPDATE_SEEDS=1 cargo test -p ticketing-protocol --test fuzz_bounded`
-//! writes them anew.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
-
-#[allow(dead_code, unreachable_pub, reason = "shared with another test crate")]
-mod common;
-#[path = "../fuzz/src/lib.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with the fuzz targets")]
-mod fuzz;
+//! The seeds in `fuzz/seeds` are generated from the golden vectors. After changing the vectors, run
+//! `UPDATE_SEEDS=1 cargo test -p ticketing-protocol fuzz_bounded` to regenerate them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{env, fs};
 
-use common::{Frames, FromClient, FromServer, Handshake, Streams, load};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+
+use crate::common::{Frames, FromClient, FromServer, Handshake, Streams, load};
+use crate::fuzz;
 
 const MUTATIONS: usize = 50_000;
 
@@ -40,7 +33,7 @@ fn decode_server() {
     run("decode_server", decoder_seeds(&frames, &streams), fuzz::decode_server);
 }
 
-/// Every stream, and the plain frame of every op.
+/// Returns a seed for every stream and for the plain frame of every op.
 fn decoder_seeds<F>(frames: &Frames<F>, streams: &Streams<F>) -> Seeds {
     let frames = frames.frames.iter().filter(|vector| vector.name.ends_with("_plain"));
     let frames = frames.map(|vector| (&vector.name, vector.extension, &vector.bytes.0));
@@ -72,41 +65,40 @@ fn run(target: &str, seeds: Seeds, body: fn(&[u8])) {
     }
 }
 
-/// The committed seeds are what the vectors say, or are made so.
+/// Checks that the committed seeds match the vectors. With `UPDATE_SEEDS`, regenerates them first.
 fn check_committed(target: &str, seeds: &Seeds) {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);
     if env::var_os("UPDATE_SEEDS").is_some() {
-        if folder.exists() {
-            fs::remove_dir_all(&folder).unwrap();
+        if directory.exists() {
+            fs::remove_dir_all(&directory).unwrap();
         }
-        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir_all(&directory).unwrap();
         for (name, seed) in seeds {
-            fs::write(folder.join(name), seed).unwrap();
+            fs::write(directory.join(name), seed).unwrap();
         }
     }
-    let files = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
     let committed: Seeds = files
         .map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), fs::read(&path).unwrap()))
         .collect();
-    assert!(committed == *seeds, "{} is stale: run this test with UPDATE_SEEDS=1", folder.display());
+    assert!(committed == *seeds, "{} is stale: run this test with UPDATE_SEEDS=1", directory.display());
 }
 
-/// Runs the body; if it panics, says for which input.
+/// Runs the body and prints the input if it panics.
 fn run_one(body: fn(&[u8]), input: &[u8], name: &str) {
-    struct Tell<'a>(&'a [u8], &'a str);
-    impl Drop for Tell<'_> {
+    struct PrintOnPanic<'a>(&'a [u8], &'a str);
+    impl Drop for PrintOnPanic<'_> {
         fn drop(&mut self) {
             if std::thread::panicking() {
                 eprintln!("input of {}: {}", self.1, self.0.escape_ascii());
             }
         }
     }
-    let _tell = Tell(input, name);
+    let _guard = PrintOnPanic(input, name);
     body(input);
 }
 
-/// One seed, or the start of one and the end of another, with a few bytes
-/// changed, taken out, put in or doubled.
+/// Takes one seed or a splice of two, and changes, removes, inserts or duplicates a few bytes.
 fn mutate(seeds: &[Vec<u8>], random: &mut StdRng) -> Vec<u8> {
     let mut input = seeds[random.random_range(0..seeds.len())].clone();
     if random.random_ratio(1, 3) {

@@ -1,25 +1,18 @@
-//! Every golden vector is read and written again. The files hold for every
-//! language; `vectors/README.md` says how to read them.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-#[allow(unreachable_pub, reason = "shared with another test crate")]
-mod common;
-#[path = "../fuzz/src/lib.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with the fuzz targets")]
-mod fuzz;
+//! Decodes and re-encodes every golden vector. The files apply to every language, and
+//! `vectors/README.md` describes their format.
 
 use std::fmt::Debug;
 
-use common::{
-    Frames, FromClient, FromServer, Handshake, LaterExtension, StreamVector, Streams, extension, load,
-};
-use fuzz::{Side, check_stream, kind_of};
 use ticketing_protocol::handshake::{
     BadHandshake, Domain, Greeting, Response, digest, encode_response, nonce,
 };
 use ticketing_protocol::{ClientToServer, Decoder, Extension, Extensions, Malformed, Reason};
 use ticketing_protocol::{ServerToClient, ToClient, ToServer};
+
+use crate::common::{
+    Frames, FromClient, FromServer, Handshake, LaterExtension, StreamVector, Streams, extension, load,
+};
+use crate::fuzz::{Side, check_stream, kind_of};
 
 #[test]
 fn client_frames() {
@@ -81,22 +74,22 @@ fn extension_3() {
     check_later_extension("extension_3.json", Extensions::PLACES);
 }
 
-/// Without it, whatever `others` are spoken, its ops are unknown.
+/// Checks the vectors of an extension, and that its ops are unknown if only `others` are enabled.
 fn check_later_extension(file: &str, others: Extensions) {
     let file: LaterExtension = load(file);
     for vector in &file.client_to_server {
         check_later::<ToServer>(&vector.name, &vector.bytes.0, vector.frame.request(), others);
     }
     for vector in &file.server_to_client {
-        check_later::<ToClient>(&vector.name, &vector.bytes.0, vector.frame.answer(), others);
+        check_later::<ToClient>(&vector.name, &vector.bytes.0, vector.frame.response(), others);
     }
     for vector in &file.malformed_to_server {
         let mut decoder = Decoder::<ToServer>::with(Extensions::ALL);
-        let verdict = (1..).zip(&vector.bytes.0).find_map(|(at, byte)| {
-            let outcome = decoder.feed(&[*byte], |_| panic!("{}: a frame", vector.name));
+        let error = (1..).zip(&vector.bytes.0).find_map(|(at, byte)| {
+            let outcome = decoder.feed(&[*byte], |_| panic!("{}: unexpected frame", vector.name));
             outcome.err().map(|malformed| (kind_of(malformed), at))
         });
-        assert_eq!(verdict, Some((vector.kind.as_str(), vector.at)), "{}", vector.name);
+        assert_eq!(error, Some((vector.kind.as_str(), vector.at)), "{}", vector.name);
     }
 }
 
@@ -126,10 +119,10 @@ fn client_streams() {
     for vector in &file.streams {
         let frames: Vec<_> = vector.frames.iter().map(|frame| format!("{:?}", frame.frame())).collect();
         check_stream_vector::<ClientToServer, _>(vector, &frames);
-        // Towards a client the kind is the reason of the E frame.
+        // A server sends the error kind as the reason of its E frame.
         let mut decoder = Decoder::<ClientToServer>::new(extension(vector.extension));
         let reason = decoder.feed(&vector.bytes.0, |_| ()).err().map(|malformed| malformed.reason().as_str());
-        assert_eq!(reason, vector.malformed.as_ref().map(|verdict| verdict.kind.as_str()), "{}", vector.name);
+        assert_eq!(reason, vector.malformed.as_ref().map(|error| error.kind.as_str()), "{}", vector.name);
     }
     assert_every_kind(["bad_key", "bad_lease", "bad_op", "line_too_long"], &file.streams);
 }
@@ -153,18 +146,18 @@ where
     let extension = extension(vector.extension);
     let mut decoder = Decoder::<D>::new(extension);
     let mut seen = Vec::new();
-    let mut verdict = None;
+    let mut error = None;
     for (index, byte) in vector.bytes.0.iter().enumerate() {
         let outcome = decoder.feed(&[*byte], |frame| seen.push(format!("{frame:?}")));
         if let Err(malformed) = outcome {
-            verdict = Some((kind_of(malformed), index + 1));
+            error = Some((kind_of(malformed), index + 1));
             break;
         }
     }
     assert_eq!(seen, expected, "{name}");
-    let expected_verdict = vector.malformed.as_ref().map(|verdict| (verdict.kind.as_str(), verdict.at));
-    assert_eq!(verdict, expected_verdict, "{name}");
-    assert_eq!(vector.mid_frame.is_some(), verdict.is_none(), "{name}: one of malformed and mid_frame");
+    let expected_error = vector.malformed.as_ref().map(|error| (error.kind.as_str(), error.at));
+    assert_eq!(error, expected_error, "{name}");
+    assert_eq!(vector.mid_frame.is_some(), error.is_none(), "{name}: one of malformed and mid_frame");
     if let Some(mid_frame) = vector.mid_frame {
         assert_eq!(decoder.is_mid_frame(), mid_frame, "{name}");
     }

@@ -1,4 +1,4 @@
-//! The golden vectors of `protocol/vectors`, as values.
+//! Types for deserializing the golden vectors in `protocol/vectors`.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -28,7 +28,7 @@ impl TryFrom<String> for Hex {
     }
 }
 
-/// A u64, written as a decimal string: not every language has numbers that wide.
+/// A u64 written as a decimal string, because not every language has 64-bit JSON numbers.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
 #[serde(try_from = "String")]
 pub struct Decimal(pub u64);
@@ -53,7 +53,7 @@ pub struct Frames<F> {
 #[serde(deny_unknown_fields)]
 pub struct FrameVector<F> {
     pub name: String,
-    /// Whether the frame needs extension 1; the others are read either way.
+    /// Whether the frame requires extension 1. Other frames decode with or without it.
     pub extension: bool,
     pub bytes: Hex,
     pub frame: F,
@@ -74,14 +74,14 @@ pub struct StreamVector<F> {
     pub extension: bool,
     pub bytes: Hex,
     pub frames: Vec<F>,
-    pub malformed: Option<Verdict>,
-    /// Given where the stream is legal: whether it ends inside a frame.
+    pub malformed: Option<ExpectedError>,
+    /// For a valid stream, whether it ends inside a frame.
     pub mid_frame: Option<bool>,
 }
 
 #[derive(Deserialize, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
-pub struct Verdict {
+pub struct ExpectedError {
     pub kind: String,
     pub at: usize,
 }
@@ -105,12 +105,12 @@ impl FromClient {
     pub fn frame(&self) -> ClientFrame<'_> {
         match self {
             Self::A { wait, lease, owner, key } => {
-                ClientFrame::Acquire { wait: *wait, lease: *lease, owner: owner.0, key: legal(key) }
+                ClientFrame::Acquire { wait: *wait, lease: *lease, owner: owner.0, key: valid_key(key) }
             }
-            Self::R { token, key } => ClientFrame::Release { token: token.0, key: legal(key) },
-            Self::C { owner, key } => ClientFrame::Cancel { owner: owner.0, key: legal(key) },
-            Self::P { owner, key } => ClientFrame::Place { owner: owner.0, key: legal(key) },
-            Self::V { owner, key } => ClientFrame::Verify { owner: owner.0, key: legal(key) },
+            Self::R { token, key } => ClientFrame::Release { token: token.0, key: valid_key(key) },
+            Self::C { owner, key } => ClientFrame::Cancel { owner: owner.0, key: valid_key(key) },
+            Self::P { owner, key } => ClientFrame::Place { owner: owner.0, key: valid_key(key) },
+            Self::V { owner, key } => ClientFrame::Verify { owner: owner.0, key: valid_key(key) },
         }
     }
 }
@@ -135,20 +135,20 @@ impl FromServer {
     pub fn frame(&self) -> ServerFrame<'_> {
         match self {
             Self::A { token, owner, key } => {
-                ServerFrame::Granted { token: token.0, owner: owner.0, key: legal(key) }
+                ServerFrame::Granted { token: token.0, owner: owner.0, key: valid_key(key) }
             }
             Self::G { token, owner, ends_ms, key } => ServerFrame::GrantedUntil {
                 token: token.0,
                 owner: owner.0,
                 ends_ms: *ends_ms,
-                key: legal(key),
+                key: valid_key(key),
             },
-            Self::T { owner, key } => ServerFrame::TimedOut { owner: owner.0, key: legal(key) },
-            Self::B { owner, key } => ServerFrame::Busy { owner: owner.0, key: legal(key) },
-            Self::R { token, key } => ServerFrame::Released { token: token.0, key: legal(key) },
-            Self::N { token, key } => ServerFrame::NotHeld { token: token.0, key: legal(key) },
+            Self::T { owner, key } => ServerFrame::TimedOut { owner: owner.0, key: valid_key(key) },
+            Self::B { owner, key } => ServerFrame::Busy { owner: owner.0, key: valid_key(key) },
+            Self::R { token, key } => ServerFrame::Released { token: token.0, key: valid_key(key) },
+            Self::N { token, key } => ServerFrame::NotHeld { token: token.0, key: valid_key(key) },
             Self::P { owner, place, waiters, key } => {
-                ServerFrame::Place { owner: owner.0, place: *place, waiters: *waiters, key: legal(key) }
+                ServerFrame::Place { owner: owner.0, place: *place, waiters: *waiters, key: valid_key(key) }
             }
             Self::M { address } => ServerFrame::Moved { address },
             Self::L { address } => ServerFrame::Leader { address },
@@ -196,34 +196,34 @@ impl LaterFrame {
     pub fn request(&self) -> ClientMessage<'_> {
         match self {
             Self::W { lease: Some(lease), owner, key } => {
-                ClientMessage::Attach { lease: *lease, owner: owner.0, key: legal(key) }
+                ClientMessage::Attach { lease: *lease, owner: owner.0, key: valid_key(key) }
             }
             Self::K { lease: Some(lease), token, ends_ms: None, key } => {
-                ClientMessage::Renew { lease: *lease, token: token.0, key: legal(key) }
+                ClientMessage::Renew { lease: *lease, token: token.0, key: valid_key(key) }
             }
-            Self::W { .. } | Self::U { .. } | Self::K { .. } => panic!("no client sends that"),
+            Self::W { .. } | Self::U { .. } | Self::K { .. } => panic!("not a client frame"),
         }
     }
 
-    pub fn answer(&self) -> ServerMessage<'_> {
+    pub fn response(&self) -> ServerMessage<'_> {
         match self {
             Self::W { lease: None, owner, key } => {
-                ServerMessage::Elsewhere { owner: owner.0, key: legal(key) }
+                ServerMessage::Elsewhere { owner: owner.0, key: valid_key(key) }
             }
-            Self::U { owner, key } => ServerMessage::Unknown { owner: owner.0, key: legal(key) },
+            Self::U { owner, key } => ServerMessage::Unknown { owner: owner.0, key: valid_key(key) },
             Self::K { lease: None, token, ends_ms: Some(ends_ms), key } => {
-                ServerMessage::Renewed { token: token.0, ends_ms: *ends_ms, key: legal(key) }
+                ServerMessage::Renewed { token: token.0, ends_ms: *ends_ms, key: valid_key(key) }
             }
-            Self::W { .. } | Self::K { .. } => panic!("no server sends that"),
+            Self::W { .. } | Self::K { .. } => panic!("not a server frame"),
         }
     }
 }
 
-fn legal(key: &str) -> Key<'_> {
-    Key::new(key).expect("the vectors name legal keys only")
+fn valid_key(key: &str) -> Key<'_> {
+    Key::new(key).expect("the vectors contain only valid keys")
 }
 
-/// The file of handshake lines; all lines without their LF.
+/// The file of handshake lines. All lines exclude their LF.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Handshake {
@@ -256,7 +256,7 @@ pub struct GreetingVector {
     pub line: Hex,
     pub error: Option<String>,
     pub greeting: Option<GreetingFields>,
-    /// Whether a server that means `greeting` writes exactly this line.
+    /// Whether encoding `greeting` produces exactly this line.
     pub written: Option<bool>,
 }
 
@@ -281,6 +281,6 @@ pub struct ResponseVector {
     pub error: Option<String>,
     pub proves: Option<bool>,
     pub extension: Option<bool>,
-    /// Whether a client with this token writes exactly this line.
+    /// Whether a client with this secret sends exactly this line.
     pub written: Option<bool>,
 }
