@@ -1,10 +1,10 @@
-//! Numbers and keys as bytes: little-endian, and a key behind its length.
+//! Encoding helpers for little-endian integers and length-prefixed keys.
 
-/// Reads what was written, in the same order. `None`: the bytes end before.
+/// A cursor over encoded bytes. Its methods return `None` if the input is truncated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
-    /// How many bytes have been read.
+    /// The number of bytes read.
     at: usize,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn put_u64(out: &mut Vec<u8>, number: u64) {
 }
 
 pub(crate) fn put_key(out: &mut Vec<u8>, key: &[u8]) {
-    // The protocol ends at 128 bytes; 4 GiB are out of reach.
+    // The protocol limits keys to 128 bytes, so the length always fits.
     let len = u32::try_from(key.len()).unwrap_or(u32::MAX);
     out.extend_from_slice(&len.to_le_bytes());
     out.extend_from_slice(key);

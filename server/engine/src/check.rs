@@ -1,4 +1,4 @@
-//! What holds between any two calls of an engine.
+//! The invariants that hold between any two calls to an engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,25 +7,25 @@ use crate::engine::{Engine, Mode};
 use crate::invariant::ensure;
 use crate::types::ConnId;
 
-/// What the turns owe to a connection.
+/// What the pipeline has pending for one connection.
 #[derive(Clone, Copy, Default)]
-struct Owed {
+struct PendingCounts {
     answers: u32,
     /// Grants that have not committed.
     grants: u32,
 }
 
 impl Engine {
-    /// Walks the whole state, for tests: nothing calls it in production.
+    /// Checks all invariants by scanning the whole state. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         self.locks.check()?;
         self.leases.check()?;
         self.waiters.check()?;
         self.tombstones.check()?;
-        self.turns.check()?;
+        self.pipeline.check()?;
         self.connections.check()?;
 
         self.check_mode()?;
@@ -39,34 +39,34 @@ impl Engine {
         let waits = self.waiters.len();
         let may_wait = match self.mode {
             Mode::Serving => waits,
-            Mode::Draining => self.waiters.written(),
+            Mode::Draining => self.waiters.replicated(),
             Mode::Retired => 0,
         };
-        ensure(waits == may_wait, "nobody waits unless the engine serves, or the log has the place")?;
+        ensure(waits == may_wait, "only a serving engine has unreplicated waiters")?;
         let holds = self.locks.len() + self.leases.len() + self.tombstones.len() > 0;
         ensure(self.mode != Mode::Retired || !holds, "a retired engine holds nothing")
     }
 
-    /// Each held key has a lease that runs, or one that begins with a commit.
+    /// Every held key has a running lease, or one that starts when its grant commits.
     fn check_grants(&self) -> Result<(), &'static str> {
         let uncommitted: BTreeSet<(u32, u64)> =
-            self.turns.uncommitted_grants().map(|(_, lock, token)| (lock, token)).collect();
+            self.pipeline.uncommitted_grants().map(|(_, lock, token)| (lock, token)).collect();
         let mut running = 0;
         for (id, lock) in self.locks.iter() {
-            let is_given_out = self.next_token.is_none_or(|next| lock.token < next);
-            ensure(lock.token > 0 && is_given_out, "the next token is above all that were granted")?;
+            let is_issued = self.next_token.is_none_or(|next| lock.token < next);
+            ensure(lock.token > 0 && is_issued, "the next token exceeds all granted tokens")?;
             ensure(!self.tombstones.contains(lock.owner, &lock.key), "no holder has a tombstone")?;
 
-            let begins = uncommitted.contains(&(id, lock.token));
-            ensure(lock.lease.is_some() != begins, "each grant has a lease once it has committed")?;
+            let is_uncommitted = uncommitted.contains(&(id, lock.token));
+            ensure(lock.lease.is_some() != is_uncommitted, "each grant has a lease once it has committed")?;
             let timer = lock.lease.and_then(|timer| self.leases.get(timer));
             ensure(lock.lease.is_none() || timer.is_some_and(|(_, &of)| of == id), "each lease has a timer")?;
             running += usize::from(timer.is_some());
         }
-        ensure(running == self.leases.len(), "each lease timer is of a grant that holds")
+        ensure(running == self.leases.len(), "each lease timer belongs to a current grant")
     }
 
-    /// Each waiter is in the queue of its key, once, and within the limits.
+    /// Every waiter is in its key's queue exactly once, and the limits hold.
     fn check_queues(&self) -> Result<(), &'static str> {
         let mut queued = 0;
         for (id, lock) in self.locks.iter() {
@@ -75,54 +75,63 @@ impl Engine {
             ensure(queue.len() <= self.limits.waiters_per_key, "no queue is longer than its limit")?;
             queued += queue.len() as usize;
             for (position, waiter) in queue.positions() {
-                let waiter = self.waiters.get(waiter).ok_or("whoever is in a queue waits")?;
+                let waiter = self.waiters.get(waiter).ok_or("each queue entry refers to a waiter")?;
                 let is_here = (waiter.lock, waiter.position) == (id, position);
-                ensure(is_here, "a waiter knows its position in its queue")?;
-                let is_buried = self.tombstones.contains(waiter.owner, &lock.key);
-                ensure(!is_buried, "no waiter has a tombstone")?;
+                ensure(is_here, "a waiter's position matches its queue entry")?;
+                let has_tombstone = self.tombstones.contains(waiter.owner, &lock.key);
+                ensure(!has_tombstone, "no waiter has a tombstone")?;
                 let same = self.waiters.of_owner(waiter.owner, id).take(Limits::SAME_OWNER as usize + 1);
-                ensure(same.count() <= Limits::SAME_OWNER as usize, "an owner waits so often at most")?;
+                ensure(
+                    same.count() <= Limits::SAME_OWNER as usize,
+                    "waiters per owner are within the limit",
+                )?;
             }
         }
         ensure(queued == self.waiters.len(), "each waiter is in exactly one queue")?;
-        ensure(queued <= self.limits.waiters as usize, "no more wait than the limit")
+        ensure(queued <= self.limits.waiters as usize, "the number of waiters is within the limit")
     }
 
-    /// Each tombstone has a timer that runs, or one that begins with a commit.
+    /// Every tombstone has a running timer, or one that starts when it commits.
     fn check_tombstones(&self) -> Result<(), &'static str> {
-        let begin = if self.mode == Mode::Retired { 0 } else { self.turns.uncommitted_tombstones() };
+        let uncommitted = if self.mode == Mode::Retired { 0 } else { self.pipeline.uncommitted_tombstones() };
         let running = self.tombstones.timers();
-        ensure(running + begin == self.tombstones.len(), "each tombstone has a timer once it has committed")
+        ensure(
+            running + uncommitted == self.tombstones.len(),
+            "each tombstone has a timer once it has committed",
+        )
     }
 
-    /// Each connection has its waiters in its list, and the numbers that belong to it.
+    /// Every connection's waiter list and counters are consistent.
     fn check_connections(&self) -> Result<(), &'static str> {
-        let mut owed: BTreeMap<ConnId, Owed> = BTreeMap::new();
-        for connection in self.turns.answered() {
-            owed.entry(connection).or_default().answers += 1;
+        let mut pending: BTreeMap<ConnId, PendingCounts> = BTreeMap::new();
+        for connection in self.pipeline.answered() {
+            pending.entry(connection).or_default().answers += 1;
         }
-        for (connection, ..) in self.turns.uncommitted_grants() {
-            owed.entry(connection).or_default().grants += 1;
+        for (connection, ..) in self.pipeline.uncommitted_grants() {
+            pending.entry(connection).or_default().grants += 1;
         }
 
         let mut listed = 0;
         for (id, connection) in self.connections.iter() {
-            let Owed { answers, grants } = owed.remove(&id).unwrap_or_default();
-            ensure(connection.owed() == answers, "a connection is owed the answers that were decided")?;
-            ensure(!connection.is_gone() || answers > 0, "a closed connection stays for its answers alone")?;
+            let PendingCounts { answers, grants } = pending.remove(&id).unwrap_or_default();
+            ensure(connection.pending_responses() == answers, "a connection counts its pending responses")?;
+            ensure(
+                !connection.is_closed() || answers > 0,
+                "a closed connection is retained only for pending responses",
+            )?;
 
             let waiters = self.waiters.check_list(id, connection.first_waiter)?;
-            ensure(!connection.is_gone() || waiters == 0, "nobody waits on a closed connection")?;
+            ensure(!connection.is_closed() || waiters == 0, "a closed connection has no waiters")?;
             listed += waiters as usize;
 
-            // What a retired engine was told of lost batches leaves the count as it was.
+            // A retired engine does not update this count when a batch is lost.
             let in_flight = connection.in_flight;
             let is_right = self.mode == Mode::Retired || in_flight == waiters + grants;
-            ensure(is_right, "acquires in flight are those that wait or were granted and not committed")?;
+            ensure(is_right, "in-flight acquires equal waiters plus uncommitted grants")?;
             let is_within = in_flight <= self.limits.in_flight_per_connection || connection.has_attached;
             ensure(is_within, "a connection has no more acquires in flight than the limit")?;
         }
-        ensure(owed.is_empty(), "whoever is owed an answer is known")?;
+        ensure(pending.is_empty(), "each pending response has a known connection")?;
         ensure(listed == self.waiters.len(), "each waiter is in the list of its connection")
     }
 }
@@ -135,9 +144,9 @@ mod tests {
 
     const KEY: &[u8] = b"k";
 
-    type Break = fn(&mut Engine);
+    type Corruption = fn(&mut Engine);
 
-    /// Connection 1 holds the key, 2 waits for it, 3 has buried an owner.
+    /// Connection 1 holds the key, 2 waits for it, and 3 has created a tombstone.
     fn engine() -> Engine {
         let mut engine = Engine::new(Config::default());
         let acquire = |owner| Request::Acquire {
@@ -154,15 +163,15 @@ mod tests {
         assert_eq!(engine.check(), Ok(()), "nothing has committed");
         let batch = engine.seal().unwrap();
         engine.handle(SECOND, Input::Committed(batch.seq()));
-        assert_eq!(engine.check(), Ok(()), "nothing was told");
+        assert_eq!(engine.check(), Ok(()), "no response has been sent");
         engine.drain(|_, _| ());
         engine
     }
 
     #[test]
-    fn what_is_broken_on_purpose_is_named() {
-        let breaks: [(&str, Break); 11] = [
-            ("the next token is above all that were granted", |it| it.next_token = Some(1)),
+    fn check_reports_each_injected_corruption() {
+        let corruptions: [(&str, Corruption); 11] = [
+            ("the next token exceeds all granted tokens", |it| it.next_token = Some(1)),
             ("no holder has a tombstone", |it| it.tombstones.insert(1, KEY)),
             ("each grant has a lease once it has committed", |it| {
                 it.locks.get_mut(0).unwrap().lease = None;
@@ -170,24 +179,24 @@ mod tests {
             ("each lease has a timer", |it| {
                 it.leases.pop_due(u64::MAX).unwrap();
             }),
-            ("each lease timer is of a grant that holds", |it| {
+            ("each lease timer belongs to a current grant", |it| {
                 it.leases.set(0, 1, 7);
             }),
             ("each waiter is in exactly one queue", |it| it.locks.get_mut(0).unwrap().queue = None),
             ("no queue is longer than its limit", |it| it.limits.waiters_per_key = 0),
-            ("nobody waits unless the engine serves, or the log has the place", |it| {
+            ("only a serving engine has unreplicated waiters", |it| {
                 it.mode = Mode::Draining;
             }),
             ("each tombstone has a timer once it has committed", |it| it.tombstones.insert(4, KEY)),
-            ("a connection is owed the answers that were decided", |it| it.connections.owe(ConnId(1))),
-            ("acquires in flight are those that wait or were granted and not committed", |it| {
+            ("a connection counts its pending responses", |it| it.connections.add_pending(ConnId(1))),
+            ("in-flight acquires equal waiters plus uncommitted grants", |it| {
                 it.connections.entry(ConnId(2)).in_flight += 1;
             }),
         ];
-        for (invariant, break_it) in breaks {
+        for (invariant, corrupt) in corruptions {
             let mut engine = engine();
             assert_eq!(engine.check(), Ok(()));
-            break_it(&mut engine);
+            corrupt(&mut engine);
             assert_eq!(engine.check(), Err(invariant));
         }
     }

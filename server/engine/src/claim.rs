@@ -1,14 +1,14 @@
-//! A claim: an attach by the owner that already holds the key, which gets a new token and a new lease.
+//! Claims. A claim is an attach by the owner that already holds the key. It gets a new token and a new lease.
 //!
-//! A claim continues the hold that it replaces. Otherwise a client could evade the maximum hold time
-//! by repeating its attach.
+//! A claim continues the hold that it replaces. Otherwise a client could evade the maximum hold
+//! time by repeating its attach.
 
 use crate::engine::Engine;
 use crate::lease::ends_ms;
 use crate::locks::{Claims, Holder};
-use crate::turns::CommitDependency;
+use crate::pipeline::CommitDependency;
 use crate::types::{Answer, Effect, Nanos, SECOND};
-use crate::waiters::Comer;
+use crate::waiters::ReattachingWaiter;
 
 /// The grant that a claim results in.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +24,8 @@ struct Terms {
 impl Engine {
     /// Grants lock `id` to its owner again. The response is `Unknown` if the hold time or the tokens are
     /// exhausted; the current grant then stays.
-    pub(crate) fn claim(&mut self, now: Nanos, comer: Comer, id: u32, key: &[u8]) {
-        let Comer { connection, owner, received, lease_secs } = comer;
+    pub(crate) fn claim(&mut self, now: Nanos, reattaching: ReattachingWaiter, id: u32, key: &[u8]) {
+        let ReattachingWaiter { connection, owner, received, lease_secs } = reattaching;
         let terms = self.terms(now, id, lease_secs);
         let Some((terms, token)) = terms.and_then(|terms| Some((terms, self.take_token()?))) else {
             return self.answer(connection, Answer::Unknown { owner, key }, CommitDependency::Commit);
@@ -45,14 +45,14 @@ impl Engine {
         }
         if held_secs > 0 && self.renews {
             // A hand-off record has no hold time, and the next leader needs it.
-            self.turns.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
+            self.pipeline.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
         }
         let connections = self.connections.entry(connection);
         connections.in_flight += 1;
         connections.has_attached = true;
         let token = if fault!(ClaimsTellTheOldToken) { old_token } else { token };
         let ends_ms = ends_ms(received, now, lease_secs.min(secs));
-        let dependency = CommitDependency::Lease { lock: id, secs, had_place: false };
+        let dependency = CommitDependency::Lease { lock: id, secs, was_replicated: false };
         self.answer(connection, Answer::Claimed { token, owner, ends_ms, key }, dependency);
     }
 

@@ -1,31 +1,32 @@
-//! What an engine is told once.
+//! Engine configuration.
 
-/// How much an engine takes on. Over a limit an acquire is answered
-/// [`Busy`](crate::Answer::Busy), and nothing else is lost.
+/// Capacity limits. An acquire that would exceed one gets [`Busy`](crate::Answer::Busy); existing
+/// locks and waiters are unaffected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Waiters of one key.
+    /// The maximum number of waiters for one key.
     pub waiters_per_key: u32,
-    /// Waiters of all keys.
+    /// The maximum number of waiters across all keys.
     pub waiters: u32,
-    /// Keys that are held at one time.
+    /// The maximum number of held locks.
     pub held: u32,
-    /// Acquires of one connection without an answer.
+    /// The maximum number of pending acquires per connection.
     pub in_flight_per_connection: u32,
-    /// Places in the log. Whoever comes beyond it waits as well, but only as long as this node leads.
+    /// The maximum number of replicated queue entries. Further waiters are still queued, but lose
+    /// their position on failover.
     pub places: u32,
-    /// Places that one [`WritePlaces`](crate::Input::WritePlaces) writes: what a crowd takes on its way
-    /// to the log stays small.
+    /// The maximum number of queue entries that one [`WritePlaces`](crate::Input::WritePlaces)
+    /// replicates. It bounds the memory used to replicate a burst of waiters.
     pub places_at_a_time: u32,
-    /// Tombstones of verify; without room for another one the connection that asked is closed.
+    /// The maximum number of tombstones. A verify that would exceed it closes its connection.
     pub tombstones: u32,
-    /// Waits, leases and tombstones that one [`Tick`](crate::Input::Tick) runs out.
+    /// The maximum number of waits, leases and tombstones that one [`Tick`](crate::Input::Tick) expires.
     pub timers_per_tick: u32,
 }
 
 impl Limits {
-    /// Waiters of one owner and key. An owner is new for every acquire, so a
-    /// client that is right has one; a bound keeps a search among them short.
+    /// The maximum number of waiters with the same owner and key. A correct client uses a new owner
+    /// for every acquire, so it has only one. The limit keeps lookups by owner short.
     pub const SAME_OWNER: u32 = 64;
 }
 
@@ -37,7 +38,7 @@ impl Default for Limits {
             held: 1_000_000,
             in_flight_per_connection: 16_384,
             places: 200_000,
-            // 56 KiB in the log with names of 8 bytes, which allocators have a size for.
+            // With 8-byte keys this is a 56 KiB log entry, which matches an allocator size class.
             places_at_a_time: 1_790,
             tombstones: 100_000,
             timers_per_tick: 8_192,
@@ -45,23 +46,23 @@ impl Default for Limits {
     }
 }
 
-/// What an engine starts with.
+/// The initial settings of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// How much it takes on.
+    /// Capacity limits.
     pub limits: Limits,
-    /// Key of its hash tables. It decides no output; drawn at random, it keeps
-    /// clients from choosing keys that collide.
+    /// The key for the engine's hash tables. It does not affect any output. A random value prevents
+    /// hash flooding by clients.
     pub hash_seed: [u64; 2],
-    /// The first token to be given out; 0 counts as 1.
+    /// The first fencing token to issue. 0 is treated as 1.
     pub next_token: u64,
-    /// Seconds for which places outlive their connection, where that
-    /// [parted](crate::Input::Parted); 0: not at all.
+    /// The grace period, in seconds, for which queue entries outlive a
+    /// [detached](crate::Input::Parted) connection. 0 disables it.
     pub place_grace_secs: u8,
     /// The maximum hold time in seconds. Renewals and attaches do not extend a hold beyond it; the first
     /// lease is never shortened.
     pub max_hold_secs: u32,
-    /// Whether renewals are made; see [`Input::Renewals`](crate::Input::Renewals).
+    /// Whether renewals are enabled; see [`Input::Renewals`](crate::Input::Renewals).
     pub renews: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the engine knows of each connection.
+//! Per-connection state.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,59 +8,59 @@ use crate::hash::Dense;
 use crate::invariant::ensure;
 use crate::types::{ConnId, Nanos};
 
-/// The number of no waiter.
+/// The waiter ID that marks the end of a list.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// One connection that asked something.
+/// A connection that has sent at least one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
     /// Acquires that are queued, or granted and not committed.
     pub(crate) in_flight: u32,
-    /// Answers that were decided and not yet given out.
-    unanswered: u32,
-    /// Head of the list of its waiters.
+    /// Responses that have been decided but not yet sent.
+    pending_responses: u32,
+    /// The head of the linked list of this connection's waiters.
     pub(crate) first_waiter: u32,
-    pub(crate) presence: Presence,
-    /// It has taken over a place: no limit refuses one that was given already.
+    pub(crate) state: ConnState,
+    /// The connection has reattached to a queue entry. Limits do not apply to entries already admitted.
     pub(crate) has_attached: bool,
 }
 
-/// Whether there is somebody at the other end.
+/// The lifecycle state of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Presence {
-    Here,
-    /// The connection has ended, and its places stay until its grace is over.
-    Away,
-    /// It has ended, and what it had has left.
-    Gone,
+pub(crate) enum ConnState {
+    Connected,
+    /// The connection has ended, but its queue entries remain until the grace period expires.
+    Detached,
+    /// The connection has ended, and its queue entries have been removed.
+    Closed,
 }
 
-/// Grants of which a client has not heard: the lock of each token.
+/// Grants that the client has not received, as a map from token to lock ID.
 pub(crate) type UnclaimedGrants = BTreeMap<u64, u32>;
 
-/// The connections, from their first request to their close and last answer.
+/// All connections, each from its first request until it is closed and has no pending responses.
 #[derive(Debug)]
 pub(crate) struct Connections {
     by_id: HashMap<ConnId, Connection, Dense>,
-    /// Grants that wait for their owners, by the connection of the acquire.
+    /// Grants that wait for their owner to reattach, by the connection that sent the acquire.
     unclaimed: HashMap<ConnId, UnclaimedGrants, Dense>,
-    /// One for each connection that is away.
-    graces: Timers<ConnId>,
+    /// One grace timer per detached connection.
+    grace_timers: Timers<ConnId>,
 }
 
 impl Connection {
-    pub(crate) const fn owed(&self) -> u32 {
-        self.unanswered
+    pub(crate) const fn pending_responses(&self) -> u32 {
+        self.pending_responses
     }
 
-    pub(crate) fn is_gone(&self) -> bool {
-        self.presence == Presence::Gone
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state == ConnState::Closed
     }
 }
 
 impl Connections {
     pub(crate) fn new() -> Self {
-        Self { by_id: HashMap::default(), unclaimed: HashMap::default(), graces: Timers::new() }
+        Self { by_id: HashMap::default(), unclaimed: HashMap::default(), grace_timers: Timers::new() }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (ConnId, &Connection)> {
@@ -75,78 +75,77 @@ impl Connections {
         self.by_id.get(&id)
     }
 
-    /// The connection, made known if it is new.
+    /// Returns the connection, registering it if it is new.
     pub(crate) fn entry(&mut self, id: ConnId) -> &mut Connection {
         let new = Connection {
             in_flight: 0,
-            unanswered: 0,
+            pending_responses: 0,
             first_waiter: NONE,
-            presence: Presence::Here,
+            state: ConnState::Connected,
             has_attached: false,
         };
         self.by_id.entry(id).or_insert(new)
     }
 
-    /// One acquire of the connection has its fate. Returns who is there to be told.
-    pub(crate) fn settle_acquire(&mut self, id: ConnId) -> Presence {
-        let Some(connection) = self.by_id.get_mut(&id) else { return Presence::Gone };
-        debug_assert!(connection.in_flight > 0, "more acquires have a fate than were in flight");
+    /// Records that one acquire of the connection has completed, and returns the connection's state.
+    pub(crate) fn settle_acquire(&mut self, id: ConnId) -> ConnState {
+        let Some(connection) = self.by_id.get_mut(&id) else { return ConnState::Closed };
+        debug_assert!(connection.in_flight > 0, "more acquires completed than were in flight");
         connection.in_flight = connection.in_flight.saturating_sub(1);
-        connection.presence
+        connection.state
     }
 
-    /// An answer was decided.
-    pub(crate) fn owe(&mut self, id: ConnId) {
-        self.entry(id).unanswered += 1;
+    /// Records that a response has been decided.
+    pub(crate) fn add_pending(&mut self, id: ConnId) {
+        self.entry(id).pending_responses += 1;
     }
 
-    /// An answer goes out. Returns whether the connection is still there.
-    pub(crate) fn pay(&mut self, id: ConnId) -> bool {
+    /// Records that a response is being sent. Returns whether the connection can still receive it.
+    pub(crate) fn remove_pending(&mut self, id: ConnId) -> bool {
         let Some(connection) = self.by_id.get_mut(&id) else { return false };
-        connection.unanswered -= 1;
-        let (presence, owed) = (connection.presence, connection.unanswered);
-        if presence == Presence::Gone && owed == 0 {
-            self.forget(id);
+        connection.pending_responses -= 1;
+        let (state, pending) = (connection.state, connection.pending_responses);
+        if state == ConnState::Closed && pending == 0 {
+            self.remove(id);
         }
-        presence == Presence::Here
+        state == ConnState::Connected
     }
 
-    /// Whether an answer was decided that has not gone out.
-    pub(crate) fn owes(&self, id: ConnId) -> bool {
-        self.by_id.get(&id).is_some_and(|connection| connection.unanswered > 0)
+    /// Returns whether the connection has a response that is decided but not yet sent.
+    pub(crate) fn has_pending(&self, id: ConnId) -> bool {
+        self.by_id.get(&id).is_some_and(|connection| connection.pending_responses > 0)
     }
 
-    /// The connection ended. Its waiters have been taken out.
+    /// Marks the connection as closed. The caller has already removed its waiters.
     pub(crate) fn close(&mut self, id: ConnId) {
         let Some(connection) = self.by_id.get_mut(&id) else { return };
-        connection.presence = Presence::Gone;
-        if connection.unanswered == 0 {
-            self.forget(id);
+        connection.state = ConnState::Closed;
+        if connection.pending_responses == 0 {
+            self.remove(id);
         }
     }
 
-    /// The connection ended, and what it has stays for so many seconds.
-    pub(crate) fn part(&mut self, now: Nanos, id: ConnId, grace_secs: u8) {
+    /// Marks the connection as detached and starts its grace period.
+    pub(crate) fn detach(&mut self, now: Nanos, id: ConnId, grace_secs: u8) {
         if let Some(connection) = self.by_id.get_mut(&id) {
-            debug_assert_eq!(connection.presence, Presence::Here, "a connection ends once");
-            connection.presence = Presence::Away;
-            self.graces.set(now, u16::from(grace_secs), id);
+            debug_assert_eq!(connection.state, ConnState::Connected, "a connection ends once");
+            connection.state = ConnState::Detached;
+            self.grace_timers.set(now, u16::from(grace_secs), id);
         }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
-        self.graces.next_deadline()
+        self.grace_timers.next_deadline()
     }
 
-    /// One connection whose grace is over, the earliest first.
+    /// Returns the connection whose grace period expired earliest, if any has.
     pub(crate) fn pop_due(&mut self, now: Nanos) -> Option<ConnId> {
-        self.graces.pop_due(now)
+        self.grace_timers.pop_due(now)
     }
 
-    /// Those that wait for their owner, of whom an acquire came on this connection; `None`: it is not
-    /// known, or no more.
+    /// Returns the unclaimed grants of this connection, or `None` if it is unknown or closed.
     pub(crate) fn unclaimed_mut(&mut self, id: ConnId) -> Option<&mut UnclaimedGrants> {
-        self.by_id.get(&id).filter(|connection| !connection.is_gone())?;
+        self.by_id.get(&id).filter(|connection| !connection.is_closed())?;
         Some(self.unclaimed.entry(id).or_default())
     }
 
@@ -154,30 +153,33 @@ impl Connections {
         self.unclaimed.contains_key(&id)
     }
 
-    /// The same, which wait no more. Some may have ended since.
+    /// Removes and returns the unclaimed grants of this connection. Some may have ended already.
     pub(crate) fn take_unclaimed(&mut self, id: ConnId) -> UnclaimedGrants {
         self.unclaimed.remove(&id).unwrap_or_default()
     }
 
-    /// Nothing stays for anybody who is away.
+    /// Ends all grace periods and closes the detached connections.
     pub(crate) fn end_graces(&mut self) {
-        let away = self.graces.iter().copied().collect::<Vec<_>>();
-        away.into_iter().for_each(|id| self.close(id));
-        self.graces = Timers::new();
+        let detached = self.grace_timers.iter().copied().collect::<Vec<_>>();
+        detached.into_iter().for_each(|id| self.close(id));
+        self.grace_timers = Timers::new();
         self.unclaimed.clear();
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        self.graces.check()?;
-        let is_away = |id: &ConnId| self.get(*id).is_some_and(|it| it.presence == Presence::Away);
-        ensure(self.graces.iter().all(is_away), "a grace is that of a connection that is away")?;
-        let away = self.by_id.values().filter(|connection| connection.presence == Presence::Away);
-        ensure(away.count() == self.graces.len(), "each connection that is away has a grace")?;
-        let is_known = |id: &ConnId| self.get(*id).is_some_and(|connection| !connection.is_gone());
-        ensure(self.unclaimed.keys().all(is_known), "nothing waits for a client that is gone")
+        self.grace_timers.check()?;
+        let is_detached = |id: &ConnId| self.get(*id).is_some_and(|it| it.state == ConnState::Detached);
+        ensure(
+            self.grace_timers.iter().all(is_detached),
+            "each grace timer belongs to a detached connection",
+        )?;
+        let detached = self.by_id.values().filter(|connection| connection.state == ConnState::Detached);
+        ensure(detached.count() == self.grace_timers.len(), "each detached connection has a grace timer")?;
+        let is_known = |id: &ConnId| self.get(*id).is_some_and(|connection| !connection.is_closed());
+        ensure(self.unclaimed.keys().all(is_known), "a closed connection has no unclaimed grants")
     }
 
-    fn forget(&mut self, id: ConnId) {
+    fn remove(&mut self, id: ConnId) {
         self.by_id.remove(&id);
         if self.by_id.capacity() > 1024 && self.by_id.len() < self.by_id.capacity() / 8 {
             self.by_id.shrink_to(self.by_id.len() * 2);

@@ -1,22 +1,23 @@
-//! What a request is answered, against the table as it will be when everything
+//! Request handling. Requests are evaluated against the speculative state, in which everything
 //! proposed so far has been applied.
 
 use crate::config::Limits;
-use crate::connections::Presence;
+use crate::connections::ConnState;
 use crate::engine::{Engine, Mode};
 use crate::lease::{ends_ms, seconds};
 use crate::locks::{Holder, Lock};
+use crate::pipeline::CommitDependency;
 use crate::renew::Renewal;
-use crate::turns::CommitDependency;
 use crate::types::{Answer, ConnId, Effect, Nanos, Request, SECOND};
-use crate::waiters::{Comer, Newcomer};
+use crate::waiters::{NewWaiter, ReattachingWaiter};
 
 impl Engine {
     pub(crate) fn request(&mut self, now: Nanos, connection: ConnId, request: Request<'_>) {
         match request {
             Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place } => {
-                let newcomer = Newcomer { connection, owner, received, wait_secs, lease_secs, keeps_place };
-                self.acquire(now, newcomer, key);
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, keeps_place };
+                self.acquire(now, new_waiter, key);
             }
             Request::Release { .. } | Request::Verify { .. } | Request::Renew { .. }
                 if self.mode == Mode::Retired =>
@@ -28,17 +29,17 @@ impl Engine {
                 self.renew(now, connection, Renewal { token, lease_secs, received }, key);
             }
             Request::Cancel { owner, key } => self.cancel(connection, owner, key),
-            Request::Place { owner, key } => self.place(connection, owner, key),
+            Request::Place { owner, key } => self.queue_position(connection, owner, key),
             Request::Verify { owner, key } => self.verify(connection, owner, key),
             Request::Attach { lease_secs, owner, key, received } => {
-                let comer = Comer { connection, owner, received, lease_secs };
-                self.attach(now, comer, key);
+                let reattaching = ReattachingWaiter { connection, owner, received, lease_secs };
+                self.attach(now, reattaching, key);
             }
         }
     }
 
-    fn acquire(&mut self, now: Nanos, newcomer: Newcomer, key: &[u8]) {
-        let Newcomer { connection, owner, received, wait_secs, lease_secs, .. } = newcomer;
+    fn acquire(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
+        let NewWaiter { connection, owner, received, wait_secs, lease_secs, .. } = new_waiter;
         if self.mode == Mode::Retired || self.tombstones.contains(owner, key) {
             return self.busy(connection, owner, key);
         }
@@ -56,7 +57,7 @@ impl Engine {
             } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
                 self.timed_out(connection, owner, key);
             } else {
-                self.join(lock, newcomer);
+                self.join(lock, new_waiter);
             }
             return;
         }
@@ -67,10 +68,10 @@ impl Engine {
         let lock = self.locks.insert(key, Holder { connection, owner, token }, seconds(now), lease_secs);
         self.connections.entry(connection).in_flight += 1;
         self.stats.granted += 1;
-        self.turns.stage(Effect::Grant { key, owner, token, lease_secs });
+        self.pipeline.stage(Effect::Grant { key, owner, token, lease_secs });
         let ends_ms = ends_ms(received, now, lease_secs);
         let answer = Answer::Granted { token, owner, ends_ms, key };
-        let dependency = CommitDependency::Lease { lock, secs: lease_secs, had_place: false };
+        let dependency = CommitDependency::Lease { lock, secs: lease_secs, was_replicated: false };
         self.answer(connection, answer, dependency);
     }
 
@@ -82,10 +83,10 @@ impl Engine {
             || self.waiters.of_owner(owner, lock).nth(Limits::SAME_OWNER as usize - 1).is_some()
     }
 
-    pub(crate) fn join(&mut self, lock: u32, newcomer: Newcomer) {
+    pub(crate) fn join(&mut self, lock: u32, new_waiter: NewWaiter) {
         let Some(held) = self.locks.get_mut(lock) else { return };
         let queue = held.queue.get_or_insert_default();
-        self.waiters.insert(newcomer, lock, &mut self.connections, |id| queue.push(id));
+        self.waiters.insert(new_waiter, lock, &mut self.connections, |id| queue.push(id));
     }
 
     fn release(&mut self, now: Nanos, connection: ConnId, token: u64, key: &[u8]) {
@@ -102,7 +103,7 @@ impl Engine {
                 self.answer(connection, Answer::Released { token, key }, CommitDependency::Commit);
             }
             None => {
-                // No token is 0: whoever releases it asks whether somebody answers.
+                // 0 is never a token. Clients release it as a liveness probe, so it is not counted.
                 self.stats.not_held += u64::from(token != 0);
                 self.answer(connection, Answer::NotHeld { token, key }, CommitDependency::Commit);
             }
@@ -111,11 +112,11 @@ impl Engine {
 
     fn cancel(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         if let Some(lock) = self.locks.find(key) {
-            self.refuse_owner(lock, owner, key, Some(connection));
+            self.reject_owner(lock, owner, key, Some(connection));
         }
     }
 
-    fn place(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+    fn queue_position(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         let lock = self.locks.find(key);
         let queue = lock.and_then(|lock| self.locks.get(lock)).and_then(|lock| lock.queue.as_deref());
         let (place, waiters) = match (lock, queue) {
@@ -126,7 +127,7 @@ impl Engine {
             _ => (0, 0),
         };
         let answer = Answer::Place { owner, place, waiters, key };
-        self.turns.answer_at_once(&mut self.connections, connection, answer);
+        self.pipeline.answer_immediately(&mut self.connections, connection, answer);
     }
 
     fn verify(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
@@ -141,40 +142,40 @@ impl Engine {
         if let Some(lock) = held
             && !fault!(VerifyLeavesTheWaiter)
         {
-            self.refuse_owner(lock, owner, key, None);
+            self.reject_owner(lock, owner, key, None);
         }
-        let refusal = Answer::VerifiedBusy { owner, key };
+        let rejection = Answer::VerifiedBusy { owner, key };
         if self.tombstones.contains(owner, key) || fault!(VerifyLeavesNoTombstone) {
-            self.answer(connection, refusal, CommitDependency::Commit);
+            self.answer(connection, rejection, CommitDependency::Commit);
         } else if !self.tombstones.has_room(self.limits.tombstones, connection) {
             self.answer(connection, Answer::CloseOverloaded, CommitDependency::Independent);
         } else {
-            self.tombstones.bury(owner, key, connection);
-            self.turns.stage(Effect::Bury { key, owner });
-            self.answer(connection, refusal, CommitDependency::Tombstone);
+            self.tombstones.insert_charged(owner, key, connection);
+            self.pipeline.stage(Effect::Bury { key, owner });
+            self.answer(connection, rejection, CommitDependency::Tombstone);
         }
     }
 
-    /// Whoever has a place goes on waiting on another connection. Whoever was granted the key
-    /// without hearing of it gets it anew: nobody knows how much of that lease was left.
-    fn attach(&mut self, now: Nanos, comer: Comer, key: &[u8]) {
-        let Comer { connection, owner, received, lease_secs } = comer;
+    /// Moves an existing waiter to this connection. If the owner was granted the key meanwhile, it
+    /// gets a new grant, because the client cannot know how much of the old lease remains.
+    fn attach(&mut self, now: Nanos, reattaching: ReattachingWaiter, key: &[u8]) {
+        let ReattachingWaiter { connection, owner, received, lease_secs } = reattaching;
         if self.mode == Mode::Retired {
             let elsewhere = Answer::Elsewhere { owner, key };
-            return self.turns.answer_at_once(&mut self.connections, connection, elsewhere);
+            return self.pipeline.answer_immediately(&mut self.connections, connection, elsewhere);
         }
         if self.tombstones.contains(owner, key) {
             return self.busy(connection, owner, key);
         }
-        // After the commit, which a leader that is deposed and has not heard of it never sees: the next one
-        // may know of the place.
+        // `Unknown` waits for a commit. A deposed leader can never commit, so it cannot deny a
+        // queue entry that its successor may have.
         let unknown = Answer::Unknown { owner, key };
         let Some(lock) = self.locks.find(key) else {
             return self.answer(connection, unknown, CommitDependency::Commit);
         };
 
         if self.locks.get(lock).is_some_and(|lock| lock.owner == owner) {
-            return self.claim(now, comer, lock, key);
+            return self.claim(now, reattaching, lock, key);
         }
 
         let waiting = self.waiters.of_owner(owner, lock).min_by_key(|(_, waiter)| waiter.position);
@@ -182,26 +183,28 @@ impl Engine {
             if fault!(AttachMakesAPlace) {
                 self.connections.entry(connection).in_flight += 1;
                 let (wait_secs, keeps_place) = (255, true);
-                let newcomer = Newcomer { connection, owner, received, wait_secs, lease_secs, keeps_place };
-                return self.join(lock, newcomer);
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, keeps_place };
+                return self.join(lock, new_waiter);
             }
             return self.answer(connection, unknown, CommitDependency::Commit);
         };
-        if self.connections.settle_acquire(before.connection) == Presence::Here {
-            // There the acquire is over. But this attach may be one that was on its way for long, and its
-            // client waits there by now: then it comes for its place again.
+        if self.connections.settle_acquire(before.connection) == ConnState::Connected {
+            // The acquire ends on the previous connection. If this attach was delayed in transit,
+            // the client may be waiting on that connection by now; `Elsewhere` makes it attach
+            // again.
             if before.keeps_place {
                 let elsewhere = Answer::Elsewhere { owner, key };
-                self.turns.answer_at_once(&mut self.connections, before.connection, elsewhere);
+                self.pipeline.answer_immediately(&mut self.connections, before.connection, elsewhere);
             } else {
                 self.busy(before.connection, owner, key);
             }
         }
-        self.waiters.move_to(id, comer, &mut self.connections);
+        self.waiters.move_to(id, reattaching, &mut self.connections);
     }
 
-    /// Takes every waiter of an owner, on one connection or on all, out of a queue.
-    fn refuse_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>) {
+    /// Removes and rejects an owner's waiters for a key, on connection `only` or on all connections.
+    fn reject_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>) {
         let wanted = |connection| only.is_none_or(|only| only == connection);
         let mut found = self
             .waiters
@@ -220,15 +223,15 @@ impl Engine {
 
     fn busy(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         self.stats.busy += 1;
-        self.turns.answer_at_once(&mut self.connections, connection, Answer::Busy { owner, key });
+        self.pipeline.answer_immediately(&mut self.connections, connection, Answer::Busy { owner, key });
     }
 
     fn timed_out(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         self.stats.timed_out += 1;
-        self.turns.answer_at_once(&mut self.connections, connection, Answer::TimedOut { owner, key });
+        self.pipeline.answer_immediately(&mut self.connections, connection, Answer::TimedOut { owner, key });
     }
 
     pub(crate) fn answer(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
-        self.turns.answer(&mut self.connections, connection, answer, dependency);
+        self.pipeline.answer(&mut self.connections, connection, answer, dependency);
     }
 }

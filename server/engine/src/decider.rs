@@ -1,19 +1,17 @@
-//! All engines of one node: the one that decides, and those that no longer do but
-//! still owe answers.
+//! All engines of one node: the current one, and retired ones that still have pending responses.
 
 use crate::config::Config;
 use crate::engine::{Engine, Stats};
 use crate::epoch::{Epoch, Fate};
 use crate::invariant::ensure;
-use crate::turns::Batch;
+use crate::pipeline::Batch;
 use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 
-/// Who decides on a node.
+/// Routes a node's inputs to the engine of the current leadership epoch.
 ///
-/// A node that does not lead stands by: it refuses every acquire, and tells everybody
-/// else that it does not lead. With a leadership epoch an engine begins to decide. When
-/// the epoch ends, that engine decides nothing more and waits for the fates of its last
-/// batches.
+/// A node that is not the leader is on standby: it rejects every acquire and responds `NotLeader`
+/// to requests that need the leader. Each leadership epoch has its own engine. When the epoch ends,
+/// that engine retires and only waits for the outcomes of its last batches.
 ///
 /// ```
 /// use ticketing_engine::{Config, Decider, Engine, Epoch, Fate, Input};
@@ -24,7 +22,7 @@ use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 /// # let (now, input) = (0, Input::Tick);
 /// decider.handle(now, input);
 /// while let Some((epoch, batch)) = decider.seal() {
-///     // The log has it: then its answers may go.
+///     // Once the batch has committed, its responses may be sent.
 ///     decider.settle(now, epoch, batch.seq(), Fate::Applied);
 ///     decider.recycle(batch);
 /// }
@@ -33,48 +31,47 @@ use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 #[derive(Debug)]
 pub struct Decider {
     epoch: Option<Epoch>,
-    /// Decides while there is an epoch; otherwise it refuses.
+    /// The current engine. It is retired, and rejects requests, while there is no epoch.
     engine: Engine,
-    /// The epoch in which the engine decides or has decided, if there was one.
+    /// The epoch for which `engine` was created, if any.
     engine_epoch: Option<Epoch>,
-    /// Engines that have decided before, in an epoch or standing by, and have not said
-    /// all of it: they are owed the fate of a batch, or a drain.
+    /// Earlier engines, including standby ones, that still wait for a batch outcome or a drain.
     past: Vec<(Option<Epoch>, Engine)>,
-    /// What all engines before this one have done.
-    done: Stats,
+    /// The accumulated counters of all earlier engines.
+    past_stats: Stats,
 }
 
 impl Decider {
-    /// A node that stands by.
+    /// Creates a decider on standby.
     #[must_use]
     pub fn new(config: Config) -> Self {
         let mut engine = Engine::new(config);
         engine.retire();
-        Self { epoch: None, engine, engine_epoch: None, past: Vec::new(), done: Stats::default() }
+        Self { epoch: None, engine, engine_epoch: None, past: Vec::new(), past_stats: Stats::default() }
     }
 
-    /// The epoch in which this node leads.
+    /// Returns the epoch in which this node is the leader, if any.
     #[must_use]
     pub const fn epoch(&self) -> Option<Epoch> {
         self.epoch
     }
 
-    /// The engine that decides, to look at; `None`: this node does not lead.
+    /// Returns the current engine for inspection, or `None` if this node is not the leader.
     #[must_use]
     pub fn leading(&self) -> Option<&Engine> {
         self.epoch.is_some().then_some(&self.engine)
     }
 
-    /// Some of the leases that have run out; see [`Engine::take_expired`].
+    /// Returns a sample of the expired leases; see [`Engine::take_expired`].
     pub fn take_expired(&mut self) -> Vec<ExpiredLease> {
         self.engine.take_expired()
     }
 
-    /// From now on this engine decides.
+    /// Starts an epoch with `engine`, ending the current one.
     pub fn begin_epoch(&mut self, now: Nanos, epoch: Epoch, engine: Engine) {
         self.end_epoch(now);
         let before = std::mem::replace(&mut self.engine, engine);
-        self.done = self.done.and_then(before.stats());
+        self.past_stats = self.past_stats.and_then(before.stats());
         let epoch_before = self.engine_epoch.replace(epoch);
         if !before.is_idle() {
             self.past.push((epoch_before, before));
@@ -82,31 +79,31 @@ impl Decider {
         self.epoch = Some(epoch);
     }
 
-    /// From now on nothing is decided here.
+    /// Ends the current epoch and retires its engine.
     pub fn end_epoch(&mut self, now: Nanos) {
         self.engine.handle(now, Input::Retire);
         self.epoch = None;
     }
 
-    /// Takes note of what happened at `now`; see [`Engine::handle`].
+    /// Processes an input that occurred at `now`; see [`Engine::handle`].
     pub fn handle(&mut self, now: Nanos, input: Input<'_>) {
         if matches!(input, Input::HalfClosed(_) | Input::Closed(_) | Input::Parted(_)) {
-            // A grant of a past epoch may be on its way to it.
+            // An earlier epoch may still have a grant pending for this connection.
             self.past.iter_mut().for_each(|(_, engine)| engine.handle(now, input));
         }
         self.engine.handle(now, input);
     }
 
-    /// Says which keys the next requests are about; see [`Engine::expect`].
+    /// Prefetches the keys of upcoming requests; see [`Engine::expect`].
     pub fn expect<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
         self.engine.expect(keys);
     }
 
-    /// Takes note of the fate of a batch. A batch of the epoch that holds which
-    /// was not applied ends that epoch: everything that was decided since stands
-    /// on it. [`Decider::epoch`] is `None` then, and the node may take another one.
-    pub fn settle(&mut self, now: Nanos, epoch: Epoch, seq: Seq, fate: Fate) {
-        let input = match fate {
+    /// Records the outcome of a batch. If a batch of the current epoch was not applied, the epoch
+    /// ends, because all later decisions depend on that batch. [`Decider::epoch`] then returns
+    /// `None`, and the node may start a new epoch.
+    pub fn settle(&mut self, now: Nanos, epoch: Epoch, seq: Seq, outcome: Fate) {
+        let input = match outcome {
             Fate::Applied => Input::Committed(seq),
             Fate::Refused => Input::Refused(seq),
             Fate::Unknown => Input::Unknown(seq),
@@ -115,103 +112,100 @@ impl Decider {
             let past = self.past.iter_mut().find(|(past, _)| *past == Some(epoch));
             return past.into_iter().for_each(|(_, engine)| engine.handle(now, input));
         }
-        if fate != Fate::Applied {
+        if outcome != Fate::Applied {
             self.end_epoch(now);
         }
         self.engine.handle(now, input);
     }
 
-    /// Ends the turn and returns what must be proposed.
+    /// Seals the open batch and returns it for proposal.
     pub fn seal(&mut self) -> Option<(Epoch, Batch)> {
         let epoch = self.epoch?;
         Some((epoch, self.engine.seal()?))
     }
 
-    /// Takes the buffers of a batch back for reuse.
+    /// Recycles the buffers of a batch.
     pub fn recycle(&mut self, batch: Batch) {
         self.engine.recycle(batch);
     }
 
-    /// Gives out every answer that may go now, those of past epochs first.
+    /// Emits every response that is ready, starting with those of earlier epochs.
     ///
-    /// As long as the fate of a batch of a past epoch is open, its answers are the
-    /// earlier ones: what was decided since for the same connection and key waits.
+    /// While a batch of an earlier epoch has no outcome, later responses for the same connection
+    /// and key are held back to preserve order.
     pub fn drain(&mut self, mut out: impl FnMut(ConnId, Answer<'_>)) {
         let Self { past, engine, .. } = self;
         for index in 0..past.len() {
             let (earlier, rest) = past.split_at_mut(index);
             if let Some((_, engine)) = rest.first_mut() {
-                engine.drain_unless(|connection, key| owe(earlier, connection, key), &mut out);
+                engine.drain_unless(|connection, key| any_pending(earlier, connection, key), &mut out);
             }
         }
         past.retain(|(_, engine)| !engine.is_idle());
-        engine.drain_unless(|connection, key| owe(past, connection, key), out);
+        engine.drain_unless(|connection, key| any_pending(past, connection, key), out);
     }
 
-    /// Whether an answer to this connection was decided and has not gone.
+    /// Returns whether this connection has a response that is decided but not yet sent.
     #[must_use]
     pub fn owes_any(&self, connection: ConnId) -> bool {
         self.engine.owes_any(connection) || self.past.iter().any(|(_, engine)| engine.owes_any(connection))
     }
 
-    /// Batches whose fate is still to come.
+    /// Returns the number of batches that still await an outcome or a drain.
     #[must_use]
     pub fn pending(&self) -> usize {
         self.engine.pending() + self.past.iter().map(|(_, engine)| engine.pending()).sum::<usize>()
     }
 
-    /// When [`Input::Tick`] has something to do; `None`: not before another input.
+    /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is set.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
         self.engine.next_deadline()
     }
 
-    /// Whether [`Input::WritePlaces`] is wanted; see [`Engine::wants_places_written`].
+    /// Returns whether [`Input::WritePlaces`] is needed; see [`Engine::wants_places_written`].
     #[must_use]
     pub fn wants_places_written(&self) -> bool {
         self.epoch.is_some() && self.engine.wants_places_written()
     }
 
-    /// Whether it is wanted at once; see [`Engine::is_behind_with_places`].
+    /// Returns whether it is needed immediately; see [`Engine::is_behind_with_places`].
     #[must_use]
     pub fn is_behind_with_places(&self) -> bool {
         self.epoch.is_some() && self.engine.is_behind_with_places()
     }
 
-    /// The next token to be given out; see [`Engine::next_token`].
+    /// Returns the next token to be issued; see [`Engine::next_token`].
     #[must_use]
     pub fn next_token(&self) -> u64 {
         self.engine.next_token()
     }
 
-    /// What this node has done in all its epochs, and what it holds now.
+    /// Returns the counters across all epochs and the gauges of the current one.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.done.and_then(self.engine.stats())
+        self.past_stats.and_then(self.engine.stats())
     }
 
-    /// Walks the whole state, for tests: nothing calls it in production.
+    /// Checks all invariants by scanning the whole state. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         let epoch_fits = self.epoch.is_none() || self.epoch == self.engine_epoch;
-        ensure(epoch_fits, "the epoch is that of the engine")?;
-        ensure(self.epoch.is_some() || self.engine.is_retired(), "without an epoch nothing is decided")?;
-        ensure(
-            self.past.iter().all(|(_, engine)| engine.is_retired()),
-            "an engine of the past decides nothing",
-        )?;
+        ensure(epoch_fits, "the current epoch matches the engine's")?;
+        ensure(self.epoch.is_some() || self.engine.is_retired(), "without an epoch the engine is retired")?;
+        ensure(self.past.iter().all(|(_, engine)| engine.is_retired()), "earlier engines are retired")?;
         self.past.iter().map(|(_, engine)| engine).chain([&self.engine]).try_for_each(Engine::check)
     }
 }
 
-/// Whether one of them owes an answer to this connection about this key.
-fn owe(engines: &[(Option<Epoch>, Engine)], connection: ConnId, key: &[u8]) -> bool {
-    engines.iter().any(|(_, engine)| engine.owes(connection, key))
+/// Returns whether any of the engines has a pending response for this connection and key.
+fn any_pending(engines: &[(Option<Epoch>, Engine)], connection: ConnId, key: &[u8]) -> bool {
+    engines.iter().any(|(_, engine)| engine.has_pending(connection, key))
 }
 
-// Older names, for programs that use them.
+// Former names, retained for compatibility.
 #[doc(hidden)]
 impl Decider {
     pub const fn office(&self) -> Option<Epoch> {
@@ -281,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_by_decides_nothing() {
+    fn standby_rejects_requests() {
         let mut decider = Decider::new(Config::default());
         acquire(&mut decider, 1, b"k");
         let release = Request::Release { token: 1, key: b"k" };
@@ -291,13 +285,17 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_a_past_epoch_still_finds_its_engine() {
+    fn outcome_is_routed_to_the_engine_of_its_epoch() {
         let mut decider = leading();
         acquire(&mut decider, 1, b"k");
         acquire(&mut decider, 2, b"k");
         let (epoch, batch) = decider.seal().unwrap();
         decider.end_epoch(0);
-        assert_eq!(answers(&mut decider), [(2, "busy")], "who was never proposed is told at once");
+        assert_eq!(
+            answers(&mut decider),
+            [(2, "busy")],
+            "a waiter that was never proposed is rejected immediately"
+        );
         decider.begin_epoch(0, SECOND, Engine::new(Config::default()));
         acquire(&mut decider, 3, b"other");
         let (_, second) = decider.seal().unwrap();
@@ -307,23 +305,23 @@ mod tests {
         assert_eq!(answers(&mut decider), [(3, "granted")]);
         assert!(decider.past.is_empty());
         assert_eq!(decider.epoch(), Some(SECOND));
-        assert_eq!(decider.stats().granted, 2, "of both epochs");
+        assert_eq!(decider.stats().granted, 2, "counted across both epochs");
     }
 
     #[test]
     fn a_batch_that_was_not_applied_ends_the_epoch() {
-        for (fate, told) in [(Fate::Refused, "busy"), (Fate::Unknown, "close")] {
+        for (outcome, expected) in [(Fate::Refused, "busy"), (Fate::Unknown, "close")] {
             let mut decider = leading();
             acquire(&mut decider, 1, b"k");
             let (epoch, first) = decider.seal().unwrap();
             acquire(&mut decider, 2, b"l");
             let (_, second) = decider.seal().unwrap();
             acquire(&mut decider, 3, b"k");
-            decider.settle(0, epoch, first.seq(), fate);
+            decider.settle(0, epoch, first.seq(), outcome);
             assert_eq!(decider.epoch(), None);
             let mut now = answers(&mut decider);
             now.sort_unstable();
-            assert_eq!(now, [(1, told), (3, "busy")]);
+            assert_eq!(now, [(1, expected), (3, "busy")]);
             acquire(&mut decider, 4, b"m");
             assert!(decider.seal().is_none());
             decider.settle(0, epoch, second.seq(), Fate::Refused);
@@ -332,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_standing_by_is_heard_when_it_leads() {
+    fn standby_responses_survive_becoming_leader() {
         let mut decider = Decider::new(Config::default());
         acquire(&mut decider, 1, b"k");
         decider.begin_epoch(0, FIRST, Engine::new(Config::default()));
@@ -345,9 +343,9 @@ mod tests {
         decider.handle(0, Input::Request(ConnId(conn), Request::Release { token: 9, key }));
     }
 
-    /// A decider in its second epoch, and the batches of both: that of the first has
-    /// granted `k` to connection 1, and its fate is open.
-    fn with_a_fate_open(decide: impl FnOnce(&mut Decider)) -> (Decider, Batch, Batch) {
+    /// Returns a decider in its second epoch and one batch from each epoch. The first batch grants
+    /// `k` to connection 1 and has no outcome yet.
+    fn with_unsettled_batch(decide: impl FnOnce(&mut Decider)) -> (Decider, Batch, Batch) {
         let mut decider = leading();
         acquire(&mut decider, 1, b"k");
         let (_, first) = decider.seal().unwrap();
@@ -359,15 +357,21 @@ mod tests {
     }
 
     #[test]
-    fn nothing_overtakes_an_earlier_epoch_on_its_connection_about_its_key() {
-        for (fate, told) in [(Fate::Applied, "granted"), (Fate::Refused, "busy"), (Fate::Unknown, "close")] {
-            let (mut decider, first, _) = with_a_fate_open(|decider| {
+    fn responses_stay_ordered_per_connection_and_key_across_epochs() {
+        for (outcome, expected) in
+            [(Fate::Applied, "granted"), (Fate::Refused, "busy"), (Fate::Unknown, "close")]
+        {
+            let (mut decider, first, _) = with_unsettled_batch(|decider| {
                 not_held(decider, 1, b"other");
                 not_held(decider, 1, b"k");
                 not_held(decider, 2, b"k");
             });
-            assert_eq!(answers(&mut decider), [(1, "not held"), (2, "not held")], "of other keys, to others");
-            // At once, were it not for the one before.
+            assert_eq!(
+                answers(&mut decider),
+                [(1, "not held"), (2, "not held")],
+                "other keys and connections are not held back"
+            );
+            // This response would be immediate if no earlier one were pending.
             let request = Request::Acquire {
                 wait_secs: 0,
                 lease_secs: 9,
@@ -379,15 +383,15 @@ mod tests {
             acquire(&mut decider, 3, b"k");
             decider.handle(0, Input::Request(ConnId(1), request));
             assert_eq!(answers(&mut decider), []);
-            decider.settle(0, FIRST, first.seq(), fate);
-            assert_eq!(answers(&mut decider), [(1, told), (1, "not held"), (1, "timed out")]);
+            decider.settle(0, FIRST, first.seq(), outcome);
+            assert_eq!(answers(&mut decider), [(1, expected), (1, "not held"), (1, "timed out")]);
             assert!(decider.past.is_empty());
         }
     }
 
     #[test]
-    fn what_waits_for_an_earlier_epoch_waits_in_its_own_too() {
-        let (mut decider, first, _) = with_a_fate_open(|decider| not_held(decider, 1, b"k"));
+    fn held_back_responses_hold_back_later_epochs() {
+        let (mut decider, first, _) = with_unsettled_batch(|decider| not_held(decider, 1, b"k"));
         assert_eq!(answers(&mut decider), []);
         decider.begin_epoch(0, Epoch { term: 4, run: 1 }, Engine::new(Config::default()));
         not_held(&mut decider, 1, b"k");
@@ -399,10 +403,10 @@ mod tests {
         assert!(decider.past.is_empty());
     }
 
-    /// It was never told, so nobody holds it.
+    /// The client never received the grant, so it does not hold the lock.
     #[test]
-    fn a_grant_that_waits_for_an_earlier_epoch_is_given_back_with_its_connection() {
-        let (mut decider, first, _) = with_a_fate_open(|decider| acquire(decider, 1, b"k"));
+    fn held_back_grant_is_revoked_when_its_connection_closes() {
+        let (mut decider, first, _) = with_unsettled_batch(|decider| acquire(decider, 1, b"k"));
         assert_eq!(answers(&mut decider), []);
         assert_eq!(decider.stats().held, 1);
         decider.handle(0, Input::Closed(ConnId(1)));

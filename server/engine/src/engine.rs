@@ -1,4 +1,4 @@
-//! The engine as its caller sees it; what it decides is in `decide` and `transitions`.
+//! The engine's public API. The logic is in `decide` and `transitions`.
 
 use ticketing_timers::Timers;
 
@@ -6,36 +6,36 @@ use crate::config::{Config, Limits};
 use crate::connections::Connections;
 use crate::hash::Seed;
 use crate::locks::Locks;
+use crate::pipeline::{Batch, Pipeline, if_rejected, if_unknown};
 use crate::tombstones::Tombstones;
-use crate::turns::{Batch, Turns, refused, unknown};
 use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos};
 use crate::waiters::Waiters;
 
-/// Fewer locks are in the processor's cache already.
-const WORTH_EXPECTING: usize = 16_384;
+/// Prefetching pays off only above this many locks. Fewer fit in the CPU cache.
+const PREFETCH_THRESHOLD: usize = 16_384;
 
-/// Whether the engine takes acquires.
+/// Whether the engine accepts acquires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Serving,
-    /// No new acquires; everything else as before.
+    /// New acquires are rejected. Other requests are served.
     Draining,
-    /// Nothing more is decided here.
+    /// The engine makes no further decisions.
     Retired,
 }
 
-/// What an engine has done and what it holds.
+/// An engine's gauges and counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Keys that are held now.
     pub held: u64,
     /// Acquires that are queued now.
     pub waiters: u64,
-    /// Of them: those whose places the log has.
+    /// Waiters whose queue entries are replicated.
     pub places: u64,
-    /// Tombstones that stand now.
+    /// Current tombstones.
     pub tombstones: u64,
-    /// Connections that asked something and are not gone, or are owed an answer.
+    /// Connections that have sent a request and are not closed, or that have pending responses.
     pub connections: u64,
     /// Grants decided.
     pub granted: u64,
@@ -43,21 +43,21 @@ pub struct Stats {
     pub released: u64,
     /// Leases that were renewed.
     pub renewed: u64,
-    /// Grants given back because their connection ended before it was told of them;
-    /// they count as released too.
+    /// Grants revoked because their connection ended before the response was sent. They also count
+    /// as released.
     pub given_back: u64,
-    /// Leases that ran out.
+    /// Leases that expired.
     pub expired: u64,
-    /// Waits that ran out, tries of a held key included.
+    /// Acquires that timed out, including zero-wait attempts on a held key.
     pub timed_out: u64,
-    /// Acquires answered `Busy`.
+    /// Acquires rejected with `Busy`.
     pub busy: u64,
-    /// Releases of a token that does not hold its key. Those of 0, which is no token, do not count.
+    /// Releases with a token that does not hold the key, excluding the probe token 0.
     pub not_held: u64,
 }
 
 impl Stats {
-    /// What was done here and then there, and what is held there.
+    /// Sums the counters and takes the gauges from `later`.
     pub(crate) const fn and_then(self, later: Self) -> Self {
         Self {
             granted: self.granted + later.granted,
@@ -75,10 +75,9 @@ impl Stats {
 
 /// The lock engine. See the [crate's documentation](crate) for how to drive it.
 ///
-/// Its caller runs turns: it handles what has come, seals, sees to it that the
-/// batch commits, and drains. [`Input::Committed`] may itself decide something (a
-/// grant to a connection that is gone goes on to the next waiter), so a caller
-/// whose commits are instant seals until nothing comes out:
+/// The caller runs a loop: handle the inputs, seal a batch, commit it, and drain the responses.
+/// [`Input::Committed`] can itself produce effects, because a grant to a closed connection passes
+/// to the next waiter. A caller that commits synchronously therefore seals until no batch is left:
 ///
 /// ```
 /// use ticketing_engine::{Config, Engine, Input};
@@ -91,8 +90,8 @@ impl Stats {
 /// engine.drain(|connection, answer| println!("to {connection:?}: {answer:?}"));
 /// ```
 ///
-/// One turn gives out at most one token for each input, one for each timer that
-/// a tick may run out, and one for each grant of a batch that commits in it.
+/// One batch issues at most one token per input, one per timer that a tick expires, and one per
+/// grant that commits while the batch is open.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) limits: Limits,
@@ -106,16 +105,16 @@ pub struct Engine {
     pub(crate) max_hold_secs: u32,
     pub(crate) renews: bool,
     pub(crate) tombstones: Tombstones,
-    pub(crate) turns: Turns,
-    /// `None`: the last token there is has been given out.
+    pub(crate) pipeline: Pipeline,
+    /// `None` once all tokens are exhausted.
     pub(crate) next_token: Option<u64>,
     pub(crate) stats: Stats,
-    /// For whoever tells people of them.
+    /// A sample of expired leases, for logging.
     pub(crate) expired: Vec<ExpiredLease>,
 }
 
 impl Engine {
-    /// An engine that holds nothing.
+    /// Creates an empty engine.
     #[must_use]
     pub fn new(config: Config) -> Self {
         let seed = Seed(config.hash_seed);
@@ -131,87 +130,86 @@ impl Engine {
             max_hold_secs: config.max_hold_secs,
             renews: config.renews,
             tombstones: Tombstones::new(seed),
-            turns: Turns::new(seed),
+            pipeline: Pipeline::new(seed),
             next_token: Some(config.next_token.max(1)),
             stats: Stats::default(),
             expired: Vec::new(),
         }
     }
 
-    /// Takes note of what happened at `now`, which never decreases from call to
-    /// call, and is no earlier than the receipt of any request that has been
-    /// handled: a lease is counted from it.
+    /// Processes an input that occurred at `now`. Leases are measured from `now`, so it must never
+    /// decrease and must not precede the receipt time of any request handled so far.
     pub fn handle(&mut self, now: Nanos, input: Input<'_>) {
         match input {
             Input::Request(connection, request) => self.request(now, connection, request),
             Input::HalfClosed(connection) => self.leave_queues(connection),
             Input::Closed(connection) => self.closed(now, connection),
-            Input::Parted(connection) => self.parted(now, connection),
+            Input::Parted(connection) => self.detached(now, connection),
             Input::Undelivered { token, key } => self.undelivered(now, token, key),
             Input::Unclaimed { connection, token, key } => self.unclaimed(now, connection, token, key),
             Input::Tick => self.tick(now),
             Input::Committed(seq) => self.committed(now, seq),
-            Input::Refused(seq) => self.lost(seq, refused),
-            Input::Unknown(seq) if fault!(UnknownIsRefused) => self.lost(seq, refused),
+            Input::Refused(seq) => self.lost(seq, if_rejected),
+            Input::Unknown(seq) if fault!(UnknownIsRefused) => self.lost(seq, if_rejected),
             Input::Unknown(seq) if fault!(UnknownIsApplied) => self.committed(now, seq),
-            Input::Unknown(seq) => self.lost(seq, unknown),
-            Input::Renewals(made) => self.renews = made,
+            Input::Unknown(seq) => self.lost(seq, if_unknown),
+            Input::Renewals(enabled) => self.renews = enabled,
             Input::WritePlaces => self.write_places(now),
             Input::WriteAllPlaces => self.write_all_places(now),
             Input::Drain => self.start_draining(),
             Input::Retire => self.retire(),
         }
-        self.turns.cut();
+        self.pipeline.cut();
     }
 
-    /// Says which keys the next requests are about, which decides nothing but makes
-    /// them cheaper: what they need is fetched from memory together.
+    /// Prefetches the state for the keys of upcoming requests, so that the cache misses overlap. It
+    /// affects only performance.
     pub fn expect<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
-        if self.locks.len() > WORTH_EXPECTING {
-            self.locks.fetch(keys);
+        if self.locks.len() > PREFETCH_THRESHOLD {
+            self.locks.prefetch(keys);
         }
     }
 
-    /// Ends the turn and returns what must be replicated; `None`: nothing. What has grown
-    /// beyond a mebibyte by then comes as several batches, one a call.
+    /// Seals the open batch and returns it for replication, or `None` if there is nothing to
+    /// replicate. More than about 1 MiB of effects is split into several batches, one per call.
     pub fn seal(&mut self) -> Option<Batch> {
-        self.turns.seal()
+        self.pipeline.seal()
     }
 
-    /// Takes the buffers of a batch back for reuse.
+    /// Recycles the buffers of a batch.
     pub fn recycle(&mut self, batch: Batch) {
-        self.turns.recycle(batch);
+        self.pipeline.recycle(batch);
     }
 
-    /// Gives out every answer that may go now.
+    /// Emits every response that is ready.
     ///
-    /// Answers of one turn come in the order in which they were decided, except
-    /// that those which wait for no commit may overtake those which do.
+    /// The responses of one batch are emitted in decision order, except that those which need no
+    /// commit may overtake those which do.
     pub fn drain(&mut self, out: impl FnMut(ConnId, Answer<'_>)) {
         self.drain_unless(|_, _| false, out);
     }
 
-    /// The same, except for answers that are held back: to whom, and about which key.
+    /// Like [`Engine::drain`], but skips responses whose connection and key match `held_back`.
     pub(crate) fn drain_unless(
         &mut self,
         held_back: impl Fn(ConnId, &[u8]) -> bool,
         out: impl FnMut(ConnId, Answer<'_>),
     ) {
-        self.turns.drain(&mut self.connections, held_back, out);
+        self.pipeline.drain(&mut self.connections, held_back, out);
     }
 
-    /// Whether an answer to this connection about this key was decided and has not gone.
-    pub(crate) fn owes(&self, connection: ConnId, key: &[u8]) -> bool {
-        self.turns.owes(connection, key)
+    /// Returns whether a response for this connection and key is decided but not yet sent.
+    pub(crate) fn has_pending(&self, connection: ConnId, key: &[u8]) -> bool {
+        self.pipeline.has_pending(connection, key)
     }
 
-    /// Whether an answer to this connection was decided and has not gone.
+    /// Returns whether this connection has a response that is decided but not yet sent.
     #[must_use]
     pub fn owes_any(&self, connection: ConnId) -> bool {
-        self.connections.owes(connection)
+        self.connections.has_pending(connection)
     }
 
-    /// When [`Input::Tick`] has something to do; `None`: not before another input.
+    /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is set.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
         let Self { waiters, leases, connections, tombstones, .. } = self;
@@ -219,51 +217,50 @@ impl Engine {
         (deadlines.into_iter().chain([tombstones.next_deadline()])).flatten().min()
     }
 
-    /// The next token to be given out, or `u64::MAX` when all are spent.
+    /// Returns the next token to be issued, or `u64::MAX` if tokens are exhausted.
     #[must_use]
     pub fn next_token(&self) -> u64 {
         self.next_token.unwrap_or(u64::MAX)
     }
 
-    /// How many sealed batches have answers that are still owed: their fate is not
-    /// known yet, or [`Engine::drain`] has not been called since.
+    /// Returns the number of sealed batches that still await an outcome or a call to [`Engine::drain`].
     #[must_use]
     pub fn pending(&self) -> usize {
-        self.turns.pending_turns()
+        self.pipeline.pending_batches()
     }
 
-    /// Whether nothing is owed: no batch waits for its fate, no answer for a
-    /// [`drain`](Engine::drain), and there is nothing to seal. An engine that no longer
-    /// leads and is idle owes nobody anything more; it can be dropped.
+    /// Returns whether nothing is pending: no batch awaits its outcome, no response awaits a
+    /// [`drain`](Engine::drain), and there is nothing to seal. A retired engine that is idle can be
+    /// dropped.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.turns.is_idle()
+        self.pipeline.is_idle()
     }
 
-    /// Whether there is, or will be, something to do for [`Input::WritePlaces`].
+    /// Returns whether [`Input::WritePlaces`] has work to do, now or on a later call.
     #[must_use]
     pub fn wants_places_written(&self) -> bool {
         self.place_grace_secs > 0 && self.waiters.wants_to_write()
     }
 
-    /// Whether [`Input::WritePlaces`] has something to do at once: those who waited long enough were too
-    /// many for the last one.
+    /// Returns whether [`Input::WritePlaces`] has work to do immediately, because more waiters were
+    /// due than the last call could replicate.
     #[must_use]
     pub fn is_behind_with_places(&self) -> bool {
-        self.waiters.written() < self.limits.places as usize && self.waiters.is_behind()
+        self.waiters.replicated() < self.limits.places as usize && self.waiters.is_behind()
     }
 
     pub(crate) fn is_retired(&self) -> bool {
         self.mode == Mode::Retired
     }
 
-    /// What it has done and holds.
+    /// Returns the gauges and counters.
     #[must_use]
     pub fn stats(&self) -> Stats {
         Stats {
             held: self.locks.len() as u64,
             waiters: self.waiters.len() as u64,
-            places: self.waiters.written() as u64,
+            places: self.waiters.replicated() as u64,
             tombstones: self.tombstones.len() as u64,
             connections: self.connections.len() as u64,
             ..self.stats

@@ -1,14 +1,14 @@
-//! Leadership epochs: which engine decides, and what becomes of its batches.
+//! Leadership epochs and batch outcomes.
 
 use std::fmt;
 
-/// A time in which one engine decides. A leader begins another one in the same
-/// term when a batch was not applied: what was decided on top of it is void.
+/// The period during which one engine makes decisions. A leader starts a new epoch within the same
+/// term when a batch is not applied, because all decisions that built on the batch are void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Epoch {
-    /// The leader's term.
+    /// The leader's Raft term.
     pub term: u64,
-    /// 1 for the first one of the term.
+    /// The number of the epoch within the term, starting at 1.
     pub run: u64,
 }
 
@@ -18,13 +18,13 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// What became of a proposed batch.
+/// The outcome of a proposed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fate {
-    /// A majority has it, and this node has applied it.
+    /// A quorum has committed the batch, and this node has applied it.
     Applied,
-    /// It was not applied and never will be.
+    /// The batch was not applied and never will be.
     Refused,
-    /// Nobody can say.
+    /// The outcome is indeterminate.
     Unknown,
 }

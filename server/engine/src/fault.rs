@@ -1,24 +1,24 @@
-//! Mistakes that a test can put into the engine and the replica, to see that whoever
-//! judges what clients saw finds them. There are none in a build for anybody else.
+//! Bugs that a test can inject into the engine and the replica, to verify that the checkers detect
+//! them. They are compiled only with the `seeded-faults` feature.
 
-/// The mistakes of a crate, of which one at a time can be put into this process.
+/// Defines a crate's injectable faults. At most one is active in a process at a time.
 #[macro_export]
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// A mistake that somebody could have made here.
+        /// A plausible bug that a test can inject.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Fault {
             $($(#[$doc])* $name,)*
         }
 
-        /// The one that is there, by its number from 1 on; 0: none is.
+        /// The 1-based number of the active fault, or 0 if there is none.
         static SEEDED: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
 
         impl Fault {
-            /// All of them.
+            /// All faults.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// Puts a fault into everything in this process, in place of any other.
+            /// Activates a fault for the whole process, replacing any other.
             pub fn seed(fault: Option<Self>) {
                 let number = fault.map_or(0, Self::number);
                 SEEDED.store(number, std::sync::atomic::Ordering::Relaxed);
@@ -36,73 +36,73 @@ macro_rules! faults {
 }
 
 faults! {
-    /// A release is taken under whatever token.
+    /// A release succeeds with any token.
     ReleasesUnderAnyToken,
-    /// Whoever asks for a release is told that there was one.
+    /// Every release is acknowledged as successful.
     ConfirmsEveryRelease,
-    /// A verify says "never" and leaves the acquire in the queue.
+    /// A negative verify leaves the acquire in the queue.
     VerifyLeavesTheWaiter,
-    /// A verify says "never" and leaves nothing that would refuse a late acquire.
+    /// A negative verify leaves no tombstone to reject a late acquire.
     VerifyLeavesNoTombstone,
-    /// A client is told that it has its lease twice over.
+    /// The client is sent twice the actual lease.
     TellsTwiceTheLease,
-    /// A key goes to whoever came last.
+    /// The queue is served in LIFO order.
     ServesTheLastFirst,
-    /// Every other token is given to nobody.
+    /// Every other token is skipped.
     SkipsTokens,
     /// A lease is half as long as it should be.
     HalvesLeases,
-    /// When a key is passed on, the lease of the grant before goes on.
+    /// A hand-off leaves the previous grant's lease timer running.
     KeepsTheOldLease,
-    /// What a verify has told of a grant does not keep it when its connection is gone.
+    /// A grant that a verify confirmed is still revoked when its connection closes.
     ForgetsWhatItVerified,
-    /// A grant that could not be delivered ends whatever grant its key has now.
+    /// An undelivered grant revokes the key's current grant, whatever its token.
     GivesBackWhateverIsHeld,
-    /// A wait is a second too short.
+    /// A wait times out one second early.
     WaitsRunOutEarly,
-    /// A grant is told before it has committed.
+    /// A grant is acknowledged before it has committed.
     AnswersBeforeTheCommit,
-    /// A batch of unknown fate is taken for one that was not applied.
+    /// A batch with an unknown outcome is treated as not applied.
     UnknownIsRefused,
-    /// A batch of unknown fate is taken for one that was applied.
+    /// A batch with an unknown outcome is treated as applied.
     UnknownIsApplied,
-    /// An engine that takes over ends the leases that it finds.
+    /// A new leader expires the leases that it restores.
     EndsLeasesThatItFinds,
-    /// To the table, a hand-off leaves the lease as old as it was.
+    /// A hand-off does not reset the lease's start time in the table.
     HandOffKeepsTheAge,
     /// A snapshot makes every lease three minutes older.
     SnapshotsAgeLeases,
-    /// A place ends with its connection.
+    /// Queue entries are removed with their connection, without a grace period.
     PlacesEndWithTheirConnection,
-    /// Whoever does not come back keeps its place all the same.
+    /// Queue entries remain long after the grace period.
     NobodyIsTooLate,
-    /// What a connection has not heard of is given back before its waiters leave, and so to one of them.
+    /// A closed connection's grants are revoked before its waiters are removed, so one of them gets the key.
     GivesBackBeforeTheWaitersLeave,
-    /// Whoever comes back for a grant is told the token that it had: a late answer of its former
-    /// connection, given to the caller.
+    /// A claim returns the old token, as if a late response from the previous connection had
+    /// reached the caller.
     ClaimsTellTheOldToken,
-    /// A late attach puts the lease that it asks for in the place of a longer one, which is in use.
+    /// A late attach replaces a longer lease that is in use with the one that it requests.
     ClaimsShortenLeases,
-    /// What a late attach has got is given back when nobody comes for it, though its owner is at work.
+    /// An unclaimed grant from a late attach is revoked although its owner is using the lock.
     GivesBackClaimsInUse,
-    /// Whoever asks for a place that it does not have gets one.
+    /// An attach creates a queue entry if there is none.
     AttachMakesAPlace,
-    /// Whoever waited at a leader has to begin anew at the next one.
+    /// A new leader drops the replicated queue entries.
     NewLeadersForgetPlaces,
-    /// A new leader finds the queue the wrong way round.
+    /// A new leader restores the queues in reverse order.
     NewLeadersTurnQueuesRound,
-    /// A place stays in the log when its owner has left.
+    /// A queue entry stays in the log after its waiter has left.
     PlacesNeverLeave,
-    /// A place counts for two when it is written to the log.
+    /// A replicated queue entry is counted twice.
     CountsPlacesTwice,
-    /// A leader that is deposed refuses those whose places the log has.
+    /// A deposed leader rejects waiters whose queue entries are replicated.
     RefusesWhoHasAPlace,
-    /// A grant that never was appended takes the place in the log of whoever was to get it.
+    /// A waiter whose grant was never appended is rejected although its queue entry is replicated.
     RefusedGrantsForgetThePlace,
-    /// At a new leader a wait begins anew.
+    /// A new leader restarts every wait.
     WaitsBeginAnew,
-    /// A renewal for a short time ends a longer lease sooner.
+    /// A short renewal shortens a longer lease.
     RenewalsShortenLeases,
-    /// A longer lease is told before it has committed.
+    /// A renewal is acknowledged before it has committed.
     RenewalsAreToldAtOnce,
 }

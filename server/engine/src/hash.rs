@@ -1,6 +1,5 @@
-//! A keyed hash for whatever clients choose (keys, owners): an unkeyed one would let
-//! them choose collisions too. And a cheap one for the numbers of connections,
-//! which they do not choose.
+//! Hashers. Client-chosen values (keys and owners) use a keyed hash to prevent hash flooding.
+//! Connection IDs are assigned by the server and use a cheap one.
 
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
 
@@ -8,7 +7,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::types::ConnId;
 
-/// Makes hashers with the engine's seed.
+/// Builds hashers keyed with the engine's seed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seed(pub(crate) [u64; 2]);
 
@@ -49,11 +48,11 @@ impl BuildHasher for Seed {
     }
 }
 
-/// Spreads the dense numbers of connections over all bits.
+/// Spreads sequential connection IDs over all bits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DenseHasher(u64);
 
-/// For a map whose keys are numbers of connections.
+/// The hasher builder for maps keyed by connection ID.
 pub(crate) type Dense = BuildHasherDefault<DenseHasher>;
 
 impl Hasher for DenseHasher {
@@ -67,7 +66,7 @@ impl Hasher for DenseHasher {
     }
 
     fn finish(&self) -> u64 {
-        // Tables take their buckets from the low bits, which a product mixes least.
+        // Hash tables select the bucket by the low bits, which multiplication mixes least.
         self.0 ^ self.0 >> 32
     }
 }

@@ -1,5 +1,5 @@
-//! Who holds a key, and who waits for it: for people. Nothing here changes anything, and each look is
-//! short, since everybody else waits meanwhile.
+//! Read-only views of holders and waiters, for operators. Each call does a bounded amount of work,
+//! because it blocks request processing.
 
 use crate::engine::Engine;
 use crate::locks::Lock;
@@ -14,39 +14,39 @@ pub struct HeldKey<'a> {
     pub owner: u64,
     /// Fencing token.
     pub token: u64,
-    /// The connection that it was granted to, or that has renewed or verified it since, if one did here.
+    /// The connection that was granted the lock, or that last renewed or verified it on this leader.
     pub connection: Option<ConnId>,
-    /// For how many seconds it has been held under this token.
+    /// The hold time in seconds.
     pub held_secs: u32,
-    /// What is left of its lease; `None`: the grant has not committed yet.
+    /// The remaining lease, or `None` if the grant has not committed yet.
     pub left: Option<Nanos>,
-    /// How many wait for it.
+    /// The length of the queue.
     pub waiters: u32,
 }
 
-/// An acquire that waits.
+/// A queued acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// Its owner.
+    /// Owner of the acquire.
     pub owner: u64,
-    /// The connection on which it waits, or has waited; `None`: at a former leader.
+    /// The waiter's current or last connection, or `None` if that was to a previous leader.
     pub connection: Option<ConnId>,
-    /// What is left of its wait.
+    /// The remaining wait.
     pub left: Nanos,
 }
 
-/// Of so many leases something is remembered until somebody asks: thousands may end together.
-const EXPIRED: usize = 16;
+/// The maximum number of expired leases buffered between calls. Thousands may expire at once.
+const MAX_EXPIRED_SAMPLE: usize = 16;
 
 impl Engine {
-    /// Some of the leases that have run out since the last call, the earliest first.
+    /// Returns a sample of the leases that have expired since the last call, earliest first.
     pub fn take_expired(&mut self) -> Vec<ExpiredLease> {
         std::mem::take(&mut self.expired)
     }
 
-    /// Remembers a lease that runs out.
-    pub(crate) fn remember_expired(&mut self, now: Nanos, id: u32) {
-        if self.expired.len() < EXPIRED
+    /// Adds an expiring lease to the sample.
+    pub(crate) fn sample_expired(&mut self, now: Nanos, id: u32) {
+        if self.expired.len() < MAX_EXPIRED_SAMPLE
             && let Some(lock) = self.locks.get(id)
         {
             self.expired.push(ExpiredLease {
@@ -59,11 +59,11 @@ impl Engine {
         }
     }
 
-    /// Shows the held keys with the numbers from `from` on, of which `count` are looked at. Returns from
-    /// where to go on; `None`: there are no more.
+    /// Visits the held keys among the `count` lock IDs starting at `from`. Returns the cursor for
+    /// the next call, or `None` at the end.
     ///
-    /// Whatever is held from the first look to the last is shown once. What comes or goes meanwhile may be
-    /// shown or not.
+    /// A key that is held throughout the scan is visited exactly once. A key that is granted or
+    /// released during the scan may or may not be visited.
     ///
     /// ```
     /// # use ticketing_engine::{Config, ConnId, Engine, Input, Request};
@@ -84,21 +84,21 @@ impl Engine {
         now: Nanos,
         from: u32,
         count: u32,
-        mut see: impl FnMut(HeldKey<'_>),
+        mut visit: impl FnMut(HeldKey<'_>),
     ) -> Option<u32> {
         let end = self.locks.end();
         let upto = from.saturating_add(count).min(end);
-        (from..upto).filter_map(|id| self.locks.get(id)).for_each(|lock| see(self.view(now, lock)));
+        (from..upto).filter_map(|id| self.locks.get(id)).for_each(|lock| visit(self.view(now, lock)));
         (upto < end).then_some(upto)
     }
 
-    /// One key, if it is held.
+    /// Returns one key, if it is held.
     #[must_use]
     pub fn held_key(&self, now: Nanos, key: &[u8]) -> Option<HeldKey<'_>> {
         Some(self.view(now, self.locks.get(self.locks.find(key)?)?))
     }
 
-    /// Who waits for a key, in the order in which they will get it.
+    /// Returns the waiters for a key in FIFO order.
     pub fn queue_of(&self, now: Nanos, key: &[u8]) -> impl Iterator<Item = Waiting> {
         let queue = self.locks.find(key).and_then(|id| self.locks.get(id)?.queue.as_ref());
         queue.into_iter().flat_map(|queue| queue.iter()).filter_map(move |id| {
@@ -143,14 +143,14 @@ mod tests {
     }
 
     #[test]
-    fn holders_and_queues_are_shown_as_they_are() {
+    fn reports_holders_and_queues() {
         let mut engine = Engine::new(Config::default());
         for connection in [1, 2, 3] {
             acquire(&mut engine, SECOND, connection, b"k");
         }
         let held = engine.held_key(2 * SECOND, b"k").unwrap();
         assert_eq!((held.owner, held.connection, held.waiters), (101, Some(ConnId(1)), 2));
-        assert_eq!((held.left, held.held_secs), (None, 1), "its lease begins with the commit");
+        assert_eq!((held.left, held.held_secs), (None, 1), "the lease starts at the commit");
         let seq: Seq = engine.seal().unwrap().seq();
         engine.handle(SECOND, Input::Committed(seq));
         let token = engine.held_key(11 * SECOND, b"k").map(|held| {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_for_a_lock_that_it_holds_is_known_as_its_holder() {
+    fn renew_and_verify_update_the_holder_connection() {
         let mut engine = Engine::new(Config::default());
         engine.handle(0, Input::Renewals(true));
         acquire(&mut engine, SECOND, 1, b"k");
@@ -185,13 +185,13 @@ mod tests {
             engine.handle(SECOND, Input::Request(ConnId(connection), request));
             assert_eq!(engine.held_key(SECOND, b"k").unwrap().connection, Some(ConnId(connection)));
         }
-        let stranger = Request::Renew { lease_secs: 90, token: token + 1, key: b"k", received: SECOND };
-        engine.handle(SECOND, Input::Request(ConnId(4), stranger));
+        let wrong_token = Request::Renew { lease_secs: 90, token: token + 1, key: b"k", received: SECOND };
+        engine.handle(SECOND, Input::Request(ConnId(4), wrong_token));
         assert_eq!(engine.held_key(SECOND, b"k").unwrap().connection, Some(ConnId(3)));
     }
 
     #[test]
-    fn some_of_the_leases_that_ran_out_are_remembered() {
+    fn expired_leases_are_sampled() {
         let mut engine = Engine::new(Config::default());
         for number in 0..100_u64 {
             acquire(&mut engine, SECOND, number, &number.to_be_bytes());
@@ -200,13 +200,13 @@ mod tests {
         engine.handle(SECOND, Input::Committed(seq));
         engine.handle(62 * SECOND, Input::Tick);
         let expired = engine.take_expired();
-        assert_eq!((expired.len(), engine.stats().expired), (EXPIRED, 100));
+        assert_eq!((expired.len(), engine.stats().expired), (MAX_EXPIRED_SAMPLE, 100));
         assert_eq!((expired[3].connection, expired[3].held_secs), (Some(ConnId(3)), 61));
         assert!(engine.take_expired().is_empty());
     }
 
     #[test]
-    fn a_walk_in_steps_sees_all_that_stays() {
+    fn paged_scan_visits_every_key_that_stays_held() {
         let mut engine = Engine::new(Config::default());
         for number in 0..1_000_u64 {
             acquire(&mut engine, SECOND, number, &number.to_be_bytes());
@@ -214,7 +214,7 @@ mod tests {
         let (mut next, mut seen, mut steps) = (Some(0), Vec::new(), 0_u64);
         while let Some(from) = next {
             next = engine.held_keys(SECOND, from, 100, |held| seen.push(held.owner));
-            // One comes meanwhile.
+            // Grant another key during the scan.
             acquire(&mut engine, SECOND, 2_000 + steps, &(2_000 + steps).to_be_bytes());
             steps += 1;
         }

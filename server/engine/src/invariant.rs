@@ -1,6 +1,6 @@
-//! How a check names what is broken.
+//! A helper for invariant checks.
 
-/// The invariant, if it does not hold.
+/// Returns `invariant` as the error unless it holds.
 pub(crate) fn ensure(holds: bool, invariant: &'static str) -> Result<(), &'static str> {
     holds.then_some(()).ok_or(invariant)
 }

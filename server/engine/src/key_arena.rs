@@ -1,13 +1,13 @@
-//! A list of values that each name a key, with all the key bytes in one buffer:
-//! a turn of thousands of answers costs two buffers, which the next turn reuses.
+//! A list of keyed values that stores all key bytes in one buffer. A batch with thousands of
+//! responses needs only two allocations, which the next batch reuses.
 
 use crate::types::{Answer, Effect};
 
-/// Larger buffers are not kept for reuse.
-const KEPT_ENTRIES: usize = 4096;
-const KEPT_KEY_BYTES: usize = 32;
+/// Buffers above these sizes are freed instead of reused.
+const MAX_RETAINED_ENTRIES: usize = 4096;
+const RETAINED_BYTES_PER_KEY: usize = 32;
 
-/// A value that names a key and can be given another one.
+/// A value that borrows a key and can be rebound to another one.
 pub(crate) trait Keyed: Copy {
     type With<'b>;
 
@@ -23,7 +23,7 @@ struct Entry<T> {
     len: u32,
 }
 
-/// Values of `T` (with an empty key) and, beside each, where its key is.
+/// Values of `T`, each stored with an empty key and the location of its real one.
 #[derive(Debug)]
 pub(crate) struct KeyArena<T> {
     entries: Vec<Entry<T>>,
@@ -38,14 +38,14 @@ impl<T> Default for KeyArena<T> {
 
 impl<T> KeyArena<T> {
     pub(crate) fn push(&mut self, value: T, key: &[u8]) {
-        // Keys are short and turns bounded: 4 GiB of keys in one turn is out of reach.
+        // Keys are short and batches are bounded, so the offsets always fit.
         let start = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
         let len = u32::try_from(key.len()).unwrap_or(0);
         self.bytes.extend_from_slice(key);
         self.entries.push(Entry { value, start, len });
     }
 
-    /// Roughly how many bytes it takes, in memory as well as in the log.
+    /// Returns the approximate size in bytes, both in memory and in the log.
     pub(crate) const fn weight(&self) -> usize {
         self.entries.len() * size_of::<T>() + self.bytes.len()
     }
@@ -58,10 +58,11 @@ impl<T> KeyArena<T> {
         self.entries.is_empty()
     }
 
-    /// Empties the arena. Its buffers stay for the next turn, unless an unusually
-    /// large one left them unusually large.
+    /// Empties the arena. Its buffers are retained for reuse unless they have grown unusually large.
     pub(crate) fn clear(&mut self) {
-        if self.entries.capacity() > KEPT_ENTRIES || self.bytes.capacity() > KEPT_ENTRIES * KEPT_KEY_BYTES {
+        if self.entries.capacity() > MAX_RETAINED_ENTRIES
+            || self.bytes.capacity() > MAX_RETAINED_ENTRIES * RETAINED_BYTES_PER_KEY
+        {
             *self = Self::default();
         }
         self.entries.clear();
@@ -80,18 +81,18 @@ impl<T> KeyArena<T> {
         self.entries.get(index).map(|entry| (&entry.value, self.key_of(entry)))
     }
 
-    /// Keeps the values that are wanted.
+    /// Retains only the values for which `wanted` returns true.
     pub(crate) fn retain(&mut self, mut wanted: impl FnMut(&T, &[u8]) -> bool) {
         let Self { entries, bytes } = self;
         entries.retain(|entry| wanted(&entry.value, entry.key_in(bytes)));
         let used: usize = self.entries.iter().map(|entry| entry.len as usize).sum();
         if used < self.bytes.len() / 2 {
-            let mut whole = Self::default();
+            let mut compacted = Self::default();
             for entry in std::mem::take(&mut self.entries) {
                 let key = entry.key_in(&self.bytes);
-                whole.push(entry.value, key);
+                compacted.push(entry.value, key);
             }
-            *self = whole;
+            *self = compacted;
         }
     }
 

@@ -1,8 +1,9 @@
-//! How the times of leases are counted and told.
+//! Lease time arithmetic.
 
 use crate::types::{Nanos, SECOND};
 
-/// From the receipt of an acquire to its proposal, which is `now`, plus the lease.
+/// Returns the lease end that is reported to the client: the time from the receipt of the request
+/// to its proposal (`now`), plus the lease.
 pub(crate) fn ends_ms(received: Nanos, now: Nanos, lease_secs: u8) -> u32 {
     let waited_ms = now.saturating_sub(received) / 1_000_000;
     let lease_ms = u32::from(lease_secs) * if fault!(TellsTwiceTheLease) { 2000 } else { 1000 };

@@ -1,45 +1,55 @@
-//! The lock engine of Ticketing: it decides who holds which key.
+//! The Ticketing lock engine, which decides who holds each key.
 //!
-//! A sans-IO state machine. What happens goes in as an [`Input`] with the time
-//! at which it happened; what must be remembered comes out as a [`Batch`] of
-//! [`Effect`]s, and what clients are told comes out as [`Answer`]s. There is no
-//! socket, no clock, no thread and no randomness inside: the same inputs give
-//! the same outputs, on every machine, in a test at a million steps a second as
-//! in production.
+//! This crate is internal to Ticketing. Its API has no semver guarantee and may change in any release.
 //!
-//! # Deciding ahead
+//! The engine is a sans-IO state machine. It takes each [`Input`] with a timestamp, and produces a
+//! [`Batch`] of [`Effect`]s to replicate and [`Answer`]s to send to clients. It has no sockets,
+//! clock, threads or randomness, so the same inputs produce the same outputs on every machine, in
+//! tests and in production.
 //!
-//! The engine keeps its table as if all that it proposed were done, so that
-//! requests never wait for the log to be decided, only to be answered. A turn is
-//! what was decided between two calls of [`Engine::seal`]; its effects are one
-//! batch, and every answer that says something definite about the table waits
-//! until that batch has committed. `TimedOut`, `Busy` and `Place` wait for
-//! nothing: "you did not get it" is true whatever becomes of the log.
+//! # Speculative execution
 //!
-//! # Applying
+//! The engine updates its state as if everything that it has proposed were already committed.
+//! Requests are therefore processed without waiting for the log; only their responses wait. The
+//! effects decided between two calls to [`Engine::seal`] form one batch, and every response that
+//! asserts something about the lock table is held until that batch has committed. `TimedOut`,
+//! `Busy` and `Place` need no commit, because "not granted" is true whatever the outcome of the
+//! batch.
 //!
-//! In a cluster one node has an engine that decides, and every node has a [`Table`]:
-//! what the batches that committed make of it. They go through the log as bytes
-//! ([`record`]), and a node that was away too long gets a snapshot of the table
-//! ([`Table::write`]). A node that begins to lead builds its engine from its own table
-//! ([`Engine::restore`]); one that does not lead has an engine too, which was told
-//! [`Input::Retire`] and refuses what only a leader can serve.
+//! # Replication
 //!
-//! # Where things are
+//! In a cluster only the leader has an active engine. Every node has a [`Table`], the replicated
+//! state machine to which committed batches are applied. Batches are encoded as log [`record`]s,
+//! and a node that has fallen too far behind receives a snapshot ([`Table::write`]). A new leader
+//! builds its engine from its own table ([`Engine::restore`]). A follower has an engine too, which
+//! has received [`Input::Retire`] and rejects requests that only a leader can serve.
+//!
+//! # Terms
+//!
+//! | Name in the API | Meaning |
+//! |---|---|
+//! | owner | The client-generated ID of one acquire. |
+//! | place | A waiter's queue position, or its queue entry in the log. |
+//! | hand-off | The end of one grant and the next grant of the same key, as one atomic effect. |
+//! | attach | A request that resumes an acquire on a new connection. |
+//! | claim | An attach by the current holder, which yields a new token and a new lease. |
+//! | verify | A request that determines the outcome of an acquire whose response was lost. |
+//! | tombstone | The record of a negative verify. It rejects that acquire if it arrives late. |
+//!
+//! # Source layout
 //!
 //! ```text
-//! engine.rs                     what goes in, what comes out
-//! decide.rs, transitions.rs     what a request is answered; how a lock changes its owner
-//! turns.rs                      batches and answers, until they have committed
-//! locks.rs, queue.rs, ...       what the engine knows of keys, waiters, connections, tombstones
-//! record.rs, replica.rs, table/ the log as bytes, and what each node makes of it
-//! decider.rs, restore.rs        the engines of a node, one for each leadership epoch
+//! engine.rs                     the public API
+//! decide.rs, transitions.rs     request handling; expiry, hand-off and disconnects
+//! pipeline.rs                   batches and responses that await a commit
+//! locks.rs, queue.rs, ...       keys, waiters, connections and tombstones
+//! record.rs, replica.rs, table/ the log encoding and the replicated state machine
+//! decider.rs, restore.rs        a node's engines, one per leadership epoch
 //! ```
 //!
 //! # Invariants
 //!
-//! What holds between two calls stands in [`Engine::check`], which tests call after each
-//! step: it names the first invariant that is broken.
+//! [`Engine::check`] lists the invariants that hold between calls and reports the first one that is violated. Tests call it after every step.
 //!
 //! # Example
 //!
@@ -50,7 +60,7 @@
 //! let acquire = Request::Acquire { wait_secs: 0, lease_secs: 10, owner: 7, key: b"seat:12", received: 0, keeps_place: false };
 //! engine.handle(0, Input::Request(ConnId(1), acquire));
 //!
-//! // Nothing definite is said before the batch has committed.
+//! // The grant is not acknowledged until its batch has committed.
 //! let batch = engine.seal().expect("a grant must be replicated");
 //! engine.drain(|_, _| unreachable!());
 //!
@@ -64,7 +74,7 @@
 //! assert_eq!(answers, 1);
 //! ```
 
-/// Whether a test has put this mistake in.
+/// Returns whether a test has injected this fault.
 #[cfg(feature = "seeded-faults")]
 macro_rules! fault {
     ($name:ident) => {
@@ -95,6 +105,7 @@ mod invariant;
 mod key_arena;
 mod lease;
 mod locks;
+mod pipeline;
 mod queue;
 pub mod record;
 mod renew;
@@ -104,9 +115,8 @@ mod store;
 mod table;
 mod tombstones;
 mod transitions;
-mod turns;
 mod types;
-mod unwritten;
+mod unreplicated;
 mod waiters;
 
 pub use config::{Config, Limits};
@@ -114,11 +124,11 @@ pub use decider::Decider;
 pub use engine::{Engine, Stats};
 pub use epoch::{Epoch, Fate};
 pub use inspect::{HeldKey, Waiting};
+pub use pipeline::Batch;
 pub use replica::{Broken, Progress, Replica};
-pub use table::{BadSnapshot, Buried, Held, Queued, Table, Violation};
-pub use turns::Batch;
+pub use table::{BadSnapshot, LockRef, Queued, Table, TombstoneRef, Violation};
 pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Request, SECOND, Seq};
 
-// Older names, for programs that use them.
+// Former names, retained for compatibility.
 #[doc(hidden)]
 pub use {epoch::Epoch as Office, replica::Progress as Place};

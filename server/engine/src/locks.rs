@@ -15,26 +15,27 @@ use crate::types::{ConnId, Nanos, SECOND};
 /// One held key. A free key has no entry at all.
 #[derive(Debug)]
 pub(crate) struct Lock {
-    /// Most keys are short, and a look at one beside its lock is one cache miss less.
+    /// Most keys are short, and storing them inline saves a cache miss.
     pub(crate) key: SmallVec<[u8; 24]>,
     pub(crate) owner: u64,
     pub(crate) token: u64,
-    /// To which it was granted, or which has renewed or verified it since, for whoever wants to know who
-    /// holds it.
+    /// The connection that was granted the lock, or that last renewed or verified it. Used only for
+    /// reporting.
     pub(crate) connection: ConnId,
     /// The start of this owner's hold, in seconds of the engine's clock. Renewals and claims keep it.
     pub(crate) held_since: i32,
     pub(crate) claims: Claims,
-    /// Somebody may count on this grant who did not hear of it on its own connection: by a verify, or
-    /// under the token that it had before an attach. It is then not given back when that connection is gone.
+    /// A client may rely on this grant without having received it on `connection`: through a
+    /// verify, or under the token that it had before an attach. Such a grant is not revoked when
+    /// the connection closes.
     pub(crate) verified: bool,
-    /// Its answer has never left, and it waits for its owner.
+    /// The grant's response was never sent, and the grant waits for its owner to reattach.
     pub(crate) is_unclaimed: bool,
-    /// With which it was granted.
+    /// The lease with which the lock was granted.
     pub(crate) lease_secs: u8,
-    /// Set when the grant has committed: a lease counts from there.
+    /// The lease timer, which is set when the grant commits.
     pub(crate) lease: Option<TimerId>,
-    /// Most keys have nobody waiting, so they carry a pointer only.
+    /// Boxed because most keys have no waiters.
     pub(crate) queue: Option<Box<Queue>>,
 }
 
@@ -47,7 +48,7 @@ pub(crate) enum Claims {
     AtLimit,
 }
 
-/// Who gets a key, and under which token.
+/// The recipient of a grant and its token.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holder {
     pub(crate) connection: ConnId,
@@ -78,12 +79,12 @@ impl Lock {
     }
 }
 
-/// All held keys, by number and by name.
+/// All held keys, indexed by ID and by name.
 #[derive(Debug)]
 pub(crate) struct Locks {
     store: Store<Lock>,
     seed: Seed,
-    /// Buffers of [`Locks::fetch`].
+    /// Scratch buffers for [`Locks::prefetch`].
     hashes: Vec<u64>,
     found: Vec<u32>,
 }
@@ -102,10 +103,10 @@ impl Locks {
         found.find(|(_, lock)| *lock.key == *key).map(|(id, _)| id)
     }
 
-    /// Fetches what the given keys will be looked for in, all of it at a time: one
-    /// after the other, each would wait for memory by itself.
-    pub(crate) fn fetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
-        // Whoever has released a key often takes it again at once.
+    /// Prefetches the entries of `keys` in one pass, so that the cache misses overlap instead of
+    /// stalling one after another.
+    pub(crate) fn prefetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) {
+        // A release is often followed directly by an acquire of the same key.
         let mut last: &[u8] = b"";
         let others = keys.filter(|&key| std::mem::replace(&mut last, key) != key);
         self.hashes.extend(others.map(|key| self.seed.of_key(key)));
@@ -122,13 +123,13 @@ impl Locks {
         self.store.get_mut(id)
     }
 
-    /// Makes room for so many more keys at once.
+    /// Reserves capacity for `more` additional keys.
     pub(crate) fn reserve(&mut self, more: usize) {
         let seed = self.seed;
         self.store.reserve(more, |lock| seed.of_key(&lock.key));
     }
 
-    /// Adds a key that is not there.
+    /// Inserts a key, which must not be held.
     pub(crate) fn insert(&mut self, key: &[u8], holder: Holder, held_since: i32, lease_secs: u8) -> u32 {
         debug_assert!(self.find(key).is_none(), "a held key is granted");
         let Holder { connection, owner, token } = holder;
@@ -155,12 +156,12 @@ impl Locks {
         self.store.remove(id, |lock| seed.of_key(&lock.key))
     }
 
-    /// The numbers of all held keys.
+    /// Returns the IDs of all held keys.
     pub(crate) fn ids(&self) -> Vec<u32> {
         self.iter().map(|(id, _)| id).collect()
     }
 
-    /// A number above those of all held keys.
+    /// Returns an exclusive upper bound on the IDs in use.
     pub(crate) fn end(&self) -> u32 {
         self.store.end()
     }
@@ -171,8 +172,8 @@ impl Locks {
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         self.store.check(|lock| self.seed.of_key(&lock.key))?;
-        let is_alone = |(id, lock): (u32, &Lock)| self.find(&lock.key) == Some(id);
-        ensure(self.iter().all(is_alone), "each key is held once")
+        let is_unique = |(id, lock): (u32, &Lock)| self.find(&lock.key) == Some(id);
+        ensure(self.iter().all(is_unique), "each key is held once")
     }
 }
 
@@ -181,10 +182,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_fetched_stays_as_it_is() {
+    fn prefetch_does_not_change_state() {
         let mut locks = Locks::new(Seed([1, 2]));
         let id = locks.insert(b"held", Holder { connection: ConnId(1), owner: 3, token: 4 }, 0, 10);
-        locks.fetch([b"held".as_slice(), b"free", b"held"].into_iter());
+        locks.prefetch([b"held".as_slice(), b"free", b"held"].into_iter());
         assert_eq!((locks.len(), locks.find(b"held"), locks.find(b"free")), (1, Some(id), None));
         assert!(locks.hashes.is_empty() && locks.found.is_empty());
     }

@@ -1,14 +1,12 @@
-//! The FIFO queue of one key: O(1) to join, to leave from anywhere and to find
-//! the head; a rank in it costs one addition for 4,096 waiters, and at most 64
-//! population counts.
+//! The FIFO queue of one key. Appending, removing from any position and finding the head are O(1).
+//! Computing a waiter's rank costs one addition per 4,096 waiters plus at most 64 population
+//! counts.
 //!
-//! Every waiter gets a position, one more than that of the waiter before it. A
-//! bit says whether the waiter at a position is still there, and a number how many
-//! are in each block of positions. Dead positions are dropped from the front at
-//! once, and all over when they are the majority.
+//! Waiters get consecutive positions. A bitmap marks the live positions, and a counter per block
+//! holds the number of live ones. Dead positions are dropped from the front immediately, and the
+//! queue is compacted when most positions are dead.
 //!
-//! In a linked list a rank would cost a walk along the queue, which a client could ask for again
-//! and again to hold everybody up.
+//! In a linked list the rank would take O(n), and a client could stall the server by querying it repeatedly.
 
 use std::collections::VecDeque;
 
@@ -16,25 +14,25 @@ use crate::invariant::ensure;
 
 const BITS: u64 = 64;
 
-/// Positions of a block: 64 words of 64 bits.
+/// Positions per block: 64 words of 64 bits.
 const BLOCK: u64 = BITS * 64;
 
-/// Below this many positions, dead ones are not worth the work.
-const WORTH_PACKING: usize = 256;
+/// Queues with at most this many slots are not compacted.
+const COMPACTION_THRESHOLD: usize = 256;
 
-/// An empty queue keeps this many slots while its key is held.
-const KEPT_SLOTS: usize = 8;
+/// An empty queue retains up to this many slots while its key is held.
+const MAX_RETAINED_SLOTS: usize = 8;
 
-/// Waiters in the order of their arrival, each named by a number of the caller's.
+/// Waiter IDs in order of arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// Position of the first slot; a multiple of 64.
     base: u64,
-    /// Who stands at each position from `base` on.
+    /// The waiter at each position, starting at `base`.
     slots: VecDeque<u32>,
-    /// One bit a slot: still there. Bits past the last slot are 0.
+    /// A bitmap of the live slots. Bits past the last slot are 0.
     alive: VecDeque<u64>,
-    /// How many are there in each block of positions, from that of `base` on.
+    /// The number of live waiters in each block, starting with the block of `base`.
     blocks: VecDeque<u32>,
     len: u32,
 }
@@ -44,7 +42,7 @@ impl Queue {
         self.len
     }
 
-    /// Joins the end and returns the position.
+    /// Appends a waiter and returns its position.
     pub(crate) fn push(&mut self, waiter: u32) -> u64 {
         let slot = self.slots.len() as u64;
         if slot.is_multiple_of(BITS) {
@@ -65,13 +63,13 @@ impl Queue {
         position
     }
 
-    /// The index of a position's block, for positions from `base` on.
-    #[allow(clippy::cast_possible_truncation)] // A block has a slot in memory.
+    /// Returns the index of the block that contains `position`, which must be at least `base`.
+    #[allow(clippy::cast_possible_truncation)] // Every block is in memory, so its index fits.
     const fn block_of(&self, position: u64) -> usize {
         (position / BLOCK - self.base / BLOCK) as usize
     }
 
-    /// The waiter who has been here longest.
+    /// Returns the oldest waiter.
     pub(crate) fn head(&self) -> Option<u32> {
         if fault!(ServesTheLastFirst) {
             return self.iter().last();
@@ -81,7 +79,7 @@ impl Queue {
         self.slots.get(word.trailing_zeros() as usize).copied()
     }
 
-    /// Leaves the queue.
+    /// Removes the waiter at `position`.
     pub(crate) fn remove(&mut self, position: u64) {
         let Some(slot) = position.checked_sub(self.base) else { return };
         let Some(word) = self.alive.get_mut((slot / BITS) as usize) else { return };
@@ -97,7 +95,7 @@ impl Queue {
         }
     }
 
-    /// How many stand before `position`.
+    /// Returns the number of waiters ahead of `position`.
     pub(crate) fn ahead_of(&self, position: u64) -> u32 {
         let Some(slot) = position.checked_sub(self.base) else { return 0 };
         let (word, bit) = ((slot / BITS) as usize, slot % BITS);
@@ -111,12 +109,12 @@ impl Queue {
         blocks + whole + part
     }
 
-    /// The waiters from head to end.
+    /// Iterates over the waiters from head to tail.
     pub(crate) fn iter(&self) -> impl Iterator<Item = u32> {
         self.positions().map(|(_, waiter)| waiter)
     }
 
-    /// The same, each with its position.
+    /// Iterates over the positions and waiters from head to tail.
     pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, u32)> {
         let is_alive = |slot: u64| {
             self.alive.get((slot / BITS) as usize).is_some_and(|word| word >> (slot % BITS) & 1 == 1)
@@ -137,29 +135,29 @@ impl Queue {
         ensure(self.blocks == blocks, "each block counts its waiters")?;
         let bits: u32 = self.alive.iter().map(|word| word.count_ones()).sum();
         let counted: u32 = blocks.iter().sum();
-        ensure((bits, counted) == (self.len, self.len), "the length of a queue is that of its blocks")
+        ensure((bits, counted) == (self.len, self.len), "a queue's length is the sum of its blocks")
     }
 
-    /// Whether most positions are dead. The caller then calls [`Queue::pack`];
-    /// it happens at most once for as many removals as it costs steps.
+    /// Returns whether most positions are dead, in which case the caller calls [`Queue::compact`].
+    /// The cost is amortized O(1) per removal.
     pub(crate) fn is_sparse(&self) -> bool {
-        self.slots.len() > WORTH_PACKING && self.slots.len() / 4 > self.len as usize
+        self.slots.len() > COMPACTION_THRESHOLD && self.slots.len() / 4 > self.len as usize
     }
 
-    /// Closes the gaps and tells each waiter's new position.
-    pub(crate) fn pack(&mut self, mut moved: impl FnMut(u32, u64)) {
-        let mut packed = Self::default();
+    /// Closes the gaps and reports each waiter's new position to `moved`.
+    pub(crate) fn compact(&mut self, mut moved: impl FnMut(u32, u64)) {
+        let mut compacted = Self::default();
         for waiter in self.iter() {
-            moved(waiter, packed.push(waiter));
+            moved(waiter, compacted.push(waiter));
         }
-        *self = packed;
+        *self = compacted;
     }
 
     fn drop_dead_front(&mut self) {
         if self.len == 0 {
-            // The base moves on, so that no position comes twice.
+            // Advance the base so that positions are not reused.
             let base = self.base + self.alive.len() as u64 * BITS;
-            if self.slots.capacity() > KEPT_SLOTS {
+            if self.slots.capacity() > MAX_RETAINED_SLOTS {
                 *self = Self { base, ..Self::default() };
             } else {
                 self.slots.clear();
@@ -196,10 +194,10 @@ mod tests {
     }
 
     proptest! {
-        /// A step does as much at once as it takes to fill and to empty blocks.
+        /// Each step is large enough to fill or empty whole blocks.
         #[test]
         #[allow(clippy::cast_possible_truncation)] // A small constant.
-        fn places_are_right_in_every_block(
+        fn ranks_are_correct_across_blocks(
             steps in prop::collection::vec((any::<bool>(), 0..3 * BLOCK as usize, any::<prop::sample::Index>()), 1..20),
         ) {
             let mut queue = Queue::default();
@@ -217,9 +215,9 @@ mod tests {
                     model.drain(from..to).for_each(|(_, position)| queue.remove(position));
                 }
                 if queue.is_sparse() {
-                    let mut places = model.iter_mut();
-                    queue.pack(|waiter, position| {
-                        let entry = places.next().unwrap();
+                    let mut entries = model.iter_mut();
+                    queue.compact(|waiter, position| {
+                        let entry = entries.next().unwrap();
                         assert_eq!(entry.0, waiter);
                         entry.1 = position;
                     });
@@ -227,25 +225,25 @@ mod tests {
                 prop_assert_eq!(queue.len() as usize, model.len());
                 prop_assert_eq!(queue.check(), Ok(()));
                 prop_assert_eq!(queue.head(), model.first().map(|entry| entry.0));
-                for (place, (_, position)) in (0..).zip(&model) {
-                    prop_assert_eq!(queue.ahead_of(*position), place);
+                for (rank, (_, position)) in (0..).zip(&model) {
+                    prop_assert_eq!(queue.ahead_of(*position), rank);
                 }
             }
         }
 
         #[test]
-        fn agrees_with_a_plain_list(steps in prop::collection::vec((0u8..5, any::<prop::sample::Index>()), 1..2000)) {
+        fn matches_a_vec_model(steps in prop::collection::vec((0u8..5, any::<prop::sample::Index>()), 1..2000)) {
             let mut queue = Queue::default();
             let mut model: Vec<(u32, u64)> = Vec::new();
             for (serial, (what, index)) in (0..).zip(steps) {
                 match what {
                     0..=2 => model.push((serial, queue.push(serial))),
                     3 if !model.is_empty() => queue.remove(model.remove(index.index(model.len())).1),
-                    // A burst of leavers makes the queue sparse.
+                    // A burst of removals makes the queue sparse.
                     _ => model.split_off(model.len().min(3)).iter().for_each(|entry| queue.remove(entry.1)),
                 }
                 if queue.is_sparse() {
-                    queue.pack(|waiter, position| {
+                    queue.compact(|waiter, position| {
                         model.iter_mut().filter(|entry| entry.0 == waiter).for_each(|entry| entry.1 = position);
                     });
                 }
@@ -253,8 +251,8 @@ mod tests {
                 prop_assert_eq!(queue.len() as usize, model.len());
                 prop_assert_eq!(queue.check(), Ok(()));
                 prop_assert!(queue.iter().eq(model.iter().map(|entry| entry.0)));
-                if let Some(place) = model.len().checked_sub(1) {
-                    prop_assert_eq!(queue.ahead_of(model[place].1) as usize, place);
+                if let Some(rank) = model.len().checked_sub(1) {
+                    prop_assert_eq!(queue.ahead_of(model[rank].1) as usize, rank);
                 }
             }
         }

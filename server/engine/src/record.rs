@@ -1,21 +1,21 @@
-//! The effects of a batch as bytes, for the log.
+//! The log encoding of a batch.
 //!
-//! A record is the version (1), then the effects in their order. Each is the
-//! number of its kind, the fields of that kind, and the key behind its length (4
-//! bytes); all numbers are little-endian. A barrier is the version alone.
+//! A record is the version byte (1) followed by the effects in order. Each effect is a kind byte,
+//! the fields of that kind, and the key with a 4-byte length prefix. All integers are
+//! little-endian. A barrier is a record with no effects.
 //!
-//! | kind | effect | fields |
+//! | Kind | Effect | Fields (bytes) |
 //! |---|---|---|
 //! | 1 | grant | lease (1), owner (8), token (8) |
 //! | 2 | release | token (8) |
 //! | 3 | expire | token (8) |
-//! | 4 | release and hand off | token that ends (8), lease (1), owner (8), token (8) |
+//! | 4 | release and hand off | previous token (8), lease (1), owner (8), token (8) |
 //! | 5 | expire and hand off | as 4 |
-//! | 6 | bury | owner (8) |
-//! | 7 | forget | owner (8) |
-//! | 8 | wait | wait (1), lease (1), milliseconds of the wait that were over (4), owner (8), place (8) |
-//! | 9 | leave | place (8), and no key |
-//! | 10 | renew | lease (1), seconds for which it was held (4), token (8) |
+//! | 6 | add tombstone | owner (8) |
+//! | 7 | remove tombstone | owner (8) |
+//! | 8 | wait | wait (1), lease (1), elapsed milliseconds (4), owner (8), queue entry number (8) |
+//! | 9 | leave | queue entry number (8); no key |
+//! | 10 | renew | lease (1), hold time in seconds (4), token (8) |
 //!
 //! ```
 //! use ticketing_engine::{Effect, record};
@@ -25,7 +25,7 @@
 //! record::encode(effects.into_iter(), &mut bytes);
 //! assert!(record::decode(&bytes)?.eq(effects));
 //!
-//! // What was cut short is refused as a whole, and nothing of it is applied.
+//! // A truncated record is rejected as a whole, so none of it is applied.
 //! assert!(record::decode(&bytes[..9]).is_err());
 //! # Ok::<_, record::BadRecord>(())
 //! ```
@@ -41,9 +41,9 @@ const RELEASE: u8 = 2;
 const EXPIRE: u8 = 3;
 const RELEASE_HAND_OFF: u8 = 4;
 const EXPIRE_HAND_OFF: u8 = 5;
-const BURY: u8 = 6;
-const FORGET: u8 = 7;
-/// From here on only written where every node can read them: builds from before stop at such a record.
+const ADD_TOMBSTONE: u8 = 6;
+const REMOVE_TOMBSTONE: u8 = 7;
+/// This and later kinds are written only if every node supports them. Older builds stop at such a record.
 const WAIT: u8 = 8;
 const LEAVE: u8 = 9;
 const RENEW: u8 = 10;
@@ -78,12 +78,12 @@ pub fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>, out: &mut Vec<u8>) 
                 key
             }
             Effect::Bury { key, owner } => {
-                out.push(BURY);
+                out.push(ADD_TOMBSTONE);
                 put_u64(out, owner);
                 key
             }
             Effect::Forget { key, owner } => {
-                out.push(FORGET);
+                out.push(REMOVE_TOMBSTONE);
                 put_u64(out, owner);
                 key
             }
@@ -110,18 +110,18 @@ pub fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>, out: &mut Vec<u8>) 
     }
 }
 
-/// Reads a whole record. Any bytes are taken; no memory is allocated for them.
+/// Validates a record and returns its effects. Accepts arbitrary input and does not allocate.
 ///
 /// # Errors
-/// When the bytes are not exactly one record of a version that this build knows.
+/// Fails unless the bytes are exactly one record of a supported version.
 pub fn decode(bytes: &[u8]) -> Result<Effects<'_>, BadRecord> {
     let mut reader = Reader::new(bytes);
     match reader.u8() {
         Some(VERSION) => {}
-        Some(version) => return Err(BadRecord { at: 0, fault: Fault::Version(version) }),
-        None => return Err(BadRecord { at: 0, fault: Fault::CutShort }),
+        Some(version) => return Err(BadRecord { at: 0, cause: ErrorKind::Version(version) }),
+        None => return Err(BadRecord { at: 0, cause: ErrorKind::Truncated }),
     }
-    // A first look at all of it, so that whoever applies the effects never stops midway.
+    // Validate everything first, so that applying the effects never stops midway.
     let effects = Effects(reader);
     while !reader.is_at_end() {
         next(&mut reader)?;
@@ -129,7 +129,7 @@ pub fn decode(bytes: &[u8]) -> Result<Effects<'_>, BadRecord> {
     Ok(effects)
 }
 
-/// The effects of a record that is whole.
+/// The effects of a validated record.
 #[derive(Clone, Debug)]
 pub struct Effects<'a>(Reader<'a>);
 
@@ -143,22 +143,22 @@ impl<'a> Iterator for Effects<'a> {
 
 fn next<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, BadRecord> {
     let at = reader.at();
-    let cut_short = BadRecord { at, fault: Fault::CutShort };
-    let kind = reader.u8().ok_or(cut_short)?;
+    let truncated = BadRecord { at, cause: ErrorKind::Truncated };
+    let kind = reader.u8().ok_or(truncated)?;
     let effect = match kind {
         GRANT => grant(reader),
         RELEASE => number_and_key(reader).map(|(token, key)| Effect::Release { key, token }),
         EXPIRE => number_and_key(reader).map(|(token, key)| Effect::Expire { key, token }),
         RELEASE_HAND_OFF => hand_off(reader, false),
         EXPIRE_HAND_OFF => hand_off(reader, true),
-        BURY => number_and_key(reader).map(|(owner, key)| Effect::Bury { key, owner }),
-        FORGET => number_and_key(reader).map(|(owner, key)| Effect::Forget { key, owner }),
+        ADD_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::Bury { key, owner }),
+        REMOVE_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::Forget { key, owner }),
         WAIT => wait(reader),
         LEAVE => reader.u64().map(|place| Effect::Leave { place }),
         RENEW => renewal(reader),
-        kind => return Err(BadRecord { at, fault: Fault::Kind(kind) }),
+        kind => return Err(BadRecord { at, cause: ErrorKind::Kind(kind) }),
     };
-    effect.ok_or(cut_short)
+    effect.ok_or(truncated)
 }
 
 fn grant<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
@@ -187,22 +187,21 @@ fn number_and_key<'a>(reader: &mut Reader<'a>) -> Option<(u64, &'a [u8])> {
     Some((reader.u64()?, reader.key()?))
 }
 
-/// Bytes that are no record. A log that holds them is damaged, or was written by
-/// a newer build; neither is to be applied.
+/// An invalid record. The log is corrupt or was written by a newer build, and must not be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("record, byte {at}: {fault}")]
+#[error("record, byte {at}: {cause}")]
 pub struct BadRecord {
-    /// Where the effect begins that cannot be read.
+    /// The offset of the invalid effect.
     at: usize,
-    fault: Fault,
+    cause: ErrorKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Fault {
-    #[error("it is cut short here")]
-    CutShort,
-    #[error("it is of version {0}, this build reads {VERSION}")]
+enum ErrorKind {
+    #[error("unexpected end of data")]
+    Truncated,
+    #[error("unsupported version {0} (this build supports {VERSION})")]
     Version(u8),
-    #[error("there is no effect of kind {0}")]
+    #[error("unknown effect kind {0}")]
     Kind(u8),
 }

@@ -1,5 +1,4 @@
-//! What a node makes of the log: whose batches count, and the table that they
-//! add up to.
+//! A node's replicated state: the current epoch and the lock table.
 
 use crate::epoch::Epoch;
 use crate::invariant::ensure;
@@ -7,12 +6,11 @@ use crate::record::{self, BadRecord};
 use crate::table::{Table, Violation};
 use crate::types::{Nanos, Seq};
 
-/// The replicated state of the locks: the same on every node that has applied as
-/// much of the log.
+/// The replicated state of the locks. It is identical on all nodes that have applied the same log prefix.
 ///
-/// A batch counts only as the next one of the epoch that holds. So a batch that
-/// was proposed in one term and got into the log in another one is skipped whole,
-/// and so is what an engine decided on top of a batch that was refused.
+/// A batch is applied only if it is the next in sequence of the current epoch. This skips a batch
+/// that was proposed in one term and appended in another, and any batch that an engine decided on
+/// top of a rejected one.
 ///
 /// ```
 /// use ticketing_engine::{Effect, Epoch, Replica, record};
@@ -23,7 +21,7 @@ use crate::types::{Nanos, Seq};
 ///
 /// let mut bytes = Vec::new();
 /// record::encode([Effect::Grant { key: b"k", owner: 7, token: 100, lease_secs: 10 }].into_iter(), &mut bytes);
-/// assert!(replica.apply(0, 3, epoch, 1, &bytes)?, "the first of this epoch");
+/// assert!(replica.apply(0, 3, epoch, 1, &bytes)?, "the first batch of this epoch");
 /// assert!(!replica.apply(0, 3, epoch, 1, &bytes)?, "not twice");
 /// assert!(!replica.apply(0, 4, epoch, 2, &bytes)?, "not in another term");
 /// assert_eq!(replica.table().held(), 1);
@@ -35,73 +33,72 @@ pub struct Replica {
     progress: Progress,
 }
 
-/// How much a replica has applied, and in which epoch.
+/// The position of a replica: its epoch and the number of batches applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// The epoch whose batches count; none: nobody has led yet.
+    /// The epoch whose batches are applied, or `None` before the first leader.
     pub epoch: Option<Epoch>,
-    /// How many of its batches were applied.
+    /// The number of batches applied in that epoch.
     pub batches: Seq,
-    /// No token below this one is given out.
+    /// The lower bound for tokens issued from now on.
     pub first_token: u64,
 }
 
-/// A log that cannot be applied. The node must stop: it would not be the same as
-/// the others any more.
+/// A log entry that cannot be applied. The node must stop, or it would diverge from the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    /// Bytes that are no batch.
-    #[error("a batch of the log cannot be read: {0}")]
+    /// The record cannot be decoded.
+    #[error("cannot decode log entry: {0}")]
     Record(#[from] BadRecord),
-    /// An effect that does not fit the table.
-    #[error("a batch of the log does not fit the locks that are held: {0}")]
+    /// An effect is inconsistent with the table.
+    #[error("cannot apply log entry: {0}")]
     Violation(#[from] Violation),
 }
 
 impl Replica {
-    /// A replica that has applied nothing. The seed decides no outcome; drawn at
-    /// random, it keeps clients from choosing keys that collide.
+    /// Creates an empty replica. The seed does not affect any outcome. A random value prevents hash
+    /// flooding by clients.
     #[must_use]
     pub fn new(hash_seed: [u64; 2]) -> Self {
         Self::restore(Table::new(hash_seed), Progress::default())
     }
 
-    /// A replica from a snapshot.
+    /// Creates a replica from a snapshot.
     #[must_use]
     pub const fn restore(table: Table, progress: Progress) -> Self {
         Self { table, progress }
     }
 
-    /// Who holds what.
+    /// Returns the lock table.
     #[must_use]
     pub const fn table(&self) -> &Table {
         &self.table
     }
 
-    /// How much it has applied.
+    /// Returns the epoch and the number of batches applied.
     #[must_use]
     pub const fn progress(&self) -> Progress {
         self.progress
     }
 
-    /// The older name of [`Self::progress`].
+    /// The former name of [`Self::progress`].
     #[doc(hidden)]
     pub const fn place(&self) -> Progress {
         self.progress()
     }
 
-    /// Walks the whole state, for tests: nothing calls it in production.
+    /// Checks all invariants by scanning the whole state. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         self.table.check()?;
         let Progress { epoch, batches, .. } = self.progress;
-        ensure(epoch.is_some() || batches == 0, "a batch is of an epoch")
+        ensure(epoch.is_some() || batches == 0, "applied batches belong to an epoch")
     }
 
-    /// An epoch begins; false: it is no later than the one that holds, or is said
-    /// to begin in another term than that of its entry in the log.
+    /// Starts an epoch. Returns false, and does nothing, if it is not later than the current one or
+    /// its term differs from the term of its log entry.
     pub fn begin(&mut self, entry_term: u64, epoch: Epoch, first_token: u64) -> bool {
         if epoch.term != entry_term || self.progress.epoch >= Some(epoch) {
             return false;
@@ -111,13 +108,13 @@ impl Replica {
         true
     }
 
-    /// Applies a batch; false: it does not count, and nothing was done.
+    /// Applies a batch. Returns false if the batch was skipped.
     ///
-    /// Leases that begin in it count `since` a time of this node's clock: that of its
-    /// proposal, or a later one. The end that a client was told counts from there too.
+    /// Leases that start in the batch run from `since` on this node's clock, which must not precede
+    /// the batch's proposal. The lease end reported to the client is measured from the proposal.
     ///
     /// # Errors
-    /// [`Broken`]; the replica is of no more use then.
+    /// Returns [`Broken`], after which the replica is unusable.
     pub fn apply(
         &mut self,
         since: Nanos,
@@ -155,16 +152,16 @@ mod tests {
     }
 
     #[test]
-    fn only_the_next_batch_of_the_epoch_that_holds_counts() {
+    fn applies_only_the_next_batch_of_the_current_epoch() {
         let mut replica = Replica::new([0; 2]);
         let (held, freed, nothing) = (bytes(&[HELD]), bytes(&[FREED]), bytes(&[]));
-        assert_eq!(replica.apply(0, 1, epoch(1, 1), 1, &held), Ok(false), "nobody leads");
+        assert_eq!(replica.apply(0, 1, epoch(1, 1), 1, &held), Ok(false), "no epoch has started");
         assert!(replica.begin(1, epoch(1, 1), 0));
         assert_eq!(replica.apply(0, 1, epoch(1, 1), 2, &held), Ok(false), "the first is missing");
         assert_eq!(replica.apply(0, 1, epoch(1, 1), 1, &held), Ok(true));
         assert_eq!(replica.apply(0, 1, epoch(1, 1), 3, &freed), Ok(false), "the second is missing");
         assert!(replica.begin(1, epoch(1, 2), 0));
-        assert_eq!(replica.apply(0, 1, epoch(1, 1), 2, &freed), Ok(false), "that epoch is over");
+        assert_eq!(replica.apply(0, 1, epoch(1, 1), 2, &freed), Ok(false), "that epoch has ended");
         assert_eq!(replica.apply(0, 2, epoch(1, 2), 1, &freed), Ok(false), "another leader's entry");
         assert_eq!(replica.apply(0, 1, epoch(1, 2), 1, &nothing), Ok(true));
         assert_eq!(replica.apply(0, 1, epoch(1, 2), 2, &freed), Ok(true));
@@ -172,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_never_comes_back() {
+    fn epochs_only_advance() {
         let mut replica = Replica::new([0; 2]);
         assert!(replica.begin(2, epoch(2, 1), 7));
         assert!(!replica.begin(2, epoch(2, 1), 7) && !replica.begin(2, epoch(1, 9), 7));
@@ -182,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told() {
+    fn invalid_batches_are_errors() {
         let mut replica = Replica::new([0; 2]);
         assert!(replica.begin(1, epoch(1, 1), 0));
         let twice = bytes(&[HELD, HELD]);

@@ -1,4 +1,4 @@
-//! An engine that takes over what others have decided.
+//! Builds a new leader's engine from the replicated table.
 
 use crate::config::Config;
 use crate::engine::Engine;
@@ -6,27 +6,25 @@ use crate::lease::seconds;
 use crate::locks::Holder;
 use crate::table::{Queued, Table};
 use crate::types::{ConnId, Effect, Nanos};
-use crate::waiters::Newcomer;
+use crate::waiters::NewWaiter;
 
 impl Engine {
-    /// An engine that holds what the table holds, for a node that begins to lead.
+    /// Creates the engine of a new leader from its lock table.
     ///
-    /// The caller has applied an entry of its own term before, so that nothing
-    /// decided earlier is still to come. Leases and tombstones go on from where the table
-    /// counts them: one that is over is due at the first
-    /// [`Tick`](crate::Input::Tick). Whoever has a place in the table waits on, in the old order, and
-    /// has a grace from `now` on to come back.
+    /// The caller must have applied an entry of its own term, so that no earlier decision can still
+    /// commit. Leases and tombstones keep the start times in the table; any that have already
+    /// expired are due at the first [`Tick`](crate::Input::Tick). Replicated waiters keep their
+    /// order and have a grace period from `now` in which to reattach.
     ///
-    /// The first token is the table's next, or that of the `config` if it is greater.
-    /// The clock of the new engine must be the one of the table.
+    /// The first token is the greater of the table's next token and the one in `config`. The engine
+    /// must use the same clock as the table.
     #[must_use]
     pub fn restore(now: Nanos, config: Config, table: &Table) -> Self {
         let mut engine = Self::new(config);
         engine.next_token =
             table.last_token().checked_add(1).map(|token| token.max(config.next_token.max(1)));
 
-        // Each list of timers is in the order of its deadlines, and a timer is set in
-        // one step if it is the latest of its list.
+        // Timer lists are sorted by deadline, so inserting in order makes each insertion O(1).
         let mut locks = table.locks().collect::<Vec<_>>();
         locks.sort_unstable_by_key(|held| (held.since, held.token));
         engine.locks.reserve(locks.len());
@@ -38,23 +36,23 @@ impl Engine {
             let lease = engine.leases.set(held.since, u16::from(secs), id);
             if let Some(lock) = engine.locks.get_mut(id) {
                 lock.lease = Some(lease);
-                // Another engine may have told anybody of it.
+                // A previous leader may have acknowledged this grant.
                 lock.verified = true;
             }
         }
 
         let mut tombstones = table.tombstones().collect::<Vec<_>>();
-        tombstones.sort_unstable_by_key(|buried| (buried.since, buried.owner, buried.key));
-        for buried in tombstones {
-            engine.tombstones.insert(buried.owner, buried.key);
-            engine.tombstones.committed(buried.owner, buried.key, buried.since);
+        tombstones.sort_unstable_by_key(|tombstone| (tombstone.since, tombstone.owner, tombstone.key));
+        for tombstone in tombstones {
+            engine.tombstones.insert(tombstone.owner, tombstone.key);
+            engine.tombstones.committed(tombstone.owner, tombstone.key, tombstone.since);
         }
-        engine.restore_places(now, table);
+        engine.restore_waiters(now, table);
         engine
     }
 
-    /// Those who waited at the last leader stand before everybody who comes now.
-    fn restore_places(&mut self, now: Nanos, table: &Table) {
+    /// Restores the replicated waiters, ahead of any that arrive at this leader.
+    fn restore_waiters(&mut self, now: Nanos, table: &Table) {
         let mut places = table.places().collect::<Vec<_>>();
         if fault!(NewLeadersTurnQueuesRound) {
             places.reverse();
@@ -64,20 +62,20 @@ impl Engine {
         }
         for Queued { key, owner, place, wait_secs, lease_secs, since } in places {
             let Some(lock) = self.locks.find(key) else {
-                self.turns.stage(Effect::Leave { place });
+                self.pipeline.stage(Effect::Leave { place });
                 continue;
             };
             let since = if fault!(WaitsBeginAnew) { now } else { since };
             let connection = ConnId::FORMER;
-            let newcomer =
-                Newcomer { connection, owner, received: since, wait_secs, lease_secs, keeps_place: true };
-            self.join(lock, newcomer);
+            let new_waiter =
+                NewWaiter { connection, owner, received: since, wait_secs, lease_secs, keeps_place: true };
+            self.join(lock, new_waiter);
             self.waiters.restored(owner, lock, place);
         }
         if self.waiters.len() > 0 {
-            // No limit refuses a place that was given already.
+            // Limits do not apply to queue entries that were already admitted.
             self.connections.entry(ConnId::FORMER).has_attached = true;
-            self.connections.part(now, ConnId::FORMER, self.place_grace_secs.max(1));
+            self.connections.detach(now, ConnId::FORMER, self.place_grace_secs.max(1));
         }
     }
 }

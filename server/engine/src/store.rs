@@ -1,18 +1,18 @@
-//! A hash set whose values have small, stable numbers.
+//! A hash set that assigns each value a small, stable ID.
 
 use hashbrown::HashTable;
 use ticketing_timers::Slots;
 
 use crate::invariant::ensure;
 
-/// Larger tables give the memory of a crowd that has gone back.
-const KEPT: usize = 1024;
+/// An index above this capacity shrinks when it becomes mostly empty.
+const SHRINK_THRESHOLD: usize = 1024;
 
-/// A set of values. A number stays the same as long as its value is there.
+/// A set of values. A value's ID is stable until the value is removed.
 #[derive(Debug)]
 pub(crate) struct Store<T> {
     slots: Slots<T>,
-    /// Numbers, by the hash of their values. Several values may have the same.
+    /// The IDs, indexed by the hash of their values. Several values may share a hash.
     index: HashTable<u32>,
 }
 
@@ -50,27 +50,27 @@ impl<T> Store<T> {
         ensure(self.iter().all(is_found), "each value is found by its hash")
     }
 
-    /// The values with this hash, and now and then another one.
+    /// Returns the values with this hash. The result may include false positives.
     pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = (u32, &T)> {
         self.index.iter_hash(hash).filter_map(|&id| Some((id, self.get(id)?)))
     }
 
-    /// The number of a value that probably has this hash. Does not look at the value.
+    /// Returns the ID of a value that probably has this hash, without reading the value.
     pub(crate) fn first_with_hash(&self, hash: u64) -> Option<u32> {
         self.index.iter_hash(hash).next().copied()
     }
 
-    /// A number above those of all values.
+    /// Returns an exclusive upper bound on the IDs in use.
     pub(crate) fn end(&self) -> u32 {
         self.slots.end()
     }
 
-    /// The number that the next value gets.
+    /// Returns the ID that the next inserted value will get.
     pub(crate) fn next_id(&self) -> u32 {
         self.slots.next_id()
     }
 
-    /// Makes room for so many more values at once.
+    /// Reserves capacity for `more` additional values.
     pub(crate) fn reserve(&mut self, more: usize, hash_of: impl Fn(&T) -> u64) {
         let slots = &self.slots;
         self.index.reserve(more, |&id| slots.get(id).map_or(0, &hash_of));
@@ -89,7 +89,7 @@ impl<T> Store<T> {
         if let Ok(entry) = self.index.find_entry(hash_of(&value), |&other| other == id) {
             entry.remove();
         }
-        if self.index.capacity() > KEPT && self.index.len() < self.index.capacity() / 8 {
+        if self.index.capacity() > SHRINK_THRESHOLD && self.index.len() < self.index.capacity() / 8 {
             let slots = &self.slots;
             let rehash = |&id: &u32| slots.get(id).map_or(0, &hash_of);
             self.index.shrink_to(self.index.len() * 2, rehash);
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_survivor_is_found_after_the_rest_is_gone() {
+    fn remaining_value_is_found_after_the_index_shrinks() {
         let hash_of = |value: &u64| value.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut store = Store::default();
         let ids = (0..100_000).map(|value| store.insert(value, hash_of)).collect::<Vec<_>>();
@@ -111,13 +111,13 @@ mod tests {
         for value in (0..100_000).filter(|&value| value != survivor) {
             assert_eq!(store.remove(ids[value], hash_of), Some(value as u64));
         }
-        assert!(store.index.capacity() <= KEPT);
+        assert!(store.index.capacity() <= SHRINK_THRESHOLD);
         let found = store.with_hash(hash_of(&(survivor as u64))).collect::<Vec<_>>();
         assert_eq!(found, [(ids[survivor], &(survivor as u64))]);
     }
 
     #[test]
-    fn values_of_one_hash_are_told_apart_by_their_numbers() {
+    fn values_with_equal_hashes_have_distinct_ids() {
         let mut store = Store::default();
         let (first, second) = (store.insert('a', |_| 1), store.insert('b', |_| 1));
         assert_eq!(store.with_hash(1).count(), 2);

@@ -1,4 +1,4 @@
-//! Owners of whom a verify said that they never will hold their key.
+//! Tombstones: owners that a verify has reported as never going to hold their key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,14 +9,14 @@ use crate::invariant::ensure;
 use crate::store::Store;
 use crate::types::{ConnId, Nanos};
 
-/// How long a tombstone stands. An acquire that is later than that was lost for good.
+/// The lifetime of a tombstone. An acquire delayed for longer than this is assumed to be lost.
 const TOMBSTONE_SECS: u16 = 600;
 
 #[derive(Debug)]
 pub(crate) struct Tombstone {
     pub(crate) owner: u64,
     pub(crate) key: Box<[u8]>,
-    /// Whose verify it was, if it was this epoch that was asked.
+    /// The connection that sent the verify, or `None` if the tombstone is from an earlier epoch.
     by: Option<ConnId>,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Tombstone {
 pub(crate) struct Tombstones {
     store: Store<Tombstone>,
     timers: Timers<u32>,
-    /// How much of its quota each connection uses.
+    /// The number of tombstones charged to each connection.
     used: HashMap<ConnId, u32, Dense>,
     seed: Seed,
 }
@@ -38,9 +38,9 @@ impl Tombstones {
         self.store.len()
     }
 
-    /// Whether this connection may have one more, of `most` for all.
-    pub(crate) fn has_room(&self, most: u32, by: ConnId) -> bool {
-        let free = (most as usize).saturating_sub(self.len());
+    /// Returns whether connection `by` may add a tombstone, given the global `limit`.
+    pub(crate) fn has_room(&self, limit: u32, by: ConnId) -> bool {
+        let free = (limit as usize).saturating_sub(self.len());
         let used = self.used.get(&by).map_or(0, |&used| used as usize);
         free > 0 && used < connection_quota(free)
     }
@@ -53,30 +53,30 @@ impl Tombstones {
         self.timers.next_deadline()
     }
 
-    /// One that an earlier epoch left.
+    /// Inserts a tombstone from an earlier epoch.
     pub(crate) fn insert(&mut self, owner: u64, key: &[u8]) {
-        self.place(Tombstone { owner, key: key.into(), by: None });
+        self.store_tombstone(Tombstone { owner, key: key.into(), by: None });
     }
 
-    /// One that a verify of this connection asks for.
-    pub(crate) fn bury(&mut self, owner: u64, key: &[u8], by: ConnId) {
+    /// Inserts a tombstone for a verify and charges it to the quota of connection `by`.
+    pub(crate) fn insert_charged(&mut self, owner: u64, key: &[u8], by: ConnId) {
         *self.used.entry(by).or_default() += 1;
-        self.place(Tombstone { owner, key: key.into(), by: Some(by) });
+        self.store_tombstone(Tombstone { owner, key: key.into(), by: Some(by) });
     }
 
-    fn place(&mut self, tombstone: Tombstone) {
+    fn store_tombstone(&mut self, tombstone: Tombstone) {
         let seed = self.seed;
         self.store.insert(tombstone, |it| seed.of_tombstone(it.owner, &it.key));
     }
 
-    /// The tombstone has committed: from here its time counts.
+    /// Starts the timer of a tombstone that has committed.
     pub(crate) fn committed(&mut self, owner: u64, key: &[u8], now: Nanos) {
         if let Some(id) = self.find(owner, key) {
             self.timers.set(now, TOMBSTONE_SECS, id);
         }
     }
 
-    /// Takes out one tombstone that has stood long enough.
+    /// Removes and returns one expired tombstone.
     pub(crate) fn pop_due(&mut self, now: Nanos) -> Option<Tombstone> {
         let id = self.timers.pop_due(now)?;
         let seed = self.seed;
@@ -92,7 +92,7 @@ impl Tombstones {
         Some(old)
     }
 
-    /// How many have committed.
+    /// Returns the number of committed tombstones.
     pub(crate) fn timers(&self) -> usize {
         self.timers.len()
     }
@@ -101,9 +101,9 @@ impl Tombstones {
         self.store.check(|it| self.seed.of_tombstone(it.owner, &it.key))?;
         self.timers.check()?;
         let timed: BTreeSet<u32> = self.timers.iter().copied().collect();
-        let is_alone =
+        let is_distinct =
             timed.len() == self.timers.len() && timed.iter().all(|&id| self.store.get(id).is_some());
-        ensure(is_alone, "each timer of a tombstone is of another one")?;
+        ensure(is_distinct, "each tombstone timer belongs to a distinct tombstone")?;
 
         let mut used: HashMap<ConnId, u32, Dense> = HashMap::default();
         self.store.iter().filter_map(|(_, it)| it.by).for_each(|by| *used.entry(by).or_default() += 1);
@@ -111,7 +111,7 @@ impl Tombstones {
     }
 
     fn find(&self, owner: u64, key: &[u8]) -> Option<u32> {
-        // Every acquire asks, and there hardly ever is one.
+        // Every acquire checks this, and tombstones are rare.
         if self.store.is_empty() {
             return None;
         }
@@ -120,9 +120,9 @@ impl Tombstones {
     }
 }
 
-/// How many tombstones a connection may have while there is room for `free` more. It ends
-/// with a quarter of what was free when it began: a flood of verifies leaves room to
-/// others, however many connections it comes from.
+/// Returns a connection's quota while there is room for `free` more tombstones. A connection can
+/// thus take at most a quarter of what was free when it started, so a flood of verifies leaves room
+/// for other clients, however many connections it uses.
 fn connection_quota(free: usize) -> usize {
     (free / 3).max(1)
 }

@@ -1,63 +1,65 @@
-//! How a lock goes from one owner to the next, and how waiters leave without it.
+//! State transitions: expiry, hand-off, disconnects, draining and retirement.
 //!
-//! # How a lease ends
-//! 1. The timer of the lease is set when the batch with its grant has committed (`begin`); a new
-//!    leader sets it anew from the replicated state ([`Engine::restore`]). The driver sleeps until
-//!    [`Engine::next_deadline`], and then hands in [`Input::Tick`](crate::Input::Tick).
-//! 2. `tick` takes the lease that is due, and `end_grant` stages an [`Effect::Expire`]. If somebody
-//!    waits, it stages an [`Effect::HandOff`] instead: the end and the next grant are one change.
-//! 3. The driver proposes what was staged as one batch. When that has committed, each node applies
-//!    it to its [`Replica`](crate::Replica). Only then is the next owner told.
+//! # Lease expiry
+//! 1. `start_timers` sets the lease timer when the grant's batch commits. A new leader sets it
+//!    again from the replicated state ([`Engine::restore`]). The driver sleeps until
+//!    [`Engine::next_deadline`] and then sends [`Input::Tick`](crate::Input::Tick).
+//! 2. `tick` pops the due lease, and `end_grant` stages an [`Effect::Expire`]. If there is a
+//!    waiter, it stages an [`Effect::HandOff`] instead, so that the expiry and the next grant are
+//!    atomic.
+//! 3. The driver proposes the staged effects as one batch. Once the batch has committed, every node
+//!    applies it to its [`Replica`](crate::Replica). Only then is the next owner notified.
 //!
-//! The holder is not told. It knows the end of its lease, and a late release is answered `NotHeld`.
+//! The previous holder is not notified. It knows when its lease ends, and a late release gets `NotHeld`.
 
-use crate::connections::Presence;
+use crate::connections::ConnState;
 use crate::engine::{Engine, Mode};
 use crate::lease::{ends_ms, seconds};
 use crate::locks::{Claims, Holder, Lock, Locks};
+use crate::pipeline::{CommitDependency, PendingAnswer, if_rejected};
 use crate::queue::Queue;
 use crate::tombstones::Tombstones;
-use crate::turns::{CommitDependency, Pending, refused};
 use crate::types::{Answer, ConnId, Effect, MILLISECOND, Nanos, SECOND, Seq};
 use crate::waiters::{Waiter, Waiters};
 
 impl Engine {
-    /// Ends the grant of a held key. With a waiter, end and next grant are one
-    /// effect: there is no moment at which the key is free.
+    /// Ends the grant of a held key. If there is a waiter, the next grant is part of the same
+    /// effect, so the key is never free in between.
     pub(crate) fn end_grant(&mut self, now: Nanos, id: u32, expired: bool) {
         if self.is_out_of_tokens() {
-            self.refuse_queue(id);
+            self.reject_queue(id);
         }
         while let Some(head) = self.locks.get(id).and_then(Lock::head) {
             let deadline = self.waiters.get(head).and_then(|waiter| self.waiters.deadline(waiter));
             let Some(waiter) = self.leave(head) else { break };
             if deadline.is_some_and(|deadline| deadline <= now) {
-                self.wait_ran_out(&waiter);
+                self.time_out_waiter(&waiter);
                 continue;
             }
-            let Waiter { connection, owner, received, lease_secs, is_written, .. } = waiter;
+            let Waiter { connection, owner, received, lease_secs, is_replicated, .. } = waiter;
             let Some(token) = self.take_token() else { break };
             self.hand_off(now, id, expired, (Holder { connection, owner, token }, lease_secs));
             let Some(lock) = self.locks.get(id) else { break };
             let ends_ms = ends_ms(received, now, lease_secs);
             let answer = Answer::Granted { token, owner, ends_ms, key: &lock.key };
-            let dependency = CommitDependency::Lease { lock: id, secs: lease_secs, had_place: is_written };
-            return self.turns.answer(&mut self.connections, connection, answer, dependency);
+            let dependency =
+                CommitDependency::Lease { lock: id, secs: lease_secs, was_replicated: is_replicated };
+            return self.pipeline.answer(&mut self.connections, connection, answer, dependency);
         }
         let Some(lock) = self.locks.remove(id) else { return };
-        debug_assert_eq!(lock.waiters(), 0, "a key is free while somebody waits for it");
+        debug_assert_eq!(lock.waiters(), 0, "a key with waiters was freed");
         if let Some(timer) = lock.lease {
             self.leases.cancel(timer);
         }
         let (key, token) = (&*lock.key, lock.token);
-        self.turns.stage(if expired {
+        self.pipeline.stage(if expired {
             Effect::Expire { key, token }
         } else {
             Effect::Release { key, token }
         });
     }
 
-    /// A held key gets another grant: one change with the end of the one before.
+    /// Atomically replaces the grant of a held key with a new one.
     pub(crate) fn hand_off(
         &mut self,
         now: Nanos,
@@ -68,7 +70,7 @@ impl Engine {
         let Some(lock) = self.locks.get_mut(id) else { return };
         let Holder { connection, owner, token } = holder;
         let ended = std::mem::replace(&mut lock.token, token);
-        debug_assert!(ended < token, "a token is no greater than the one before");
+        debug_assert!(ended < token, "tokens must increase");
         (lock.connection, lock.owner, lock.held_since) = (connection, owner, seconds(now));
         (lock.verified, lock.is_unclaimed, lock.lease_secs) = (false, false, lease_secs);
         lock.claims = Claims::None;
@@ -79,47 +81,47 @@ impl Engine {
         }
         self.stats.granted += 1;
         let key = &*lock.key;
-        self.turns.stage(Effect::HandOff { key, ended, expired, owner, token, lease_secs });
+        self.pipeline.stage(Effect::HandOff { key, ended, expired, owner, token, lease_secs });
     }
 
-    /// A batch has been applied, and so have those before it.
+    /// Records that a batch has committed, and settles every batch that is now ready.
     pub(crate) fn committed(&mut self, now: Nanos, seq: Seq) {
-        self.turns.commit(seq);
-        while let Some(turn) = self.turns.settle_next() {
-            self.begin(now, turn);
+        self.pipeline.commit(seq);
+        while let Some(batch) = self.pipeline.settle_next() {
+            self.start_timers(now, batch);
         }
     }
 
-    /// A batch was not applied, or nobody knows: what was decided on top of it may
-    /// never be true.
-    pub(crate) fn lost(&mut self, seq: Seq, instead: impl Fn(Pending) -> Answer<'static>) {
-        if self.turns.lose(seq, instead) {
+    /// Records that a batch was not applied or has an unknown outcome. The engine retires, because
+    /// later decisions depend on that batch.
+    pub(crate) fn lost(&mut self, seq: Seq, replacement: impl Fn(PendingAnswer) -> Answer<'static>) {
+        if self.pipeline.lose(seq, replacement) {
             self.retire();
         }
     }
 
-    /// Leases and tombstones of a turn begin, and what was granted to a connection
-    /// that is gone goes on to the next.
-    fn begin(&mut self, now: Nanos, turn: usize) {
+    /// Starts the lease and tombstone timers of a committed batch. A grant to a closed connection
+    /// passes to the next waiter.
+    fn start_timers(&mut self, now: Nanos, batch: usize) {
         let mut index = 0;
-        while let Some((pending, key)) = self.turns.pending(turn, index) {
+        while let Some((pending, key)) = self.pipeline.pending(batch, index) {
             index += 1;
             match (pending.dependency, pending.answer) {
                 (
                     CommitDependency::Lease { lock: id, secs, .. },
                     Answer::Granted { token, .. } | Answer::Claimed { token, .. },
                 ) => {
-                    let presence = self.connections.settle_acquire(pending.connection);
+                    let state = self.connections.settle_acquire(pending.connection);
                     let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token) else {
                         continue;
                     };
-                    if presence == Presence::Gone && !lock.verified {
-                        self.give_back(now, id);
+                    if state == ConnState::Closed && !lock.verified {
+                        self.revoke(now, id);
                         continue;
                     }
                     let secs = if fault!(HalvesLeases) { secs.div_ceil(2) } else { secs };
                     lock.lease = Some(self.leases.set(now, u16::from(secs), id));
-                    if presence == Presence::Away {
+                    if state == ConnState::Detached {
                         self.keep_unclaimed(now, pending.connection, (id, token));
                     }
                 }
@@ -131,17 +133,17 @@ impl Engine {
         }
     }
 
-    /// Runs out what is due, the earliest first.
+    /// Fires the due timers, earliest first.
     pub(crate) fn tick(&mut self, now: Nanos) {
         for _ in 0..self.limits.timers_per_tick {
-            self.turns.cut();
+            self.pipeline.cut();
             let Some(deadline) = self.next_deadline().filter(|&deadline| deadline <= now) else { return };
             if self.waiters.next_deadline() == Some(deadline) {
                 if let Some(waiter) = self.waiters.due(now).and_then(|id| self.leave(id)) {
-                    self.wait_ran_out(&waiter);
+                    self.time_out_waiter(&waiter);
                 }
             } else if self.connections.next_deadline() == Some(deadline) {
-                // What waits for its owner goes back before its lease can run out.
+                // On a tie, an unclaimed grant is revoked before its lease expires.
                 if let Some(connection) = self.connections.pop_due(now) {
                     self.closed(now, connection);
                 }
@@ -150,36 +152,36 @@ impl Engine {
                 if let Some((id, lock)) = due.and_then(|id| Some((id, self.locks.get_mut(id)?))) {
                     lock.lease = None;
                     self.stats.expired += 1;
-                    self.remember_expired(now, id);
+                    self.sample_expired(now, id);
                     self.end_grant(now, id, true);
                 }
             } else if let Some(old) = self.tombstones.pop_due(now) {
-                self.turns.stage(Effect::Forget { key: &old.key, owner: old.owner });
+                self.pipeline.stage(Effect::Forget { key: &old.key, owner: old.owner });
             }
         }
     }
 
-    /// The client never heard of its grant: the next one gets it.
+    /// Revokes a grant whose response was never sent, so that the next waiter gets the key.
     pub(crate) fn undelivered(&mut self, now: Nanos, token: u64, key: &[u8]) {
         if let Some(id) = self.locks.find(key)
             && (fault!(GivesBackWhateverIsHeld)
                 || self.locks.get(id).is_some_and(|lock| lock.token == token && !lock.verified))
         {
-            self.give_back(now, id);
+            self.revoke(now, id);
         }
     }
 
-    /// The same, of a connection that parts: the grant waits for its owner.
+    /// Like `undelivered`, but for a detaching connection: the grant waits for its owner to reattach.
     pub(crate) fn unclaimed(&mut self, now: Nanos, connection: ConnId, token: u64, key: &[u8]) {
         let Some(id) = self.locks.find(key) else { return };
         if self.locks.get(id).is_some_and(|lock| lock.token == token && !lock.verified)
             && !self.keep_unclaimed(now, connection, (id, token))
         {
-            self.give_back(now, id);
+            self.revoke(now, id);
         }
     }
 
-    /// A grant waits for its owner. False: the connection of its acquire is gone for good.
+    /// Holds a grant for its owner to claim. Returns false if the acquire's connection is closed.
     fn keep_unclaimed(&mut self, now: Nanos, connection: ConnId, (id, token): (u32, u64)) -> bool {
         let Some(unclaimed) = self.connections.unclaimed_mut(connection) else { return false };
         if unclaimed.insert(token, id).is_some() {
@@ -187,7 +189,7 @@ impl Engine {
         }
         let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token) else { return true };
         lock.is_unclaimed = true;
-        // A short lease must not run out before its owner can be back.
+        // A short lease must not expire before its owner has had time to reattach.
         let grace = u64::from(self.place_grace_secs) * SECOND;
         if let Some(timer) = lock.lease
             && self.leases.get(timer).is_some_and(|(deadline, _)| deadline < now + grace)
@@ -198,36 +200,37 @@ impl Engine {
         true
     }
 
-    /// What a connection has stays for a while. Its client can come back on another one.
-    pub(crate) fn parted(&mut self, now: Nanos, connection: ConnId) {
-        let unheard = self.turns.committed_grants(connection);
+    /// Retains a connection's waiters and unsent grants for the grace period, so that its client
+    /// can reattach.
+    pub(crate) fn detached(&mut self, now: Nanos, connection: ConnId) {
+        let unsent = self.pipeline.committed_grants(connection);
         let waits = self.connections.get(connection).is_some_and(|it| it.in_flight > 0);
         let has_unclaimed = self.connections.has_unclaimed(connection);
-        let has_places = waits || has_unclaimed || !unheard.is_empty();
+        let has_places = waits || has_unclaimed || !unsent.is_empty();
         let has_places = has_places && !fault!(PlacesEndWithTheirConnection);
         if !has_places || self.place_grace_secs == 0 || self.mode == Mode::Retired {
             return self.closed(now, connection);
         }
         let grace_secs = if fault!(NobodyIsTooLate) { 250 } else { self.place_grace_secs };
-        self.connections.part(now, connection, grace_secs);
-        for grant in unheard {
+        self.connections.detach(now, connection, grace_secs);
+        for grant in unsent {
             self.keep_unclaimed(now, connection, grant);
         }
     }
 
-    /// The waiters of a connection leave without an answer, and grants of which it has not heard are
-    /// given back. Those that have not committed follow when they do.
+    /// Removes a connection's waiters without a response and revokes its unsent grants. Uncommitted
+    /// grants are revoked when they commit.
     pub(crate) fn closed(&mut self, now: Nanos, connection: ConnId) {
-        // First, or a key would go from one waiter who is gone to the next.
+        // Remove the waiters first, or a revoked key could pass to another waiter of this connection.
         if !fault!(GivesBackBeforeTheWaitersLeave) {
             self.leave_queues(connection);
         }
-        let mut unheard = self.connections.take_unclaimed(connection);
-        unheard.extend(self.turns.committed_grants(connection).into_iter().map(|(id, token)| (token, id)));
-        for (token, id) in unheard {
+        let mut unsent = self.connections.take_unclaimed(connection);
+        unsent.extend(self.pipeline.committed_grants(connection).into_iter().map(|(id, token)| (token, id)));
+        for (token, id) in unsent {
             let is_current = |lock: &Lock| fault!(GivesBackWhateverIsHeld) || lock.token == token;
             if self.locks.get(id).is_some_and(|lock| is_current(lock) && !lock.verified) {
-                self.give_back(now, id);
+                self.revoke(now, id);
             }
         }
         if fault!(GivesBackBeforeTheWaitersLeave) {
@@ -236,7 +239,7 @@ impl Engine {
         self.connections.close(connection);
     }
 
-    /// The waiters of a connection leave without an answer.
+    /// Removes a connection's waiters without a response.
     pub(crate) fn leave_queues(&mut self, connection: ConnId) {
         while let Some(id) = self.connections.get(connection).map(|connection| connection.first_waiter)
             && self.leave(id).is_some()
@@ -245,11 +248,11 @@ impl Engine {
         }
     }
 
-    fn give_back(&mut self, now: Nanos, id: u32) {
+    fn revoke(&mut self, now: Nanos, id: u32) {
         self.stats.given_back += 1;
         self.stats.released += 1;
         self.end_grant(now, id, false);
-        self.turns.cut();
+        self.pipeline.cut();
     }
 
     pub(crate) fn start_draining(&mut self) {
@@ -258,15 +261,15 @@ impl Engine {
             for id in self.locks.ids() {
                 let queue = self.locks.get(id).and_then(|lock| lock.queue.as_deref());
                 let waits = queue.into_iter().flat_map(Queue::positions).map(|(_, waiter)| waiter);
-                let has_place =
-                    |waiter: &u32| self.waiters.get(*waiter).is_some_and(|waiter| waiter.is_written);
-                let refused = waits.filter(|waiter| !has_place(waiter)).collect::<Vec<_>>();
-                refused.into_iter().for_each(|waiter| self.refuse_waiter(waiter));
+                let is_replicated =
+                    |waiter: &u32| self.waiters.get(*waiter).is_some_and(|waiter| waiter.is_replicated);
+                let rejected = waits.filter(|waiter| !is_replicated(waiter)).collect::<Vec<_>>();
+                rejected.into_iter().for_each(|waiter| self.reject_waiter(waiter));
             }
         }
     }
 
-    /// Writes the places of those who have waited for a while, or of the first of them.
+    /// Replicates the queue entries of waiters that are old enough, up to the per-call limit.
     pub(crate) fn write_places(&mut self, now: Nanos) {
         if self.mode != Mode::Retired && self.place_grace_secs > 0 {
             self.waiters.age();
@@ -274,7 +277,7 @@ impl Engine {
         }
     }
 
-    /// Writes the places of all who wait.
+    /// Replicates the queue entries of all waiters.
     pub(crate) fn write_all_places(&mut self, now: Nanos) {
         if self.mode != Mode::Retired && self.place_grace_secs > 0 {
             self.waiters.age_all();
@@ -282,9 +285,9 @@ impl Engine {
         }
     }
 
-    fn write_old_places(&mut self, now: Nanos, most: u32) {
-        for _ in 0..most {
-            if self.waiters.written() >= self.limits.places as usize {
+    fn write_old_places(&mut self, now: Nanos, limit: u32) {
+        for _ in 0..limit {
+            if self.waiters.replicated() >= self.limits.places as usize {
                 return;
             }
             let Some(waiter) = self.waiters.write_next() else { return };
@@ -294,22 +297,22 @@ impl Engine {
             let waited = now.saturating_sub(deadline.saturating_sub(u64::from(wait_secs) * SECOND));
             let waited_ms = u32::try_from(waited / MILLISECOND).unwrap_or(u32::MAX);
             let key = &*lock.key;
-            self.turns.stage(Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs });
-            self.turns.cut();
+            self.pipeline.stage(Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs });
+            self.pipeline.cut();
         }
     }
 
-    /// Another node may decide from here on, so this one says no more than what is
-    /// true whatever that one does.
+    /// Stops making decisions. Another node may now be the leader, so this engine sends only
+    /// responses that are true whatever that node decides.
     pub(crate) fn retire(&mut self) {
         if self.mode == Mode::Retired {
             return;
         }
-        self.turns.abandon(refused);
-        // Nothing is staged any more, by those who leave now either.
+        self.pipeline.abandon(if_rejected);
+        // Set the mode first, so that removing the waiters stages no effects.
         self.mode = Mode::Retired;
         for id in self.locks.ids() {
-            self.refuse_queue(id);
+            self.reject_queue(id);
         }
         self.connections.end_graces();
         self.locks = Locks::new(self.seed);
@@ -328,46 +331,46 @@ impl Engine {
         Some(token)
     }
 
-    fn refuse_queue(&mut self, lock: u32) {
+    fn reject_queue(&mut self, lock: u32) {
         while let Some(head) = self.locks.get(lock).and_then(Lock::head) {
-            self.refuse_waiter(head);
+            self.reject_waiter(head);
         }
     }
 
-    fn refuse_waiter(&mut self, id: u32) {
+    fn reject_waiter(&mut self, id: u32) {
         let Some(waiter) = self.leave(id) else { return };
-        if self.mode == Mode::Retired && waiter.is_written && !fault!(RefusesWhoHasAPlace) {
-            // Another leader has its place.
-            return self.last_word(&waiter, |owner, key| Answer::Elsewhere { owner, key });
+        if self.mode == Mode::Retired && waiter.is_replicated && !fault!(RefusesWhoHasAPlace) {
+            // The next leader has this waiter's queue entry.
+            return self.notify_removed(&waiter, |owner, key| Answer::Elsewhere { owner, key });
         }
         self.stats.busy += 1;
-        self.last_word(&waiter, |owner, key| Answer::Busy { owner, key });
+        self.notify_removed(&waiter, |owner, key| Answer::Busy { owner, key });
     }
 
-    fn wait_ran_out(&mut self, waiter: &Waiter) {
+    fn time_out_waiter(&mut self, waiter: &Waiter) {
         self.stats.timed_out += 1;
-        self.last_word(waiter, |owner, key| Answer::TimedOut { owner, key });
+        self.notify_removed(waiter, |owner, key| Answer::TimedOut { owner, key });
     }
 
-    /// Tells a waiter that has left that it left without the lock.
-    fn last_word(&mut self, waiter: &Waiter, word: impl FnOnce(u64, &[u8]) -> Answer<'_>) {
+    /// Sends the final response to a waiter that was removed without getting the lock.
+    fn notify_removed(&mut self, waiter: &Waiter, response: impl FnOnce(u64, &[u8]) -> Answer<'_>) {
         let Some(lock) = self.locks.get(waiter.lock) else { return };
-        let answer = word(waiter.owner, &lock.key);
+        let answer = response(waiter.owner, &lock.key);
         self.connections.settle_acquire(waiter.connection);
-        self.turns.answer(&mut self.connections, waiter.connection, answer, CommitDependency::Independent);
+        self.pipeline.answer(&mut self.connections, waiter.connection, answer, CommitDependency::Independent);
     }
 
-    /// Takes a waiter out of everything; its fate is the caller's to settle.
+    /// Removes a waiter from all indexes. The caller must complete its acquire.
     pub(crate) fn leave(&mut self, id: u32) -> Option<Waiter> {
         let waiter = self.waiters.remove(id, &mut self.connections)?;
         if let Some(queue) = self.locks.get_mut(waiter.lock).and_then(|lock| lock.queue.as_deref_mut()) {
             queue.remove(waiter.position);
             if queue.is_sparse() {
-                queue.pack(|id, position| self.waiters.moved(id, position));
+                queue.compact(|id, position| self.waiters.moved(id, position));
             }
         }
-        if waiter.is_written && self.mode != Mode::Retired && !fault!(PlacesNeverLeave) {
-            self.turns.stage(Effect::Leave { place: waiter.arrival });
+        if waiter.is_replicated && self.mode != Mode::Retired && !fault!(PlacesNeverLeave) {
+            self.pipeline.stage(Effect::Leave { place: waiter.arrival });
         }
         Some(waiter)
     }

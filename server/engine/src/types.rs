@@ -1,7 +1,6 @@
-//! What goes into the engine and what comes out of it.
+//! The engine's inputs and outputs.
 
-/// Nanoseconds of a monotonic clock that goes on during suspend. Where it
-/// starts does not matter.
+/// Nanoseconds of a monotonic clock that keeps running during suspend. Its origin is arbitrary.
 pub type Nanos = u64;
 
 /// Nanoseconds in a millisecond.
@@ -10,66 +9,66 @@ pub(crate) const MILLISECOND: Nanos = 1_000_000;
 /// Nanoseconds in a second.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// One client connection. The caller never uses a value twice.
+/// The ID of a client connection. The caller must never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnId(pub u64);
 
 impl ConnId {
-    /// The connections of those who waited at an earlier leader, taken together.
+    /// A pseudo-connection for all locks and waiters restored from a previous leader.
     pub(crate) const FORMER: Self = Self(u64::MAX);
 }
 
-/// Number of a batch of effects, 1 for an engine's first, then dense.
+/// The sequence number of a batch. An engine numbers its batches consecutively from 1.
 pub type Seq = u64;
 
-/// What a client asks for.
+/// A client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
-    /// Queue for the key.
+    /// Acquires the lock, waiting in its queue if necessary.
     Acquire {
-        /// How long to wait, in seconds; 0 never queues.
+        /// The maximum wait in seconds. 0 never queues.
         wait_secs: u8,
         /// Length of the lease, in seconds, 1 to 250.
         lease_secs: u8,
-        /// Chosen by the client.
+        /// The client-generated ID of this acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
         /// When the frame arrived.
         received: Nanos,
-        /// Its client can come back for its place, on another connection or at another leader.
+        /// Whether the client can reattach to its queue entry, on another connection or at another leader.
         keeps_place: bool,
     },
-    /// Give the lock back.
+    /// Releases the lock.
     Release {
         /// The fencing token of the grant.
         token: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Take every waiting acquire of this connection, owner and key out of the queue.
+    /// Removes every queued acquire with this connection, owner and key.
     Cancel {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Ask for the place of this owner, on any connection.
+    /// Queries the queue position of this owner, on any connection.
     Place {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Settle an acquire whose answer was lost.
+    /// Determines the outcome of an acquire whose response was lost.
     Verify {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Go on waiting, on this connection, for an acquire that was sent on another one. It finds a
-    /// place or a grant of that owner, and never makes one.
+    /// Resumes, on this connection, an acquire that was sent on another one. It finds an existing
+    /// queue entry or grant of that owner and never creates one.
     Attach {
         /// Length of the lease, in seconds, 1 to 250.
         lease_secs: u8,
@@ -80,7 +79,7 @@ pub enum Request<'a> {
         /// When the frame arrived.
         received: Nanos,
     },
-    /// Hold the lock for longer. Its end never comes earlier by that.
+    /// Extends the lease. A renewal never shortens it.
     Renew {
         /// Length of the lease from now on, in seconds, 1 to 250.
         lease_secs: u8,
@@ -93,23 +92,22 @@ pub enum Request<'a> {
     },
 }
 
-/// Everything that can happen to an engine.
+/// An event for the engine to process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input<'a> {
-    /// A request of a connection.
+    /// A request from a connection.
     Request(ConnId, Request<'a>),
-    /// The client sends nothing more, but reads on: its waiters leave, and what was decided
-    /// for it is still told. [`Closed`](Self::Closed) follows.
+    /// The client has stopped sending but is still reading. Its waiters are removed, and responses
+    /// already decided are still sent. [`Closed`](Self::Closed) follows.
     HalfClosed(ConnId),
-    /// A connection ended: its waiters leave, and grants of it that are still in
-    /// flight are given back once they have committed.
+    /// A connection ended. Its waiters are removed, and its in-flight grants are revoked once they commit.
     Closed(ConnId),
-    /// A connection ended, and its client may come back on another one: its waiters stay, and so
-    /// do grants of which it has not heard, until they [attach](Request::Attach) or the
-    /// [grace](crate::Config::place_grace_secs) is over.
+    /// A connection ended, and its client may reconnect. Its waiters and unsent grants remain until
+    /// the client [attaches](Request::Attach) or the [grace
+    /// period](crate::Config::place_grace_secs) expires.
     Parted(ConnId),
-    /// As [`Undelivered`](Self::Undelivered), of a connection that parts: the grant waits for its
-    /// owner.
+    /// Like [`Undelivered`](Self::Undelivered), but the client may reconnect, so the grant waits
+    /// for its owner.
     Unclaimed {
         /// The connection.
         connection: ConnId,
@@ -118,58 +116,53 @@ pub enum Input<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// A grant was answered, but no byte of the answer was handed to the socket
-    /// before the connection ended: the lock is given back at once.
+    /// A grant was emitted, but the connection ended before any byte of the response was written to
+    /// the socket. The lock is released immediately.
     Undelivered {
         /// Token of the grant.
         token: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Time passed: runs out waits and leases that are due, a bounded number
-    /// (see [`Limits::timers_per_tick`](crate::Limits)).
+    /// Expires the waits and leases that are due, up to [`Limits::timers_per_tick`](crate::Limits).
     Tick,
-    /// The batch of this number has been applied.
+    /// The batch with this sequence number has been applied.
     ///
-    /// Every batch has one fate: this, [`Refused`](Self::Refused) or
-    /// [`Unknown`](Self::Unknown). A second word about one, or a word about a number
-    /// that was never sealed, changes nothing. Batches commit in the order of their
-    /// numbers: a commit that is told before the fate of an earlier batch waits for
-    /// that. One that is told although an earlier batch was refused or stays unknown
-    /// contradicts the log; nothing definite is said of it, as if it were unknown too.
+    /// Every batch has exactly one outcome: this, [`Refused`](Self::Refused) or
+    /// [`Unknown`](Self::Unknown). A second outcome, or one for a batch that was never sealed, is
+    /// ignored. Batches commit in order, so a commit that is reported early waits for the outcomes
+    /// of earlier batches. A commit that follows a rejected or indeterminate batch contradicts the
+    /// log and is treated as indeterminate.
     Committed(Seq),
-    /// The batch of this number was certainly never appended to the log.
+    /// The batch with this sequence number was definitely never appended to the log.
     ///
-    /// All that was decided after it stands on it, so this is also the end of the
-    /// engine's epoch: see [`Retire`](Self::Retire).
+    /// All later decisions depend on it, so this also ends the engine's epoch; see [`Retire`](Self::Retire).
     Refused(Seq),
-    /// Nobody knows whether the batch of this number will be applied. It ends the
-    /// epoch as well.
+    /// The outcome of the batch with this sequence number is indeterminate. This also ends the epoch.
     Unknown(Seq),
-    /// Whether every node can read a renewal in the log, from now on. Without that none is made.
+    /// Enables or disables renewals. They may be enabled only if every node can decode renewal records.
     Renewals(bool),
-    /// Writes places to the log: those of everybody who waited already at the last input of this
-    /// kind, and whose client can come back. A leader that is given it every 50 ms writes each place
-    /// within 100 ms, and none of a wait that is shorter than 50. Of a crowd it writes
-    /// [so many](crate::Limits::places_at_a_time), the first ones first, and the next ones with the next
-    /// input of this kind: see [`Engine::is_behind_with_places`](crate::Engine::is_behind_with_places).
+    /// Replicates the queue entries of waiters that can reattach and were already waiting at the
+    /// previous `WritePlaces`. If the leader sends this every 50 ms, each entry is replicated
+    /// within 100 ms, and waits shorter than 50 ms are never replicated. One input replicates [a
+    /// limited number](crate::Limits::places_at_a_time), oldest first, and the next input
+    /// continues; see [`Engine::is_behind_with_places`](crate::Engine::is_behind_with_places).
     WritePlaces,
-    /// The same, of everybody who waits, at once.
+    /// Replicates the queue entries of all waiters that can reattach, regardless of age.
     WriteAllPlaces,
-    /// The server is draining: new acquires are refused, and so are waiters without a place in the
-    /// log. All else is served.
+    /// The server is draining. New acquires and unreplicated waiters are rejected; other requests are served.
     Drain,
-    /// This node lost its leadership, or never had it: waiters are refused, or told to ask the new
-    /// leader for the place that they have in the log, and every further acquire is refused; a
-    /// release or a verify is told that this node does not lead, and nobody has a place. Batches in
-    /// flight wait for their fate.
+    /// This node is not, or is no longer, the leader. Replicated waiters are redirected to the new
+    /// leader, and other waiters and further acquires are rejected. A release or verify gets
+    /// `NotLeader`, and a position query finds no waiter. Batches in flight still wait for their
+    /// outcomes.
     Retire,
 }
 
-/// What a client is told.
+/// A response to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// The lock is held under this token.
+    /// The lock was granted with this token.
     Granted {
         /// Fencing token.
         token: u64,
@@ -181,14 +174,14 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// The wait ran out.
+    /// The wait timed out.
     TimedOut {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Not acquired, and this acquire never will be.
+    /// The acquire was rejected and will never be granted.
     Busy {
         /// Owner of the acquire.
         owner: u64,
@@ -202,35 +195,35 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To a renewal.
+    /// The response to a renewal.
     Renewed {
         /// Token of the grant.
         token: u64,
         /// Milliseconds from the receipt of the request to its proposal, rounded down, plus the
-        /// lease; 0: the end that the client knows stands.
+        /// lease. 0 means that the lease was not extended.
         ends_ms: u32,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Not held under that token.
+    /// The lock is not held with that token.
     NotHeld {
         /// Token of the release or the renewal.
         token: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Place in the queue.
+    /// The queue position.
     Place {
         /// Owner of the acquire.
         owner: u64,
-        /// 1 is the head; 0: not queued here.
+        /// The 1-based position, or 0 if the owner is not queued on this node.
         place: u32,
-        /// How many wait for the key.
+        /// The length of the queue.
         waiters: u32,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To a verify: that owner holds the key, under this token.
+    /// Response to a verify: the owner holds the key with this token.
     Verified {
         /// Fencing token.
         token: u64,
@@ -239,7 +232,8 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To an attach: the lock was granted meanwhile, and is held anew, under this token.
+    /// Response to an attach: the lock was granted in the meantime and has been granted again with
+    /// this token.
     Claimed {
         /// Fencing token.
         token: u64,
@@ -251,71 +245,72 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To an attach: this node does not lead, and says nothing about the place.
+    /// Response to an attach or a replicated waiter: this node cannot serve it, and the client
+    /// should attach at the leader. It asserts nothing about the queue entry.
     Elsewhere {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To an attach: that owner neither waits for the key nor holds it.
+    /// Response to an attach: the owner neither holds the key nor waits for it.
     Unknown {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// To a verify: that owner does not hold the key and never will.
+    /// Response to a verify: the owner does not hold the key and never will.
     VerifiedBusy {
         /// Owner of the acquire.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// This node does not lead and did nothing: only the leader hint can be said.
-    /// (To a release, a renewal or a verify; an acquire is told [`Answer::Busy`].)
+    /// Response to a release, renewal or verify: this node is not the leader and did nothing, so it
+    /// can send only a leader hint. An acquire gets [`Answer::Busy`] instead.
     NotLeader,
-    /// The outcome is unknown; closing the connection is how this wire says so.
+    /// The outcome is indeterminate, which the wire protocol signals by closing the connection.
     CloseUnknown,
-    /// No room for another tombstone: the connection is closed as overloaded.
+    /// The tombstone limit was reached, and the connection is closed as overloaded.
     CloseOverloaded,
 }
 
-/// One change of the replicated state. The order of effects is the order of the log.
+/// One change to the replicated state. Effects are applied in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect<'a> {
-    /// A free key is now held.
+    /// A free key is granted.
     Grant {
         /// The lock's name.
         key: &'a [u8],
         /// Owner of the acquire.
         owner: u64,
-        /// Fencing token, greater than every one before.
+        /// Fencing token, greater than all earlier ones.
         token: u64,
         /// Length of the lease, in seconds.
         lease_secs: u8,
     },
-    /// A held key is now free: released.
+    /// A held key is released and becomes free.
     Release {
         /// The lock's name.
         key: &'a [u8],
         /// Token of the grant that ends.
         token: u64,
     },
-    /// A held key is now free: its lease ran out.
+    /// A held key's lease expires and the key becomes free.
     Expire {
         /// The lock's name.
         key: &'a [u8],
         /// Token of the grant that ends.
         token: u64,
     },
-    /// A held key goes straight to the head of its queue: there is no moment between.
+    /// A held key passes atomically to the head of its queue.
     HandOff {
         /// The lock's name.
         key: &'a [u8],
         /// Token of the grant that ends.
         ended: u64,
-        /// Whether it ended because its lease ran out.
+        /// Whether the previous grant ended by expiry.
         expired: bool,
         /// Owner of the next acquire.
         owner: u64,
@@ -324,45 +319,45 @@ pub enum Effect<'a> {
         /// Length of its lease, in seconds.
         lease_secs: u8,
     },
-    /// The lease of a held key begins anew, with another length.
+    /// The lease of a held key restarts with a new length.
     Renew {
         /// The lock's name.
         key: &'a [u8],
-        /// Token of the grant, which stays.
+        /// Token of the grant, which does not change.
         token: u64,
         /// Length of the lease from now on, in seconds.
         lease_secs: u8,
-        /// For how many seconds the key has been held under this token.
+        /// The hold time so far, in seconds.
         held_secs: u32,
     },
-    /// Somebody waits for a held key.
+    /// Adds a queue entry for a held key.
     Wait {
         /// The lock's name.
         key: &'a [u8],
         /// Owner of the acquire.
         owner: u64,
-        /// Number of the place: greater than those of all who came before.
+        /// The entry number, greater than those of all earlier waiters.
         place: u64,
-        /// The whole wait, in seconds.
+        /// The total wait, in seconds.
         wait_secs: u8,
-        /// Of it, what was over when this was proposed, in milliseconds.
+        /// The part of the wait that had elapsed at the proposal, in milliseconds.
         waited_ms: u32,
-        /// Length of the lease that is wanted, in seconds.
+        /// The requested lease, in seconds.
         lease_secs: u8,
     },
-    /// Somebody waits no more: granted the key with the next effect, or gone.
+    /// Removes a queue entry. The waiter has left, or the next effect grants it the key.
     Leave {
-        /// Number of the place.
+        /// The entry number.
         place: u64,
     },
-    /// A verify found that this owner does not hold the key: it never will.
+    /// Adds a tombstone: a verify found that this owner does not hold the key, and it never will.
     Bury {
         /// The lock's name.
         key: &'a [u8],
         /// Owner of the acquire.
         owner: u64,
     },
-    /// A tombstone is old enough to go.
+    /// Removes an expired tombstone.
     Forget {
         /// The lock's name.
         key: &'a [u8],
@@ -371,17 +366,17 @@ pub enum Effect<'a> {
     },
 }
 
-/// A lease that has run out.
+/// A lease that has expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiredLease {
     /// The lock's name.
     pub key: Box<[u8]>,
     /// Owner of the acquire.
     pub owner: u64,
-    /// The fencing token under which it was held.
+    /// The fencing token of the grant.
     pub token: u64,
-    /// The connection that it was granted to, if that was here.
+    /// The holder's connection, if it was to this leader.
     pub connection: Option<ConnId>,
-    /// For how many seconds it was held.
+    /// The hold time in seconds.
     pub held_secs: u32,
 }

@@ -1,16 +1,16 @@
-//! Mistakes that are put into the engine: its check names each at the step that makes it.
+//! Injects faults into the engine and expects `Engine::check` to report each at the step that triggers it.
 
 use ticketing_engine::fault::Fault;
 use ticketing_engine::{Config, ConnId, Engine, Input, Request, SECOND};
 
 const KEY: &[u8] = b"k";
 
-/// The last step is the one in which the mistake is made.
-const STORIES: [(Fault, &[Request<'static>], &str); 2] = [
+/// The last step of each scenario triggers the fault.
+const SCENARIOS: [(Fault, &[Request<'static>], &str); 2] = [
     (
         Fault::KeepsTheOldLease,
         &[acquire(1), acquire(2), Request::Release { token: 1, key: KEY }],
-        "each lease timer is of a grant that holds",
+        "each lease timer belongs to a current grant",
     ),
     (
         Fault::VerifyLeavesTheWaiter,
@@ -23,7 +23,7 @@ const fn acquire(owner: u64) -> Request<'static> {
     Request::Acquire { wait_secs: 9, lease_secs: 9, owner, key: KEY, received: SECOND, keeps_place: false }
 }
 
-/// What the check says after each step.
+/// Returns the result of the check after each step.
 fn checked(steps: &[Request<'static>]) -> Vec<Result<(), &'static str>> {
     let mut engine = Engine::new(Config::default());
     let step = |&request: &Request<'static>| {
@@ -38,11 +38,11 @@ fn checked(steps: &[Request<'static>]) -> Vec<Result<(), &'static str>> {
 }
 
 #[test]
-fn a_mistake_is_named_at_the_step_that_makes_it() {
-    for (fault, steps, invariant) in STORIES {
+fn fault_is_reported_at_the_step_that_triggers_it() {
+    for (fault, steps, invariant) in SCENARIOS {
         Fault::seed(Some(fault));
         assert_eq!(checked(steps), [Ok(()), Ok(()), Err(invariant)], "{fault:?}");
         Fault::seed(None);
-        assert_eq!(checked(steps), [Ok(()); 3], "{fault:?} is not there");
+        assert_eq!(checked(steps), [Ok(()); 3], "without {fault:?}");
     }
 }

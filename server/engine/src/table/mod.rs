@@ -1,13 +1,13 @@
-//! The applied state: what every node holds once it has applied the log.
+//! The replicated lock table, which every node builds by applying the log.
 
 mod digest;
-mod places;
+mod queue_entries;
 mod shards;
 mod snapshot;
 mod state;
 mod violation;
 
-pub use self::places::Queued;
+pub use self::queue_entries::Queued;
 pub use self::snapshot::BadSnapshot;
-pub use self::state::{Buried, Held, Table};
+pub use self::state::{LockRef, Table, TombstoneRef};
 pub use self::violation::Violation;

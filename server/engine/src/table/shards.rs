@@ -1,6 +1,5 @@
-//! A set whose copy costs next to nothing, so that a snapshot is taken beside the
-//! work: the values are in a fixed number of parts, which copies share until one
-//! of them writes to a part.
+//! A hash set with cheap clones, so that a snapshot can be written concurrently with updates.
+//! Values are split across a fixed number of copy-on-write shards.
 
 use std::sync::Arc;
 
@@ -9,19 +8,19 @@ use hashbrown::HashTable;
 use crate::hash::Seed;
 use crate::invariant::ensure;
 
-/// A part of a million values is then copied in 0.1 ms, which is what an effect may
-/// have to wait for after a copy; and a copy counts them all up in a quarter of that.
-const PARTS: usize = 1024;
+/// With a million values, copying one shard takes 0.1 ms, which is the most that an effect waits
+/// after a clone. The clone itself increments all reference counts in a quarter of that.
+const SHARDS: usize = 1024;
 
-/// Values that are found by a hash of what they are.
+/// A value that can be looked up by its hash.
 pub(super) trait Hashed: Clone {
-    /// The same as long as the value is there.
+    /// Must not change while the value is in the set.
     fn hash(&self, seed: Seed) -> u64;
 }
 
 #[derive(Clone)]
 pub(super) struct Shards<T> {
-    parts: Box<[Arc<HashTable<T>>]>,
+    shards: Box<[Arc<HashTable<T>>]>,
     len: usize,
     seed: Seed,
 }
@@ -29,7 +28,7 @@ pub(super) struct Shards<T> {
 impl<T: Hashed> Shards<T> {
     pub(super) fn new(seed: Seed) -> Self {
         let empty = Arc::new(HashTable::new());
-        Self { parts: (0..PARTS).map(|_| Arc::clone(&empty)).collect(), len: 0, seed }
+        Self { shards: (0..SHARDS).map(|_| Arc::clone(&empty)).collect(), len: 0, seed }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -41,8 +40,8 @@ impl<T: Hashed> Shards<T> {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
-        // To begin a walk costs more than to see that there is nothing to walk.
-        self.parts.iter().filter(|part| !part.is_empty()).flat_map(|part| part.iter())
+        // Checking for an empty shard is cheaper than creating its iterator.
+        self.shards.iter().filter(|shard| !shard.is_empty()).flat_map(|shard| shard.iter())
     }
 
     pub(super) fn check(&self) -> Result<(), &'static str> {
@@ -52,40 +51,39 @@ impl<T: Hashed> Shards<T> {
             ensure(found.is_some(), "each entry of a table is found by its hash")?;
             count += 1;
         }
-        ensure(self.len == count, "the length of a table is that of its parts")
+        ensure(self.len == count, "a table's length is the sum of its shards")
     }
 
     pub(super) fn find(&self, hash: u64, is: impl Fn(&T) -> bool) -> Option<&T> {
-        self.parts[part_of(hash)].find(hash, is)
+        self.shards[shard_of(hash)].find(hash, is)
     }
 
     pub(super) fn find_mut(&mut self, hash: u64, is: impl Fn(&T) -> bool) -> Option<&mut T> {
-        Arc::make_mut(&mut self.parts[part_of(hash)]).find_mut(hash, is)
+        Arc::make_mut(&mut self.shards[shard_of(hash)]).find_mut(hash, is)
     }
 
-    /// Adds a value that is not there.
+    /// Inserts a value, which must not be present.
     pub(super) fn insert(&mut self, hash: u64, value: T) {
         let seed = self.seed;
-        Arc::make_mut(&mut self.parts[part_of(hash)]).insert_unique(hash, value, |it| it.hash(seed));
+        Arc::make_mut(&mut self.shards[shard_of(hash)]).insert_unique(hash, value, |it| it.hash(seed));
         self.len += 1;
     }
 
     pub(super) fn remove(&mut self, hash: u64, is: impl Fn(&T) -> bool) -> Option<T> {
-        let part = Arc::make_mut(&mut self.parts[part_of(hash)]);
-        let (value, _) = part.find_entry(hash, is).ok()?.remove();
-        if part.is_empty() {
-            *part = HashTable::new();
-        } else if part.len() < part.capacity() / 8 {
+        let shard = Arc::make_mut(&mut self.shards[shard_of(hash)]);
+        let (value, _) = shard.find_entry(hash, is).ok()?.remove();
+        if shard.is_empty() {
+            *shard = HashTable::new();
+        } else if shard.len() < shard.capacity() / 8 {
             let seed = self.seed;
-            part.shrink_to(part.len() * 2, |it| it.hash(seed));
+            shard.shrink_to(shard.len() * 2, |it| it.hash(seed));
         }
         self.len -= 1;
         Some(value)
     }
 }
 
-/// Bits of the hash in which values of one part still differ: a part itself goes
-/// by the lowest and the highest ones.
-const fn part_of(hash: u64) -> usize {
-    (hash >> 32) as usize % PARTS
+/// Selects the shard by the middle bits of the hash, because a shard's table uses the lowest and highest.
+const fn shard_of(hash: u64) -> usize {
+    (hash >> 32) as usize % SHARDS
 }

@@ -1,62 +1,61 @@
-//! A table as bytes, for a node that cannot be told the whole log.
+//! The snapshot encoding of a table, for a node that cannot catch up from the log.
 //!
-//! Clocks of two nodes have nothing in common, so it carries how much of a lease has
-//! passed, not since when it counts. Whatever passes between writing and reading is
-//! lost from that: on the reading node a lease ends later than it would have, never
-//! earlier.
+//! Clocks are not comparable across nodes, so a snapshot stores the elapsed time of each lease
+//! instead of its start. The time between writing and reading is not counted, so on the receiving
+//! node a lease can end late but never early.
 //!
-//! | bytes | what |
+//! | Bytes | Content |
 //! |---|---|
-//! | 1 | version: 1, or 2 where a lock was renewed or somebody waits |
+//! | 1 | version: 1, or 2 if there are renewed locks or queue entries |
 //! | 8 | the greatest token that was granted |
 //! | 8 | hash of the table |
-//! | 8, 8 | how many locks, how many tombstones |
-//! | 8 | in version 2: how many places |
-//! | each lock | elapsed nanoseconds (8), owner (8), token (8), lease (1), in version 2 the seconds for which it had been held when that lease began (4), length of the key (4), key |
+//! | 8, 8 | number of locks, number of tombstones |
+//! | 8 | in version 2: number of queue entries |
+//! | each lock | elapsed nanoseconds (8), owner (8), token (8), lease (1), in version 2 the hold time in seconds at the start of that lease (4), length of the key (4), key |
 //! | each tombstone | elapsed nanoseconds (8), owner (8), length of the key (4), key |
-//! | each place | elapsed nanoseconds of its wait (8), owner (8), its number (8), wait (1), lease (1), length of the key (4), key |
-//! | 4 | CRC-32 of all before |
+//! | each queue entry | elapsed nanoseconds of its wait (8), owner (8), its number (8), wait (1), lease (1), length of the key (4), key |
+//! | 4 | CRC-32 of all preceding bytes |
 //!
-//! All numbers are little-endian. Nothing comes in an order that a reader may rely on.
+//! All integers are little-endian. Entries are in no particular order.
 
-use super::places::Queued;
-use super::state::{Buried, Held, Table};
+use super::queue_entries::Queued;
+use super::state::{LockRef, Table, TombstoneRef};
 use crate::bytes::{Reader, put_key, put_u64};
 use crate::types::{Nanos, SECOND};
 
-/// The first format. It is written wherever it can say all, since older builds read no other.
+/// The original format. It is used whenever it suffices, because older builds read only this one.
 const VERSION: u8 = 1;
-/// With places, and the time for which each lock was held before its last renewal.
-const WITH_PLACES: u8 = 2;
+/// Adds queue entries and each lock's hold time at its last renewal.
+const VERSION_2: u8 = 2;
 const CHECKSUM_BYTES: usize = 4;
 
 impl Table {
-    /// Appends a snapshot to `out`, as of `now`: 29 bytes and the key for a lock, 20
-    /// and the key for a tombstone. A million locks with keys of 8 bytes are 37 MB,
-    /// with the longest keys 157 MB.
+    /// Appends a snapshot as of `now` to `out`. A lock takes 29 bytes plus its key, and a tombstone
+    /// 20 bytes plus its key. A million locks take 37 MB with 8-byte keys and 157 MB with the
+    /// longest keys.
     pub fn write(&self, now: Nanos, out: &mut Vec<u8>) {
         let start = out.len();
-        let is_second = self.queued() > 0 || self.locks().any(|held| held.held_secs > 0);
-        out.push(if is_second { WITH_PLACES } else { VERSION });
+        let is_version_2 = self.queued() > 0 || self.locks().any(|held| held.held_secs > 0);
+        out.push(if is_version_2 { VERSION_2 } else { VERSION });
         put_u64(out, self.last_token);
         put_u64(out, self.hash());
         put_u64(out, self.held() as u64);
         put_u64(out, self.buried() as u64);
-        if is_second {
+        if is_version_2 {
             put_u64(out, self.queued() as u64);
         }
-        for Held { key, owner, token, lease_secs, since, held_secs } in self.locks() {
+        for LockRef { key, owner, token, lease_secs, since, held_secs } in self.locks() {
             let now = if fault!(SnapshotsAgeLeases) { now + 180 * SECOND } else { now };
             put_u64(out, now.saturating_sub(since));
             put_u64(out, owner);
             put_u64(out, token);
             out.push(lease_secs);
-            if is_second {
+            if is_version_2 {
                 out.extend_from_slice(&held_secs.to_le_bytes());
             }
             put_key(out, key);
         }
-        for Buried { key, owner, since } in self.tombstones() {
+        for TombstoneRef { key, owner, since } in self.tombstones() {
             put_u64(out, now.saturating_sub(since));
             put_u64(out, owner);
             put_key(out, key);
@@ -73,61 +72,61 @@ impl Table {
         out.extend_from_slice(&checksum.to_le_bytes());
     }
 
-    /// The table of a snapshot that was received at `now`; `hash_seed` as for
-    /// [`Table::new`]. Memory is used for what is there, never for what is announced.
+    /// Decodes a snapshot that was received at `now`. `hash_seed` is as in [`Table::new`]. Memory
+    /// is allocated only for entries that are present, never for the counts in the header.
     ///
-    /// What counts from before this node's clock began counts from there: later than
-    /// it should. A clock that begins at 1000 seconds leaves nothing before it.
+    /// A start time before the origin of this node's clock is clamped to 0, which makes the lease
+    /// end late. A clock that starts at 1000 seconds avoids this.
     ///
     /// # Errors
-    /// When the bytes are not exactly one snapshot of a version that this build
-    /// knows, or their checksum is wrong, or what they say breaks a rule of the table.
+    /// Fails unless the bytes are exactly one snapshot of a supported version, with a valid
+    /// checksum and contents that satisfy the table's invariants.
     pub fn read(now: Nanos, hash_seed: [u64; 2], bytes: &[u8]) -> Result<Self, BadSnapshot> {
-        let bad = |at, fault| BadSnapshot { at, fault };
-        let version = bytes.first().copied().ok_or(bad(0, Fault::CutShort))?;
-        if ![VERSION, WITH_PLACES].contains(&version) {
-            return Err(bad(0, Fault::Version(version)));
+        let bad = |at, cause| BadSnapshot { at, cause };
+        let version = bytes.first().copied().ok_or(bad(0, ErrorKind::Truncated))?;
+        if ![VERSION, VERSION_2].contains(&version) {
+            return Err(bad(0, ErrorKind::Version(version)));
         }
         let checksum_at = bytes.len().saturating_sub(CHECKSUM_BYTES);
         let (content, checksum) = bytes.split_at(checksum_at);
         if crc32fast::hash(content).to_le_bytes() != checksum {
-            return Err(bad(checksum_at, Fault::Checksum));
+            return Err(bad(checksum_at, ErrorKind::Checksum));
         }
 
         let mut table = Self::new(hash_seed);
         let mut reader = Reader::new(content);
         let Header { last_token, hash, locks, tombstones, places } =
-            header(&mut reader).ok_or(bad(0, Fault::CutShort))?;
+            header(&mut reader).ok_or(bad(0, ErrorKind::Truncated))?;
         table.last_token = last_token;
         for _ in 0..locks {
             let at = reader.at();
-            let held = lock(&mut reader, now, version).ok_or(bad(at, Fault::CutShort))?;
-            table.restore_lock(held).map_err(|fault| bad(at, fault))?;
+            let held = lock(&mut reader, now, version).ok_or(bad(at, ErrorKind::Truncated))?;
+            table.restore_lock(held).map_err(|cause| bad(at, cause))?;
         }
         for _ in 0..tombstones {
             let at = reader.at();
-            let buried = tombstone(&mut reader, now).ok_or(bad(at, Fault::CutShort))?;
-            table.bury(buried).map_err(|_| bad(at, Fault::Tombstone))?;
+            let entry = tombstone(&mut reader, now).ok_or(bad(at, ErrorKind::Truncated))?;
+            table.try_add_tombstone(entry).map_err(|_| bad(at, ErrorKind::Tombstone))?;
         }
         for _ in 0..places {
             let at = reader.at();
-            table.add_place(place(&mut reader, now).ok_or(bad(at, Fault::CutShort))?);
+            table.add_place(place(&mut reader, now).ok_or(bad(at, ErrorKind::Truncated))?);
         }
         if !reader.is_at_end() {
-            return Err(bad(reader.at(), Fault::GoesOn));
+            return Err(bad(reader.at(), ErrorKind::TrailingData));
         }
         if table.hash() != hash {
-            return Err(bad(0, Fault::Hash));
+            return Err(bad(0, ErrorKind::Hash));
         }
         Ok(table)
     }
 
-    fn restore_lock(&mut self, held: Held<'_>) -> Result<(), Fault> {
+    fn restore_lock(&mut self, held: LockRef<'_>) -> Result<(), ErrorKind> {
         if held.token == 0 || held.token > self.last_token {
-            return Err(Fault::Token);
+            return Err(ErrorKind::Token);
         }
         if self.get(held.key).is_some() {
-            return Err(Fault::Key);
+            return Err(ErrorKind::Key);
         }
         self.add_lock(held);
         Ok(())
@@ -146,21 +145,21 @@ fn header(reader: &mut Reader<'_>) -> Option<Header> {
     let version = reader.u8()?;
     let (last_token, hash) = (reader.u64()?, reader.u64()?);
     let (locks, tombstones) = (reader.u64()?, reader.u64()?);
-    let places = if version == WITH_PLACES { reader.u64()? } else { 0 };
+    let places = if version == VERSION_2 { reader.u64()? } else { 0 };
     Some(Header { last_token, hash, locks, tombstones, places })
 }
 
-fn lock<'a>(reader: &mut Reader<'a>, now: Nanos, version: u8) -> Option<Held<'a>> {
+fn lock<'a>(reader: &mut Reader<'a>, now: Nanos, version: u8) -> Option<LockRef<'a>> {
     let since = now.saturating_sub(reader.u64()?);
     let (owner, token, lease_secs) = (reader.u64()?, reader.u64()?, reader.u8()?);
-    let held_secs = if version == WITH_PLACES { reader.u32()? } else { 0 };
-    Some(Held { key: reader.key()?, owner, token, lease_secs, since, held_secs })
+    let held_secs = if version == VERSION_2 { reader.u32()? } else { 0 };
+    Some(LockRef { key: reader.key()?, owner, token, lease_secs, since, held_secs })
 }
 
-fn tombstone<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<Buried<'a>> {
+fn tombstone<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<TombstoneRef<'a>> {
     let since = now.saturating_sub(reader.u64()?);
     let owner = reader.u64()?;
-    Some(Buried { key: reader.key()?, owner, since })
+    Some(TombstoneRef { key: reader.key()?, owner, since })
 }
 
 fn place<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<Queued<'a>> {
@@ -169,31 +168,31 @@ fn place<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<Queued<'a>> {
     Some(Queued { key: reader.key()?, owner, place, wait_secs, lease_secs, since })
 }
 
-/// Bytes that are no snapshot of a table.
+/// An invalid snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("snapshot, byte {at}: {fault}")]
+#[error("snapshot, byte {at}: {cause}")]
 pub struct BadSnapshot {
-    /// Where the part begins that is wrong.
+    /// The offset of the invalid part.
     at: usize,
-    fault: Fault,
+    cause: ErrorKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Fault {
-    #[error("it is cut short here")]
-    CutShort,
-    #[error("it goes on behind its end")]
-    GoesOn,
-    #[error("it is of version {0}, this build reads {VERSION} and {WITH_PLACES}")]
+enum ErrorKind {
+    #[error("unexpected end of data")]
+    Truncated,
+    #[error("trailing data")]
+    TrailingData,
+    #[error("unsupported version {0} (this build supports {VERSION} and {VERSION_2})")]
     Version(u8),
-    #[error("the checksum is wrong")]
+    #[error("checksum mismatch")]
     Checksum,
-    #[error("a lock is held under a token that was never given out")]
+    #[error("lock has a token that was never issued")]
     Token,
-    #[error("a key is held a second time")]
+    #[error("duplicate key")]
     Key,
-    #[error("a tombstone comes a second time, or of a holder")]
+    #[error("duplicate tombstone, or tombstone of a holder")]
     Tombstone,
-    #[error("its content does not add up to its hash")]
+    #[error("table hash mismatch")]
     Hash,
 }

@@ -1,11 +1,11 @@
-//! The table itself, and what each effect does to it.
+//! The lock table and how each effect changes it.
 
 use std::fmt;
 
 use smallvec::SmallVec;
 
 use super::digest;
-use super::places::{Places, Queued};
+use super::queue_entries::{QueueEntries, Queued};
 use super::shards::{Hashed, Shards};
 use super::violation::{Rule, Violation};
 use crate::hash::Seed;
@@ -13,16 +13,14 @@ use crate::invariant::ensure;
 use crate::key_arena::Keyed as _;
 use crate::types::{Effect, MILLISECOND, Nanos};
 
-/// Who holds which key, which tombstones stand, and which token is the next: what
-/// the [`Effect`]s of the log make of it, on every node the same.
+/// The held locks, queue entries, tombstones and last token that result from applying the log's [`Effect`]s.
 ///
-/// A node applies every batch that commits, and builds an engine from the table
-/// when it begins to lead ([`Engine::restore`](crate::Engine::restore)). Times are of
-/// its own clock: when a grant or a burial was proposed, as far as this node knows, or
-/// later. They are the one thing in which two nodes differ.
+/// A node applies every committed batch, and builds an engine from the table when it becomes the
+/// leader ([`Engine::restore`](crate::Engine::restore)). Times use the node's own clock and are at
+/// or after the proposal of the grant or tombstone. They are the only part that differs between
+/// nodes.
 ///
-/// A clone costs the same however much the table holds, and shares its memory until
-/// one of the two changes: whoever writes a snapshot takes one and writes at leisure.
+/// Cloning is O(1) and copy-on-write, so a snapshot can be written from a clone without blocking updates.
 ///
 /// ```
 /// use ticketing_engine::{Effect, Table};
@@ -33,7 +31,7 @@ use crate::types::{Effect, MILLISECOND, Nanos};
 /// assert_eq!((held.owner, held.token, held.since), (7, 1, 5));
 /// assert_eq!(table.next_token(), 2);
 ///
-/// // What does not fit is refused, and changes nothing.
+/// // An inconsistent effect is rejected and changes nothing.
 /// let hash = table.hash();
 /// let twice = Effect::Grant { key: b"seat:12", owner: 8, token: 2, lease_secs: 10 };
 /// assert!(table.apply(6, twice).is_err());
@@ -44,16 +42,16 @@ use crate::types::{Effect, MILLISECOND, Nanos};
 pub struct Table {
     locks: Shards<Lock>,
     tombstones: Shards<Tombstone>,
-    places: Places,
-    /// The greatest token that was given out; 0: none.
+    places: QueueEntries,
+    /// The greatest token issued, or 0 if there is none.
     pub(super) last_token: u64,
-    /// Sum of the digests of all locks, tombstones and places.
+    /// The sum of the digests of all locks, tombstones and queue entries.
     digests: u64,
 }
 
-/// A key that is held.
+/// A borrowed view of a held lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held<'a> {
+pub struct LockRef<'a> {
     /// The lock's name.
     pub key: &'a [u8],
     /// Owner of the acquire.
@@ -62,20 +60,20 @@ pub struct Held<'a> {
     pub token: u64,
     /// Length of the lease, in seconds.
     pub lease_secs: u8,
-    /// From when the lease counts.
+    /// The start of the lease.
     pub since: Nanos,
-    /// For how many seconds it had been held then; 0: it was neither renewed nor claimed.
+    /// The hold time in seconds at the start of the lease. 0 if the lock was neither renewed nor claimed.
     pub held_secs: u32,
 }
 
-/// An owner of whom a verify said that it never will hold the key.
+/// A borrowed view of a tombstone: a verify reported that this owner will never hold the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Buried<'a> {
+pub struct TombstoneRef<'a> {
     /// The lock's name.
     pub key: &'a [u8],
     /// Owner of the acquire.
     pub owner: u64,
-    /// From when the age of the tombstone counts.
+    /// When the tombstone was created.
     pub since: Nanos,
 }
 
@@ -97,25 +95,23 @@ struct Tombstone {
 }
 
 impl Table {
-    /// A table that holds nothing, whose first token is 1 or whatever greater one
-    /// is granted first.
+    /// Creates an empty table. The first grant may use any token from 1 up.
     ///
-    /// `hash_seed` is the key of its hash tables. It decides nothing that is seen;
-    /// drawn at random, it keeps clients from choosing keys that collide.
+    /// `hash_seed` is the key for its hash tables. It has no observable effect. A random value
+    /// prevents hash flooding by clients.
     #[must_use]
     pub fn new(hash_seed: [u64; 2]) -> Self {
         let seed = Seed(hash_seed);
         let (locks, tombstones) = (Shards::new(seed), Shards::new(seed));
-        Self { locks, tombstones, places: Places::default(), last_token: 0, digests: 0 }
+        Self { locks, tombstones, places: QueueEntries::default(), last_token: 0, digests: 0 }
     }
 
-    /// Applies the effects of one batch, in their order. Leases that begin in it count
-    /// `since` a time of this node's clock.
+    /// Applies the effects of one batch in order. Leases that start in it run from `since` on this
+    /// node's clock.
     ///
     /// # Errors
-    /// When one of them does not fit. Those before it have been applied and those
-    /// after it have not, so this table is neither the old one nor a new one: the
-    /// caller shows it to nobody and stops.
+    /// Fails at the first inconsistent effect. The batch is then partially applied, so the caller
+    /// must stop without exposing the table.
     pub fn apply_batch<'a>(
         &mut self,
         since: Nanos,
@@ -127,19 +123,18 @@ impl Table {
         Ok(())
     }
 
-    /// Applies one effect. A lease that begins with it counts `since` a time of this
-    /// node's clock.
+    /// Applies one effect. A lease that it starts runs from `since` on this node's clock.
     ///
     /// # Errors
-    /// When it does not fit. Nothing has changed then.
+    /// Fails, without changing the table, if the effect is inconsistent with it.
     pub fn apply(&mut self, since: Nanos, effect: Effect<'_>) -> Result<(), Violation> {
         let applied = match effect {
             Effect::Grant { key, owner, token, lease_secs } => {
-                self.grant(Held { key, owner, token, lease_secs, since, held_secs: 0 })
+                self.grant(LockRef { key, owner, token, lease_secs, since, held_secs: 0 })
             }
             Effect::Release { key, token } | Effect::Expire { key, token } => self.end(key, token),
             Effect::HandOff { key, ended, expired: _, owner, token, lease_secs } => {
-                self.hand_off(ended, Held { key, owner, token, lease_secs, since, held_secs: 0 })
+                self.hand_off(ended, LockRef { key, owner, token, lease_secs, since, held_secs: 0 })
             }
             Effect::Renew { key, token, lease_secs, held_secs } => {
                 self.renew(key, token, (since, lease_secs, held_secs))
@@ -153,22 +148,22 @@ impl Table {
                 self.remove_place(place);
                 Ok(())
             }
-            Effect::Bury { key, owner } => self.bury(Buried { key, owner, since }),
-            Effect::Forget { key, owner } => self.forget(key, owner),
+            Effect::Bury { key, owner } => self.try_add_tombstone(TombstoneRef { key, owner, since }),
+            Effect::Forget { key, owner } => self.remove_tombstone(key, owner),
         };
-        applied.map_err(|rule| rule.broken_for(effect.key()))
+        applied.map_err(|rule| rule.violated_for(effect.key()))
     }
 
-    /// Who holds the key.
+    /// Returns the lock on this key, if it is held.
     #[must_use]
-    pub fn get(&self, key: &[u8]) -> Option<Held<'_>> {
+    pub fn get(&self, key: &[u8]) -> Option<LockRef<'_>> {
         self.lock(key).map(Lock::view)
     }
 
-    /// Whether a tombstone of this owner stands.
+    /// Returns whether there is a tombstone for this owner and key.
     #[must_use]
-    pub fn is_buried(&self, owner: u64, key: &[u8]) -> bool {
-        // Every grant asks, and there hardly ever is one.
+    pub fn has_tombstone(&self, owner: u64, key: &[u8]) -> bool {
+        // Every grant checks this, and tombstones are rare.
         self.tombstones.len() > 0
             && self
                 .tombstones
@@ -176,84 +171,84 @@ impl Table {
                 .is_some()
     }
 
-    /// The held keys, in no order.
-    pub fn locks(&self) -> impl Iterator<Item = Held<'_>> {
+    /// Iterates over the held locks in arbitrary order.
+    pub fn locks(&self) -> impl Iterator<Item = LockRef<'_>> {
         self.locks.iter().map(Lock::view)
     }
 
-    /// The tombstones that stand, in no order.
-    pub fn tombstones(&self) -> impl Iterator<Item = Buried<'_>> {
+    /// Iterates over the tombstones in arbitrary order.
+    pub fn tombstones(&self) -> impl Iterator<Item = TombstoneRef<'_>> {
         self.tombstones.iter().map(Tombstone::view)
     }
 
-    /// The places of those who wait, in the order of their numbers.
+    /// Iterates over the queue entries in order of arrival.
     pub fn places(&self) -> impl Iterator<Item = Queued<'_>> {
         self.places.iter()
     }
 
-    /// How many places there are.
+    /// Returns the number of queue entries.
     #[must_use]
     pub const fn queued(&self) -> usize {
         self.places.len()
     }
 
-    /// How many keys are held.
+    /// Returns the number of held locks.
     #[must_use]
     pub const fn held(&self) -> usize {
         self.locks.len()
     }
 
-    /// How many tombstones stand.
+    /// Returns the number of tombstones.
     #[must_use]
     pub const fn buried(&self) -> usize {
         self.tombstones.len()
     }
 
-    /// The smallest token that may be granted next, or `u64::MAX` when all are spent.
+    /// Returns the smallest token that may be issued next, or `u64::MAX` if tokens are exhausted.
     #[must_use]
     pub const fn next_token(&self) -> u64 {
         self.last_token.saturating_add(1)
     }
 
-    /// The greatest token that was granted; 0: none was.
+    /// Returns the greatest token issued, or 0 if there is none.
     #[must_use]
     pub const fn last_token(&self) -> u64 {
         self.last_token
     }
 
-    /// A digest of everything but times: equal on all nodes that have applied the
-    /// same log, whatever their builds and machines.
+    /// Returns a digest of everything except times. It is equal on all nodes that have applied the
+    /// same log, regardless of build or machine.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.digests.wrapping_add(digest::of_last_token(self.last_token))
     }
 
-    /// Walks the whole table, for tests: nothing calls it in production.
+    /// Checks all invariants by scanning the whole table. Used only by tests.
     ///
     /// # Errors
-    /// The first invariant that does not hold, in words.
+    /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         self.locks.check()?;
         self.tombstones.check()?;
         self.places.check()?;
         ensure(
             self.places().all(|place| self.get(place.key).is_some()),
-            "whoever waits does so for a held key",
+            "each queue entry is for a held key",
         )?;
-        for Held { key, owner, token, .. } in self.locks() {
+        for LockRef { key, owner, token, .. } in self.locks() {
             ensure(self.get(key).is_some_and(|held| held.token == token), "each key is held once")?;
             ensure(0 < token && token <= self.last_token, "the last token is the greatest")?;
-            ensure(!self.is_buried(owner, key), "no holder has a tombstone")?;
+            ensure(!self.has_tombstone(owner, key), "no holder has a tombstone")?;
         }
         let digests =
             self.locks.iter().map(Lock::digest).chain(self.tombstones.iter().map(Tombstone::digest));
         let digests = digests.chain(self.places().map(Queued::digest));
-        ensure(self.digests == digests.fold(0, u64::wrapping_add), "the hash is that of the entries")
+        ensure(self.digests == digests.fold(0, u64::wrapping_add), "the hash matches the entries")
     }
 
-    fn grant(&mut self, held: Held<'_>) -> Result<(), Rule> {
+    fn grant(&mut self, held: LockRef<'_>) -> Result<(), Rule> {
         if let Some(lock) = self.lock(held.key) {
-            return Err(Rule::Free { token: held.token, current: lock.token });
+            return Err(Rule::AlreadyHeld { token: held.token, current: lock.token });
         }
         self.check_grant(held)?;
         self.last_token = held.token;
@@ -270,13 +265,13 @@ impl Table {
         Ok(())
     }
 
-    fn hand_off(&mut self, ended: u64, held: Held<'_>) -> Result<(), Rule> {
+    fn hand_off(&mut self, ended: u64, held: LockRef<'_>) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(held.key);
         self.check_current(hash, held.key, ended)?;
         self.check_grant(held)?;
         if let Some(lock) = self.locks.find_mut(hash, |lock| *lock.key == *held.key) {
             self.digests = self.digests.wrapping_sub(lock.digest());
-            let Held { owner, token, lease_secs, since, held_secs, .. } = held;
+            let LockRef { owner, token, lease_secs, since, held_secs, .. } = held;
             let since = if fault!(HandOffKeepsTheAge) { lock.since } else { since };
             *lock = Lock { key: std::mem::take(&mut lock.key), owner, token, lease_secs, since, held_secs };
             self.digests = self.digests.wrapping_add(lock.digest());
@@ -301,27 +296,28 @@ impl Table {
         Ok(())
     }
 
-    pub(super) fn bury(&mut self, buried: Buried<'_>) -> Result<(), Rule> {
-        let Buried { key, owner, .. } = buried;
-        if self.is_buried(owner, key) {
-            return Err(Rule::BuriedOnce { owner });
+    pub(super) fn try_add_tombstone(&mut self, tombstone: TombstoneRef<'_>) -> Result<(), Rule> {
+        let TombstoneRef { key, owner, .. } = tombstone;
+        if self.has_tombstone(owner, key) {
+            return Err(Rule::DuplicateTombstone { owner });
         }
         if let Some(lock) = self.lock(key).filter(|lock| lock.owner == owner) {
-            return Err(Rule::HolderLives { owner, current: lock.token });
+            return Err(Rule::TombstoneOfHolder { owner, current: lock.token });
         }
-        self.add_tombstone(buried);
+        self.add_tombstone(tombstone);
         Ok(())
     }
 
-    fn forget(&mut self, key: &[u8], owner: u64) -> Result<(), Rule> {
+    fn remove_tombstone(&mut self, key: &[u8], owner: u64) -> Result<(), Rule> {
         let hash = self.tombstones.seed().of_tombstone(owner, key);
-        let gone = self.tombstones.remove(hash, |it| it.is(owner, key)).ok_or(Rule::Buried { owner })?;
-        self.digests = self.digests.wrapping_sub(gone.digest());
+        let removed =
+            self.tombstones.remove(hash, |it| it.is(owner, key)).ok_or(Rule::MissingTombstone { owner })?;
+        self.digests = self.digests.wrapping_sub(removed.digest());
         Ok(())
     }
 
-    /// A number that is there already changes nothing, and neither does one that is not there when it
-    /// leaves: a place is worth no node.
+    /// Ignores a duplicate number, just as removal ignores a missing one. An inconsistent queue
+    /// entry is not worth stopping the node for.
     pub(super) fn add_place(&mut self, queued: Queued<'_>) {
         if self.places.insert(queued) {
             self.digests = self.digests.wrapping_add(queued.digest());
@@ -329,48 +325,48 @@ impl Table {
     }
 
     fn remove_place(&mut self, number: u64) {
-        self.places.remove(number, |gone| self.digests = self.digests.wrapping_sub(gone.digest()));
+        self.places.remove(number, |removed| self.digests = self.digests.wrapping_sub(removed.digest()));
     }
 
-    fn check_grant(&self, held: Held<'_>) -> Result<(), Rule> {
-        let Held { key, owner, token, .. } = held;
+    fn check_grant(&self, held: LockRef<'_>) -> Result<(), Rule> {
+        let LockRef { key, owner, token, .. } = held;
         if token <= self.last_token {
-            return Err(Rule::NewToken { token, last: self.last_token });
+            return Err(Rule::StaleToken { token, last: self.last_token });
         }
-        if self.is_buried(owner, key) { Err(Rule::NotBuried { owner, token }) } else { Ok(()) }
+        if self.has_tombstone(owner, key) { Err(Rule::OwnerHasTombstone { owner, token }) } else { Ok(()) }
     }
 
     fn check_current(&self, hash: u64, key: &[u8], token: u64) -> Result<(), Rule> {
         let current = self.locks.find(hash, |lock| *lock.key == *key).map(|lock| lock.token);
-        if current == Some(token) { Ok(()) } else { Err(Rule::Current { token, current }) }
+        if current == Some(token) { Ok(()) } else { Err(Rule::NotCurrent { token, current }) }
     }
 
     fn lock(&self, key: &[u8]) -> Option<&Lock> {
         self.locks.find(self.locks.seed().of_key(key), |lock| *lock.key == *key)
     }
 
-    pub(super) fn add_lock(&mut self, held: Held<'_>) {
-        let Held { key, owner, token, lease_secs, since, held_secs } = held;
+    pub(super) fn add_lock(&mut self, held: LockRef<'_>) {
+        let LockRef { key, owner, token, lease_secs, since, held_secs } = held;
         let lock = Lock { key: key.into(), owner, token, since, held_secs, lease_secs };
         self.digests = self.digests.wrapping_add(lock.digest());
         self.locks.insert(self.locks.seed().of_key(key), lock);
     }
 
-    fn add_tombstone(&mut self, buried: Buried<'_>) {
-        let Buried { key, owner, since } = buried;
+    fn add_tombstone(&mut self, entry: TombstoneRef<'_>) {
+        let TombstoneRef { key, owner, since } = entry;
         let tombstone = Tombstone { key: key.into(), owner, since };
         self.digests = self.digests.wrapping_add(tombstone.digest());
         self.tombstones.insert(self.tombstones.seed().of_tombstone(owner, key), tombstone);
     }
 }
 
-/// In numbers: there may be a million locks.
+/// Prints only counts, because there may be a million locks.
 impl fmt::Debug for Table {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { locks, tombstones, places, last_token, digests: _ } = self;
         out.debug_struct("Table")
             .field("held", &locks.len())
-            .field("buried", &tombstones.len())
+            .field("tombstones", &tombstones.len())
             .field("queued", &places.len())
             .field("last_token", last_token)
             .field("hash", &format_args!("{:016x}", self.hash()))
@@ -379,9 +375,9 @@ impl fmt::Debug for Table {
 }
 
 impl Lock {
-    fn view(&self) -> Held<'_> {
+    fn view(&self) -> LockRef<'_> {
         let Self { ref key, owner, token, since, held_secs, lease_secs } = *self;
-        Held { key, owner, token, lease_secs, since, held_secs }
+        LockRef { key, owner, token, lease_secs, since, held_secs }
     }
 
     fn digest(&self) -> u64 {
@@ -400,8 +396,8 @@ impl Tombstone {
         self.owner == owner && *self.key == *key
     }
 
-    fn view(&self) -> Buried<'_> {
-        Buried { key: &self.key, owner: self.owner, since: self.since }
+    fn view(&self) -> TombstoneRef<'_> {
+        TombstoneRef { key: &self.key, owner: self.owner, since: self.since }
     }
 
     fn digest(&self) -> u64 {

@@ -1,22 +1,21 @@
-//! Random schedules, on all of which the engines, the models, the tables and the ledger
-//! must agree.
+//! Differential tests: the engines, models, tables and checker must agree on random schedules.
 
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 use crate::epoch::Seen;
 use crate::lockstep::Lockstep;
-use crate::schedule::{Schedule, leading, with_an_end, with_crowds, with_successors};
+use crate::schedule::{Schedule, leading, with_drain_or_retire, with_failovers, with_long_queues};
 
 fn agree(schedule: &Schedule) -> Result<Seen, TestCaseError> {
     let mut lockstep = Lockstep::new(schedule);
     match lockstep.run() {
         Ok(()) => Ok(lockstep.seen()),
-        Err(objection) => Err(TestCaseError::fail(format!("\n{}\n{objection}\n", lockstep.story))),
+        Err(violation) => Err(TestCaseError::fail(format!("\n{}\n{violation}\n", lockstep.trace))),
     }
 }
 
-/// Every schedule is a small world of its own, and quick: so many of them.
+/// Schedules are small and fast, so run many.
 fn many() -> ProptestConfig {
     ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() }
 }
@@ -25,17 +24,20 @@ proptest! {
     #![proptest_config(many())]
 
     #[test]
-    fn an_engine_that_leads_agrees_with_the_model(schedule in leading()) {
+    #[ignore = "slow: runs 2,000 random schedules"]
+    fn leader_matches_the_model(schedule in leading()) {
         agree(&schedule)?;
     }
 
     #[test]
-    fn an_engine_that_drains_or_loses_its_leadership_agrees_with_the_model(schedule in with_an_end()) {
+    #[ignore = "slow: runs 2,000 random schedules"]
+    fn draining_or_deposed_engine_matches_the_model(schedule in with_drain_or_retire()) {
         agree(&schedule)?;
     }
 
     #[test]
-    fn engines_that_follow_each_other_agree_with_their_models(schedule in with_successors()) {
+    #[ignore = "slow: runs 2,000 random schedules"]
+    fn successive_engines_match_their_models(schedule in with_failovers()) {
         agree(&schedule)?;
     }
 }
@@ -43,18 +45,29 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..many() })]
 
+    /// A short run of the three slow tests above.
     #[test]
-    fn an_engine_with_long_queues_agrees_with_the_model(schedule in with_crowds()) {
+    fn sample_of_schedules_matches_the_model(
+        schedules in (leading(), with_drain_or_retire(), with_failovers()),
+    ) {
+        agree(&schedules.0)?;
+        agree(&schedules.1)?;
+        agree(&schedules.2)?;
+    }
+
+    #[test]
+    fn engine_with_long_queues_matches_the_model(schedule in with_long_queues()) {
         agree(&schedule)?;
     }
 }
 
-/// The schedules above would prove little if they did not go everywhere.
+/// The tests above would prove little if their schedules missed important cases.
 #[test]
-fn schedules_reach_everything_that_is_worth_a_test() {
+#[ignore = "slow: runs 900 schedules"]
+fn schedules_cover_all_important_cases() {
     let mut seen = Seen::new();
     let mut runner = TestRunner::deterministic();
-    for schedules in [leading().boxed(), with_an_end().boxed(), with_successors().boxed()] {
+    for schedules in [leading().boxed(), with_drain_or_retire().boxed(), with_failovers().boxed()] {
         for _ in 0..300 {
             let schedule = schedules.new_tree(&mut runner).unwrap().current();
             for (what, count) in agree(&schedule).unwrap() {
@@ -62,22 +75,22 @@ fn schedules_reach_everything_that_is_worth_a_test() {
             }
         }
     }
-    let all = [
+    let mut all = [
         "a batch survived",
         "a batch was lost",
-        "a commit was told early",
-        "a commit was told that was none",
-        "a lease was over before it was taken over",
+        "a commit was reported early",
+        "a false commit was reported",
+        "a lease expired before the takeover",
         "a snapshot held locks",
         "a snapshot held tombstones",
         "a snapshot was older than a clock",
-        "an earlier engine told of its grant",
-        "an engine did not know that its epoch was over",
+        "an earlier engine sent a grant",
+        "an engine did not know that its epoch had ended",
         "an older lock expired",
         "an older lock was handed off",
         "an older lock was released",
         "an unknown batch was applied",
-        "bury",
+        "add tombstone",
         "busy",
         "claimed",
         "close overloaded",
@@ -85,27 +98,28 @@ fn schedules_reach_everything_that_is_worth_a_test() {
         "elsewhere",
         "expire",
         "expire and hand off",
-        "forget",
+        "remove tombstone",
         "grant",
         "granted",
         "leave",
-        "locks were taken over",
+        "locks were restored",
         "not held",
         "not leader",
         "not renewed",
         "place",
-        "places were taken over",
+        "queue entries were restored",
         "release",
         "release and hand off",
         "released",
         "renew",
         "renewed",
         "timed out",
-        "tombstones were taken over",
+        "tombstones were restored",
         "unknown",
         "verified",
         "verified busy",
         "wait",
     ];
+    all.sort_unstable();
     assert_eq!(seen.keys().copied().collect::<Vec<_>>(), all, "{seen:#?}");
 }

@@ -1,45 +1,44 @@
-//! An engine, its twin and their model: whatever is told to one is told to all
-//! three, and they must agree on every word.
+//! An engine, its twin and their model. All three get the same inputs and must produce the same outputs.
 
 use std::collections::BTreeMap;
 
 use ticketing_engine::{Answer, Config, ConnId, Effect, Engine, Input, Nanos, Seq};
 
 use crate::cluster::{Cluster, record_of};
-use crate::model::{Model, Said};
+use crate::model::{Model, Response};
 use crate::state_machine;
 
-/// What went wrong; the story up to there is told elsewhere.
+/// The error describes the failure. The trace that led to it is recorded separately.
 pub(crate) type Outcome<T = ()> = Result<T, String>;
 
-/// How many of each kind of effect and answer came out.
+/// The number of effects and responses of each kind.
 pub(crate) type Seen = BTreeMap<&'static str, u64>;
 
 pub(crate) struct Epoch {
     engine: Engine,
-    /// The same engine with another seed of its hash tables, which must not show.
+    /// The same engine with a different hash seed, which must not affect the output.
     twin: Engine,
     pub(crate) model: Model,
-    /// Where it runs.
+    /// The node that runs the engine.
     pub(crate) node: usize,
-    pub(crate) in_flight: Vec<Flight>,
+    pub(crate) in_flight: Vec<InFlightBatch>,
     pub(crate) last_seq: Seq,
-    /// The earliest batch that was said not to have been applied: none after it was.
+    /// The earliest batch reported as not applied. No later batch was applied either.
     pub(crate) lost: Option<Seq>,
     pub(crate) retired: bool,
     pub(crate) seen: Seen,
 }
 
-/// A batch whose fate was not told.
-pub(crate) struct Flight {
+/// A batch whose outcome has not been reported.
+pub(crate) struct InFlightBatch {
     pub(crate) seq: Seq,
     pub(crate) record: Vec<u8>,
-    /// It is in the log, though another engine leads.
+    /// The batch is in the log although another engine has taken over.
     pub(crate) survived: bool,
 }
 
 impl Epoch {
-    /// The first of all: it holds nothing.
+    /// Creates the first epoch, with empty state.
     pub(crate) fn new(config: &Config) -> Self {
         Self::of(0, (Engine::new(*config), Engine::new(twin_of(config)), Model::new(config)))
     }
@@ -53,26 +52,27 @@ impl Epoch {
         Self { engine, twin, model, node, in_flight, last_seq: 0, lost, retired, seen }
     }
 
-    /// `now` is by the clock of its node.
+    /// `now` is on the clock of this epoch's node.
     pub(crate) fn handle(&mut self, now: Nanos, input: Input<'static>) {
         self.model.handle(now, input);
         self.engine.handle(now, input);
         self.twin.handle(now, input);
     }
 
-    /// The batch that is sealed, by number; `see` is shown its effects.
+    /// Seals a batch, passes its number and effects to `see`, and returns its description.
     pub(crate) fn seal(&mut self, see: impl FnOnce(Seq, Vec<Effect<'_>>)) -> Outcome<Option<String>> {
         let expected = self.model.seal();
         let batch = self.engine.seal();
-        let words =
-            |effects: &mut dyn Iterator<Item = Effect<'_>>| state_machine::in_words(effects).join("; ");
-        let expected = expected.map(|(seq, effects)| (seq, words(&mut effects.into_iter())));
-        let sealed = batch.as_ref().map(|batch| (batch.seq(), words(&mut batch.effects())));
+        let text = |effects: &mut dyn Iterator<Item = Effect<'_>>| {
+            state_machine::describe_effects(effects).join("; ")
+        };
+        let expected = expected.map(|(seq, effects)| (seq, text(&mut effects.into_iter())));
+        let sealed = batch.as_ref().map(|batch| (batch.seq(), text(&mut batch.effects())));
         if sealed != expected {
             return Err(format!("the engine sealed {sealed:?}, the model {expected:?}"));
         }
         let twin = self.twin.seal();
-        if twin.as_ref().map(|batch| (batch.seq(), words(&mut batch.effects()))) != sealed {
+        if twin.as_ref().map(|batch| (batch.seq(), text(&mut batch.effects()))) != sealed {
             return Err(format!("the engine sealed {sealed:?}, its twin something else"));
         }
         twin.into_iter().for_each(|batch| self.twin.recycle(batch));
@@ -83,31 +83,31 @@ impl Epoch {
         see(batch.seq(), batch.effects().collect());
         self.last_seq = batch.seq();
         let (seq, record) = (batch.seq(), record_of(batch.effects()));
-        self.in_flight.push(Flight { seq, record, survived: false });
+        self.in_flight.push(InFlightBatch { seq, record, survived: false });
         self.engine.recycle(batch);
-        Ok(sealed.map(|(seq, words)| format!("batch {seq}: {words}")))
+        Ok(sealed.map(|(seq, text)| format!("batch {seq}: {text}")))
     }
 
-    /// What is said now, in words; `told` hears it too.
-    pub(crate) fn drain(&mut self, mut told: impl FnMut(ConnId, Answer<'_>)) -> Outcome<Vec<String>> {
+    /// Drains the ready responses, passes each to `observe`, and returns their descriptions.
+    pub(crate) fn drain(&mut self, mut observe: impl FnMut(ConnId, Answer<'_>)) -> Outcome<Vec<String>> {
         let expected = self.model.drain();
-        let mut said = Vec::new();
+        let mut responses = Vec::new();
         let seen = &mut self.seen;
         self.engine.drain(|to, answer| {
-            told(to, answer);
+            observe(to, answer);
             *seen.entry(state_machine::kind_of_answer(&answer)).or_default() += 1;
-            said.push(state_machine::answer(to, answer));
+            responses.push(state_machine::answer(to, answer));
         });
         let mut twin = Vec::new();
         self.twin.drain(|to, answer| twin.push(state_machine::answer(to, answer)));
-        if twin != said {
-            return Err(format!("the engine said {said:#?}, its twin {twin:#?}"));
+        if twin != responses {
+            return Err(format!("the engine sent {responses:#?}, its twin {twin:#?}"));
         }
-        let (sorted, expected) = in_comparable_order(said.clone(), &expected);
+        let (sorted, expected) = in_comparable_order(responses.clone(), &expected);
         if sorted != expected {
-            return Err(format!("the engine said {sorted:#?}, the model {expected:#?}"));
+            return Err(format!("the engine sent {sorted:#?}, the model {expected:#?}"));
         }
-        Ok(said)
+        Ok(responses)
     }
 
     pub(crate) fn compare(&self) -> Outcome {
@@ -117,18 +117,19 @@ impl Epoch {
         let engine = (self.engine.next_deadline(), next_token);
         let model = (self.model.next_deadline(), self.model.next_token());
         if engine != model {
-            return Err(format!("next deadline and token: the engine says {engine:?}, the model {model:?}"));
+            return Err(format!("next deadline and token: the engine has {engine:?}, the model {model:?}"));
         }
         let engine = (self.engine.pending(), self.engine.is_idle());
         let model = (self.model.pending(), self.model.is_idle());
         if engine != model {
             return Err(format!(
-                "batches to be answered, and whether it is idle: the engine says {engine:?}, the model {model:?}"
+                "pending batches and idle flag: the engine has {engine:?}, the model {model:?}"
             ));
         }
         let stats = self.engine.stats();
         let engine = [stats.held, stats.waiters, stats.tombstones];
-        let model = [self.model.held(), self.model.waiting(), self.model.buried()].map(|count| count as u64);
+        let model =
+            [self.model.held(), self.model.waiting(), self.model.tombstone_count()].map(|count| count as u64);
         if engine != model && !self.retired {
             return Err(format!(
                 "locks, waiters, tombstones: the engine has {engine:?}, the model {model:?}"
@@ -137,7 +138,7 @@ impl Epoch {
         Ok(())
     }
 
-    /// All is over: what it counted is what came out, and nobody is remembered.
+    /// Checks, at the end of a run, that the counters match the output and no connection remains.
     pub(crate) fn compare_at_the_end(&self) -> Outcome {
         let seen = |kind| self.seen.get(kind).copied().unwrap_or(0);
         let released = seen("release") + seen("release and hand off");
@@ -149,7 +150,7 @@ impl Epoch {
             return Err(format!("grants, releases, expiries: {counted:?} counted, {:?} seen", self.seen));
         }
         if !self.engine.is_idle() || stats.connections != 0 {
-            return Err(format!("all is over, and yet there is {:?}", self.engine));
+            return Err(format!("state remains after the run: {:?}", self.engine));
         }
         Ok(())
     }
@@ -159,23 +160,25 @@ fn twin_of(config: &Config) -> Config {
     Config { hash_seed: config.hash_seed.map(|seed| !seed), ..*config }
 }
 
-/// When everybody is refused at once, only the order within a key is promised.
-fn in_comparable_order(mut said: Vec<String>, expected: &[Said]) -> (Vec<String>, Vec<String>) {
-    let mut words =
-        expected.iter().map(|said| state_machine::answer(said.to, said.answer)).collect::<Vec<_>>();
-    if said.len() == words.len() {
+/// When all waiters are rejected at once, order is guaranteed only within a key.
+fn in_comparable_order(mut responses: Vec<String>, expected: &[Response]) -> (Vec<String>, Vec<String>) {
+    let mut text = expected
+        .iter()
+        .map(|response| state_machine::answer(response.to, response.answer))
+        .collect::<Vec<_>>();
+    if responses.len() == text.len() {
         let mut start = 0;
         for sweep in expected.chunk_by(|one, next| one.sweep.is_some() && one.sweep == next.sweep) {
             let end = start + sweep.len();
-            said[start..end].sort_by_key(|words| key_of(words));
-            words[start..end].sort_by_key(|words| key_of(words));
+            responses[start..end].sort_by_key(|text| key_of(text));
+            text[start..end].sort_by_key(|text| key_of(text));
             start = end;
         }
     }
-    (said, words)
+    (responses, text)
 }
 
-/// The key of a refusal: "c1: busy KEY for 7".
-fn key_of(words: &str) -> String {
-    words.split(' ').nth(2).unwrap_or_default().to_owned()
+/// Extracts the key from a rejection such as "c1: busy KEY for 7".
+fn key_of(text: &str) -> String {
+    text.split(' ').nth(2).unwrap_or_default().to_owned()
 }

@@ -1,17 +1,19 @@
-//! What the engine does, held against a model that is too simple to be wrong,
-//! against the promises of any lock service, and against tables and stories
-//! written by hand.
+//! Tests the engine against an executable model, a black-box checker of the lock guarantees, and
+//! scripted scenarios. Also covers the replicated table and behaviour at scale.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
 mod agreement;
+mod backlog;
+mod checker;
 mod cluster;
 mod epoch;
-mod ledger;
+mod fixture;
 mod lockstep;
 mod matrix;
 mod model;
-mod plain;
-mod scene;
+mod model_table;
+mod scale;
+mod scenarios;
 mod schedule;
 mod state_machine;
-mod stories;
+mod table;

@@ -1,8 +1,7 @@
-//! Random schedules: what happens to an engine, step by step.
+//! Random schedules of engine inputs.
 //!
-//! A step names connections, keys and tokens by their part ("the token of the
-//! lock"), not by their value, so that it keeps its meaning when the steps
-//! before it are shrunk away.
+//! A step refers to connections, keys and tokens by role ("the current token") rather than by
+//! value, so it keeps its meaning when shrinking removes earlier steps.
 
 use std::fmt;
 use std::ops::Range;
@@ -16,88 +15,87 @@ use crate::model::Key;
 pub(crate) const KEYS: [Key; 3] = [b"a", b"ab", b"a-key-that-is-longer-than-most"];
 
 /// The key of the long queues.
-pub(crate) const CROWDED: Key = KEYS[0];
+pub(crate) const HOT_KEY: Key = KEYS[0];
 
-/// How many connections are open at any time. One that closes is followed by a new one.
+/// The number of open connections. A closed connection is replaced by a new one.
 pub(crate) const CONNECTIONS: usize = 4;
 
-/// One thing that happens.
+/// One step of a schedule.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Acquire { conn: usize, key: Key, owner: u64, wait_secs: u8, lease_secs: u8, late_ns: u64 },
-    // Acquires of many owners, one after the other.
-    Crowd { conn: usize, owners: Range<u64>, wait_secs: u8 },
-    // And their cancels.
-    Disperse { conn: usize, owners: Range<u64> },
+    // Acquires by many owners in sequence.
+    AcquireMany { conn: usize, owners: Range<u64>, wait_secs: u8 },
+    // Cancels by many owners in sequence.
+    CancelMany { conn: usize, owners: Range<u64> },
     Release { conn: usize, key: Key, token: Token },
     Renew { conn: usize, key: Key, token: Token, lease_secs: u8, late_ns: u64 },
-    Renewals { made: bool },
+    Renewals { enabled: bool },
     WritePlaces,
     WriteAllPlaces,
     Cancel { conn: usize, key: Key, owner: u64 },
     Place { conn: usize, key: Key, owner: u64 },
     Verify { conn: usize, key: Key, owner: u64 },
-    // Its waiters leave; it is still there.
+    // A half-close: the connection's waiters leave, but it stays open.
     Leave { conn: usize },
     Close { conn: usize },
-    // It ends, so many grants that it was told of never left, and its client may come back.
-    Part { conn: usize, unheard: usize },
+    // The connection detaches, and its last `unsent` grants never reached the socket.
+    Detach { conn: usize, unsent: usize },
     Attach { conn: usize, key: Key, owner: u64, lease_secs: u8, late_ns: u64 },
     Undelivered { key: Key, token: Token },
-    Pass { time: Time },
+    Advance { time: Time },
     Tick,
     Seal,
     Drain,
-    // Something becomes of a batch of the engine so many epochs ago.
-    Fate { fate: Fate, back: usize },
-    // Everything decided commits and is answered.
+    // Reports a batch outcome to the engine of `back` epochs ago.
+    OutcomeReport { outcome: OutcomeReport, back: usize },
+    // Commits everything and drains all responses.
     CatchUp,
     DrainServer,
     Retire,
-    // Another engine begins an epoch, on this node. So many batches of the last one that
-    // were in flight are in the log.
-    Succeed { node: usize, survive: usize, reconnect: bool },
-    // A node applies so many entries of the log.
+    // A new engine starts an epoch on `node`. `survive` in-flight batches of the previous one are in the log.
+    FailOver { node: usize, survive: usize, reconnect: bool },
+    // A node applies more log entries.
     Apply { node: usize, entries: usize },
     TakeSnapshot { of: usize },
-    // `booted`: the machine was just started. If an engine runs there, it was not.
+    // `booted`: the node has just rebooted. Ignored if an engine runs on it.
     SendSnapshot { to: usize, transit_ns: u64, booted: bool },
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Token {
-    /// The one under which the key is held, as far as it was decided.
+    /// The key's token in the speculative state.
     Current,
-    /// One that a client was told for this key before.
-    Told,
-    /// The one that the next grant will have.
+    /// A token for this key that was sent to a client.
+    Sent,
+    /// The token of the next grant.
     Next,
-    /// The one of another key's lock.
+    /// The token of another key.
     OfAnotherKey,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Time {
     Nanos(u64),
-    /// Up to the earliest deadline, to the nanosecond.
+    /// Exactly to the earliest deadline.
     ToDeadline,
-    /// Up to a nanosecond before.
+    /// To one nanosecond before the earliest deadline.
     JustBeforeDeadline,
 }
 
-/// What is told of a batch in flight. The engine that leads learns with it what becomes
-/// of the batch; an earlier one learns only what became of it when the epoch changed,
-/// so that "commits" and "is refused" may both turn out to be the other.
+/// A report about a batch in flight. For the leader, the report determines the outcome. For an
+/// earlier engine the outcome was fixed at the failover, so `Commit` and `Reject` may each turn
+/// into the other.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum OutcomeReport {
     /// The oldest batch commits.
     Commit,
-    /// One of the batches was certainly never appended.
-    Refuse { which: usize },
-    /// Nobody knows about one of the batches.
+    /// A batch was definitely never appended.
+    Reject { which: usize },
+    /// A batch's outcome is indeterminate.
     Unknown { which: usize },
-    /// A notice about a batch of which there was one before, or that never was.
-    Nonsense { seq: Seq, notice: Notice },
+    /// A duplicate report, or one for a batch that does not exist.
+    Spurious { seq: Seq, notice: Notice },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -117,26 +115,26 @@ impl Notice {
     }
 }
 
-/// An engine to be, and what happens to it.
+/// An engine configuration and the steps to run.
 #[derive(Clone)]
 pub(crate) struct Schedule {
     pub(crate) config: Config,
-    /// What the clock of each node says is so many nanoseconds more than the time.
+    /// Each node's clock offset, in nanoseconds.
     pub(crate) ahead: [i64; NODES],
     pub(crate) steps: Vec<Step>,
 }
 
-/// Schedules of an engine that leads.
+/// Schedules for a stable leader.
 pub(crate) fn leading() -> impl Strategy<Value = Schedule> {
     schedule(prop::collection::vec(step(), 1..150))
 }
 
-/// Schedules at whose end the server drains, or the engine loses its leadership.
-pub(crate) fn with_an_end() -> impl Strategy<Value = Schedule> {
+/// Schedules in which the server drains or the engine loses leadership.
+pub(crate) fn with_drain_or_retire() -> impl Strategy<Value = Schedule> {
     let end = prop_oneof![1 => Just(Step::DrainServer), 3 => Just(Step::Retire)];
-    let fate = prop_oneof![5 => fate(), 1 => nonsense()];
-    let fate = fate.prop_map(|fate| Step::Fate { fate, back: 0 });
-    let after = prop_oneof![2 => step(), 1 => fate, 1 => Just(Step::Drain)];
+    let outcome = prop_oneof![5 => outcome(), 1 => spurious()];
+    let outcome = outcome.prop_map(|outcome| Step::OutcomeReport { outcome, back: 0 });
+    let after = prop_oneof![2 => step(), 1 => outcome, 1 => Just(Step::Drain)];
     let steps = (prop::collection::vec(step(), 1..80), end, prop::collection::vec(after, 1..40));
     schedule(steps.prop_map(|(mut steps, end, after)| {
         steps.push(end);
@@ -145,57 +143,56 @@ pub(crate) fn with_an_end() -> impl Strategy<Value = Schedule> {
     }))
 }
 
-/// Schedules in which one engine follows the other, while the earlier ones go on for as
-/// long as they do not know.
-pub(crate) fn with_successors() -> impl Strategy<Value = Schedule> {
+/// Schedules with failovers, in which deposed engines keep running until they find out.
+pub(crate) fn with_failovers() -> impl Strategy<Value = Schedule> {
     let node = 0..NODES;
-    let told = prop_oneof![4 => Just(Fate::Commit), 6 => fate(), 1 => nonsense()];
+    let report = prop_oneof![4 => Just(OutcomeReport::Commit), 6 => outcome(), 1 => spurious()];
     let transit_ns = prop_oneof![Just(0), 1u64..5_000_000_000];
     let one = prop_oneof![
         60 => step(),
-        8 => (told, 1..4usize).prop_map(|(fate, back)| Step::Fate { fate, back }),
-        1 => prop_oneof![fate(), nonsense()].prop_map(|fate| Step::Fate { fate, back: 0 }),
+        8 => (report, 1..4usize).prop_map(|(outcome, back)| Step::OutcomeReport { outcome, back }),
+        1 => prop_oneof![outcome(), spurious()].prop_map(|outcome| Step::OutcomeReport { outcome, back: 0 }),
         1 => Just(Step::Retire),
         4 => (node.clone(), 1..4usize).prop_map(|(node, entries)| Step::Apply { node, entries }),
         3 => node.clone().prop_map(|of| Step::TakeSnapshot { of }),
         3 => (node, transit_ns, any::<bool>())
             .prop_map(|(to, transit_ns, booted)| Step::SendSnapshot { to, transit_ns, booted }),
     ];
-    let part = prop_oneof![20 => one.prop_map(|step| vec![step]), 1 => succession()];
+    let part = prop_oneof![20 => one.prop_map(|step| vec![step]), 1 => failover()];
     schedule(prop::collection::vec(part, 1..150).prop_map(|parts| parts.concat()))
 }
 
-/// Several batches are in flight, another engine takes over, and the last one hears what
-/// became of them.
-fn succession() -> impl Strategy<Value = Vec<Step>> {
-    let turn = step().prop_map(|step| [step, Step::Seal]);
-    let turns = prop::collection::vec(turn, 0..5);
-    let succeed = (0..NODES, 0..5usize, prop::bool::weighted(0.8))
-        .prop_map(|(node, survive, reconnect)| Step::Succeed { node, survive, reconnect });
-    let fates = prop::collection::vec(fate().prop_map(|fate| Step::Fate { fate, back: 1 }), 0..4);
-    (turns, succeed, fates).prop_map(|(turns, succeed, fates)| {
-        turns.into_iter().flatten().chain([succeed]).chain(fates).collect()
+/// A failover with several batches in flight, whose outcomes are then reported to the previous engine.
+fn failover() -> impl Strategy<Value = Vec<Step>> {
+    let batch = step().prop_map(|step| [step, Step::Seal]);
+    let batches = prop::collection::vec(batch, 0..5);
+    let fail_over = (0..NODES, 0..5usize, prop::bool::weighted(0.8))
+        .prop_map(|(node, survive, reconnect)| Step::FailOver { node, survive, reconnect });
+    let outcomes =
+        prop::collection::vec(outcome().prop_map(|outcome| Step::OutcomeReport { outcome, back: 1 }), 0..4);
+    (batches, fail_over, outcomes).prop_map(|(batches, fail_over, outcomes)| {
+        batches.into_iter().flatten().chain([fail_over]).chain(outcomes).collect()
     })
 }
 
-/// Schedules of long queues for one key, with gaps wherever somebody left.
-pub(crate) fn with_crowds() -> impl Strategy<Value = Schedule> {
+/// Schedules with a long queue for one key, with gaps where waiters have left.
+pub(crate) fn with_long_queues() -> impl Strategy<Value = Schedule> {
     let conn = 0..CONNECTIONS;
     let owner = 0u64..500;
     let owners = (owner.clone(), 1u64..300).prop_map(|(first, count)| first..first + count);
     let few = (owner.clone(), 1u64..10).prop_map(|(first, count)| first..first + count);
     let step = prop_oneof![
         8 => (conn.clone(), owners.clone(), prop_oneof![1u8..5, Just(255u8)])
-            .prop_map(|(conn, owners, wait_secs)| Step::Crowd { conn, owners, wait_secs }),
+            .prop_map(|(conn, owners, wait_secs)| Step::AcquireMany { conn, owners, wait_secs }),
         6 => (conn.clone(), prop_oneof![owners, few])
-            .prop_map(|(conn, owners)| Step::Disperse { conn, owners }),
+            .prop_map(|(conn, owners)| Step::CancelMany { conn, owners }),
         6 => (conn.clone(), owner.clone())
-            .prop_map(|(conn, owner)| Step::Place { conn, key: CROWDED, owner }),
-        2 => (conn.clone(), owner).prop_map(|(conn, owner)| Step::Verify { conn, key: CROWDED, owner }),
-        6 => conn.clone().prop_map(|conn| Step::Release { conn, key: CROWDED, token: Token::Current }),
+            .prop_map(|(conn, owner)| Step::Place { conn, key: HOT_KEY, owner }),
+        2 => (conn.clone(), owner).prop_map(|(conn, owner)| Step::Verify { conn, key: HOT_KEY, owner }),
+        6 => conn.clone().prop_map(|conn| Step::Release { conn, key: HOT_KEY, token: Token::Current }),
         1 => conn.clone().prop_map(|conn| Step::Leave { conn }),
         1 => conn.prop_map(|conn| Step::Close { conn }),
-        2 => time().prop_map(|time| Step::Pass { time }),
+        2 => time().prop_map(|time| Step::Advance { time }),
         2 => Just(Step::Tick),
         2 => Just(Step::CatchUp),
         2 => Just(Step::WritePlaces),
@@ -219,11 +216,11 @@ fn schedule(steps: impl Strategy<Value = Vec<Step>>) -> impl Strategy<Value = Sc
     })
 }
 
-/// As many timers as no schedule has: one tick does all that is due, also where crowds wait.
+/// More timers than any schedule has, so that one tick fires everything that is due, even with long queues.
 pub(crate) const ALL_AT_ONCE: u32 = 2_000;
 
 fn config() -> impl Strategy<Value = Config> {
-    let roomy = Just(Limits {
+    let high_limits = Just(Limits {
         waiters_per_key: 100,
         waiters: 100,
         held: 100,
@@ -255,7 +252,7 @@ fn config() -> impl Strategy<Value = Config> {
     let last_ones = (0u64..12).prop_map(|left| u64::MAX - left);
     let tokens = prop_oneof![4 => 0u64..4, 1 => last_ones];
     let max_hold_secs = prop_oneof![3 => Just(86_400), 1 => 1u32..8];
-    (prop_oneof![roomy, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_hold_secs).prop_map(
+    (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_hold_secs).prop_map(
         |(limits, next_token, hash_seed, place_grace_secs, max_hold_secs)| Config {
             limits,
             hash_seed,
@@ -281,7 +278,7 @@ fn step() -> impl Strategy<Value = Step> {
     let attached = (1u8..5, prop_oneof![3 => Just(0u64), 1 => 1u64..3_000_000]);
     let token = prop_oneof![
         6 => Just(Token::Current),
-        2 => Just(Token::Told),
+        2 => Just(Token::Sent),
         1 => Just(Token::Next),
         1 => Just(Token::OfAnotherKey),
     ];
@@ -296,7 +293,7 @@ fn step() -> impl Strategy<Value = Step> {
         5 => (conn.clone(), key.clone(), token.clone(), attached.clone()).prop_map(
             |(conn, key, token, (lease_secs, late_ns))| Step::Renew { conn, key, token, lease_secs, late_ns },
         ),
-        1 => prop::bool::weighted(0.8).prop_map(|made| Step::Renewals { made }),
+        1 => prop::bool::weighted(0.8).prop_map(|enabled| Step::Renewals { enabled }),
         8 => Just(Step::WritePlaces),
         1 => Just(Step::WriteAllPlaces),
         2 => (conn.clone(), key.clone(), owner.clone())
@@ -306,15 +303,15 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (conn.clone(), key.clone(), owner.clone()).prop_map(|(conn, key, owner)| Step::Verify { conn, key, owner }),
         1 => conn.clone().prop_map(|conn| Step::Leave { conn }),
         2 => conn.clone().prop_map(|conn| Step::Close { conn }),
-        3 => (conn.clone(), 0..3usize).prop_map(|(conn, unheard)| Step::Part { conn, unheard }),
+        3 => (conn.clone(), 0..3usize).prop_map(|(conn, unsent)| Step::Detach { conn, unsent }),
         5 => (conn, key.clone(), owner, attached).prop_map(
             |(conn, key, owner, (lease_secs, late_ns))| Step::Attach { conn, key, owner, lease_secs, late_ns },
         ),
         2 => (key, token).prop_map(|(key, token)| Step::Undelivered { key, token }),
-        9 => time().prop_map(|time| Step::Pass { time }),
+        9 => time().prop_map(|time| Step::Advance { time }),
         8 => Just(Step::Tick),
         8 => Just(Step::Seal),
-        6 => Just(Step::Fate { fate: Fate::Commit, back: 0 }),
+        6 => Just(Step::OutcomeReport { outcome: OutcomeReport::Commit, back: 0 }),
         5 => Just(Step::Drain),
         3 => Just(Step::CatchUp),
     ]
@@ -329,16 +326,16 @@ fn time() -> impl Strategy<Value = Time> {
     ]
 }
 
-fn nonsense() -> impl Strategy<Value = Fate> {
+fn spurious() -> impl Strategy<Value = OutcomeReport> {
     let notice = prop::sample::select([Notice::Committed, Notice::Refused, Notice::Unknown].as_slice());
-    (0u64..12, notice).prop_map(|(seq, notice)| Fate::Nonsense { seq, notice })
+    (0u64..12, notice).prop_map(|(seq, notice)| OutcomeReport::Spurious { seq, notice })
 }
 
-fn fate() -> impl Strategy<Value = Fate> {
+fn outcome() -> impl Strategy<Value = OutcomeReport> {
     prop_oneof![
-        Just(Fate::Commit),
-        (0usize..6).prop_map(|which| Fate::Refuse { which }),
-        (0usize..6).prop_map(|which| Fate::Unknown { which }),
+        Just(OutcomeReport::Commit),
+        (0usize..6).prop_map(|which| OutcomeReport::Reject { which }),
+        (0usize..6).prop_map(|which| OutcomeReport::Unknown { which }),
     ]
 }
 

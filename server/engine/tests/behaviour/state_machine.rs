@@ -1,19 +1,19 @@
-//! What the engine and the model have in common, and both put into words.
+//! The interface shared by the engine and the model, and text descriptions of inputs and outputs.
 
 use ticketing_engine::{Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Table};
 
 use crate::model::{Key, Model};
-use crate::plain::Plain;
+use crate::model_table::ModelTable;
 
 /// An engine, or the model of one.
 pub(crate) trait StateMachine {
     fn new(config: &Config) -> Self;
-    /// One that takes over; table and plain table hold the same.
-    fn restore(now: Nanos, config: &Config, table: &Table, plain: &Plain) -> Self;
+    /// Restores a machine. Both tables have the same content.
+    fn restore(now: Nanos, config: &Config, table: &Table, model_table: &ModelTable) -> Self;
     fn handle(&mut self, now: Nanos, input: Input<'static>);
-    /// Number and effects of the batch, in words.
+    /// Returns the sequence number of the batch and descriptions of its effects.
     fn seal(&mut self) -> Option<(Seq, Vec<String>)>;
-    /// Answers, in words.
+    /// Returns descriptions of the responses.
     fn drain(&mut self) -> Vec<String>;
     fn next_deadline(&self) -> Option<Nanos>;
 }
@@ -23,7 +23,7 @@ impl StateMachine for Engine {
         Self::new(*config)
     }
 
-    fn restore(now: Nanos, config: &Config, table: &Table, _: &Plain) -> Self {
+    fn restore(now: Nanos, config: &Config, table: &Table, _: &ModelTable) -> Self {
         Self::restore(now, *config, table)
     }
 
@@ -35,16 +35,16 @@ impl StateMachine for Engine {
     fn seal(&mut self) -> Option<(Seq, Vec<String>)> {
         let batch = Self::seal(self)?;
         self.check().unwrap();
-        let sealed = (batch.seq(), in_words(batch.effects()));
+        let sealed = (batch.seq(), describe_effects(batch.effects()));
         self.recycle(batch);
         Some(sealed)
     }
 
     fn drain(&mut self) -> Vec<String> {
-        let mut said = Vec::new();
-        Self::drain(self, |to, what| said.push(answer(to, what)));
+        let mut responses = Vec::new();
+        Self::drain(self, |to, what| responses.push(answer(to, what)));
         self.check().unwrap();
-        said
+        responses
     }
 
     fn next_deadline(&self) -> Option<Nanos> {
@@ -57,8 +57,8 @@ impl StateMachine for Model {
         Self::new(config)
     }
 
-    fn restore(now: Nanos, config: &Config, _: &Table, plain: &Plain) -> Self {
-        Self::restore(now, config, plain)
+    fn restore(now: Nanos, config: &Config, _: &Table, model_table: &ModelTable) -> Self {
+        Self::restore(now, config, model_table)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<'static>) {
@@ -67,11 +67,11 @@ impl StateMachine for Model {
 
     fn seal(&mut self) -> Option<(Seq, Vec<String>)> {
         let (seq, effects) = Self::seal(self)?;
-        Some((seq, in_words(effects.into_iter())))
+        Some((seq, describe_effects(effects.into_iter())))
     }
 
     fn drain(&mut self) -> Vec<String> {
-        Self::drain(self).into_iter().map(|said| answer(said.to, said.answer)).collect()
+        Self::drain(self).into_iter().map(|response| answer(response.to, response.answer)).collect()
     }
 
     fn next_deadline(&self) -> Option<Nanos> {
@@ -79,8 +79,8 @@ impl StateMachine for Model {
     }
 }
 
-/// Who leaves in a row does so in any order.
-pub(crate) fn in_words<'a>(effects: impl Iterator<Item = Effect<'a>>) -> Vec<String> {
+/// Describes effects. Consecutive `Leave` effects are sorted, because their order is unspecified.
+pub(crate) fn describe_effects<'a>(effects: impl Iterator<Item = Effect<'a>>) -> Vec<String> {
     let mut effects = effects.collect::<Vec<_>>();
     let leaves = |effect: &Effect<'_>| matches!(effect, Effect::Leave { .. });
     for row in effects.chunk_by_mut(|one, next| leaves(one) && leaves(next)) {
@@ -91,7 +91,7 @@ pub(crate) fn in_words<'a>(effects: impl Iterator<Item = Effect<'a>>) -> Vec<Str
 
 /// "c1: granted k to 7 under 3 for 10000 ms".
 pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
-    let said = match answer {
+    let text = match answer {
         Answer::Granted { token, owner, ends_ms, key } => {
             format!("granted {} to {owner} under {token} for {ends_ms} ms", name(key))
         }
@@ -106,7 +106,7 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
             format!("place {place} of {waiters} in {} for {owner}", name(key))
         }
         Answer::Verified { token, owner, key } => format!("verified {} of {owner} under {token}", name(key)),
-        Answer::VerifiedBusy { owner, key } => format!("verified that {} never is of {owner}", name(key)),
+        Answer::VerifiedBusy { owner, key } => format!("verified {} never granted to {owner}", name(key)),
         Answer::Claimed { token, owner, ends_ms, key } => {
             format!("claimed {} for {owner} under {token} for {ends_ms} ms", name(key))
         }
@@ -116,7 +116,7 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
         Answer::CloseUnknown => "close, unknown".to_owned(),
         Answer::CloseOverloaded => "close, overloaded".to_owned(),
     };
-    format!("c{conn}: {said}")
+    format!("c{conn}: {text}")
 }
 
 /// "grant k 3 to 7 for 10 s".
@@ -141,8 +141,8 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
             )
         }
         Effect::Leave { place } => format!("{place} leaves"),
-        Effect::Bury { key, owner } => format!("bury {owner} for {}", name(key)),
-        Effect::Forget { key, owner } => format!("forget {owner} for {}", name(key)),
+        Effect::Bury { key, owner } => format!("add tombstone {owner} for {}", name(key)),
+        Effect::Forget { key, owner } => format!("remove tombstone {owner} for {}", name(key)),
     }
 }
 
@@ -150,20 +150,20 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
 pub(crate) fn input(now: Nanos, input: Input<'_>) -> String {
     match input {
         Input::Request(ConnId(conn), request) => format!("c{conn} {}", self::request(now, request)),
-        Input::HalfClosed(ConnId(conn)) => format!("c{conn} has said its last word"),
+        Input::HalfClosed(ConnId(conn)) => format!("c{conn} half-closes"),
         Input::Closed(ConnId(conn)) => format!("c{conn} closes"),
-        Input::Parted(ConnId(conn)) => format!("c{conn} parts"),
+        Input::Parted(ConnId(conn)) => format!("c{conn} detaches"),
         Input::Unclaimed { connection: ConnId(conn), token, key } => {
-            format!("c{conn} never heard of grant {token} of {}", name(key))
+            format!("c{conn} never received grant {token} of {}", name(key))
         }
         Input::Undelivered { token, key } => format!("grant {token} of {} was not delivered", name(key)),
         Input::Tick => "tick".to_owned(),
         Input::Committed(seq) => format!("batch {seq} commits"),
-        Input::Refused(seq) => format!("batch {seq} is refused"),
-        Input::Unknown(seq) => format!("the fate of batch {seq} stays unknown"),
-        Input::Renewals(made) => format!("renewals are made: {made}"),
-        Input::WritePlaces => "places are written".to_owned(),
-        Input::WriteAllPlaces => "all places are written".to_owned(),
+        Input::Refused(seq) => format!("batch {seq} is rejected"),
+        Input::Unknown(seq) => format!("the outcome of batch {seq} is unknown"),
+        Input::Renewals(enabled) => format!("renewals enabled: {enabled}"),
+        Input::WritePlaces => "due queue entries are replicated".to_owned(),
+        Input::WriteAllPlaces => "all queue entries are replicated".to_owned(),
         Input::Drain => "the server drains".to_owned(),
         Input::Retire => "the engine retires".to_owned(),
     }
@@ -178,7 +178,7 @@ fn request(now: Nanos, request: Request<'_>) -> String {
                 std::cmp::Ordering::Equal => String::new(),
                 std::cmp::Ordering::Greater => format!(", received {late} ns from now"),
             };
-            let place = if keeps_place { ", keeps its place" } else { "" };
+            let place = if keeps_place { ", can reattach" } else { "" };
             format!(
                 "acquires {} as {owner}, wait {wait_secs} s, lease {lease_secs} s{when}{place}",
                 name(key)
@@ -186,7 +186,7 @@ fn request(now: Nanos, request: Request<'_>) -> String {
         }
         Request::Release { token, key } => format!("releases {} {token}", name(key)),
         Request::Cancel { owner, key } => format!("cancels {owner} on {}", name(key)),
-        Request::Place { owner, key } => format!("asks for the place of {owner} in {}", name(key)),
+        Request::Place { owner, key } => format!("queries the position of {owner} in {}", name(key)),
         Request::Verify { owner, key } => format!("verifies {owner} on {}", name(key)),
         Request::Attach { lease_secs, owner, key, received } => {
             let late = now.abs_diff(received);
@@ -209,8 +209,8 @@ pub(crate) fn kind_of_effect(effect: Effect<'_>) -> &'static str {
         Effect::Renew { .. } => "renew",
         Effect::Wait { .. } => "wait",
         Effect::Leave { .. } => "leave",
-        Effect::Bury { .. } => "bury",
-        Effect::Forget { .. } => "forget",
+        Effect::Bury { .. } => "add tombstone",
+        Effect::Forget { .. } => "remove tombstone",
     }
 }
 
@@ -239,7 +239,7 @@ pub(crate) fn name(key: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(key)
 }
 
-/// The key as the tests write it.
+/// Returns the static key that equals `key`.
 pub(crate) fn known(keys: &[Key], key: &[u8]) -> Key {
     keys.iter().copied().find(|known| *known == key).expect("an output names a key that was never used")
 }

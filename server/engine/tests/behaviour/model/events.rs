@@ -1,50 +1,49 @@
-//! What happens without a request: connections end, time passes, batches have their fate, the epoch ends.
+//! Inputs other than requests: disconnects, timers, batch outcomes and the end of the epoch.
 
 use std::collections::BTreeSet;
 
 use ticketing_engine::{Answer, ConnId, Effect, Nanos, SECOND, Seq};
 
-use super::{Key, Kind, Lock, Model, TOMBSTONE_SECS, Tombstone, Waiter, refusal};
+use super::{Key, Kind, Lock, Model, TOMBSTONE_SECS, Tombstone, Waiter, rejection};
 
 impl Model {
     pub(super) fn close(&mut self, now: Nanos, conn: ConnId) {
         self.closed.insert(conn);
-        self.away.remove(&conn);
-        self.take_out(|waiter| waiter.conn == conn);
-        // A grant that committed, but whose answer was not drained yet, is as
-        // undelivered as one in flight.
-        let mut unheard = self.unheard();
-        unheard.extend(
+        self.detached.remove(&conn);
+        self.remove_waiters(|waiter| waiter.conn == conn);
+        // A committed grant whose response has not been drained counts as undelivered, like one in flight.
+        let mut unsent = self.unsent();
+        unsent.extend(
             self.unclaimed.extract_if(.., |(of, ..)| *of == conn).map(|(_, token, key)| (token, key)),
         );
-        unheard.sort_unstable();
-        self.give_back(now, unheard);
+        unsent.sort_unstable();
+        self.revoke(now, unsent);
     }
 
-    /// A connection ends, and its client may come back on another one.
-    pub(super) fn part(&mut self, now: Nanos, conn: ConnId) {
-        let unheard = self.turns.undelivered(&BTreeSet::from([conn]));
+    /// Detaches a connection whose client may reconnect.
+    pub(super) fn detach(&mut self, now: Nanos, conn: ConnId) {
+        let unsent = self.pipeline.undelivered(&BTreeSet::from([conn]));
         let has_places = self.pending_acquires(conn) > 0
-            || !unheard.is_empty()
+            || !unsent.is_empty()
             || self.unclaimed.iter().any(|(of, ..)| *of == conn);
         if !has_places || self.grace_secs == 0 || self.retired {
             return self.close(now, conn);
         }
         self.closed.insert(conn);
         let grace = self.timer(now, Kind::Grace, u16::from(self.grace_secs));
-        self.away.insert(conn, grace);
-        for (_, token, key) in unheard {
-            self.keep(now, conn, token, key);
+        self.detached.insert(conn, grace);
+        for (_, token, key) in unsent {
+            self.keep_unclaimed(now, conn, token, key);
         }
     }
 
-    /// A grant waits for its owner, for as long as that may take.
-    pub(super) fn keep(&mut self, now: Nanos, conn: ConnId, token: u64, key: Key) {
+    /// Holds a grant for its owner, extending a short lease to the grace period.
+    pub(super) fn keep_unclaimed(&mut self, now: Nanos, conn: ConnId, token: u64, key: Key) {
         if !self.unclaimed.insert((conn, token, key)) {
             return;
         }
         if let Some(lock) = self.locks.get_mut(key).filter(|lock| lock.token == token) {
-            lock.told_secs = None;
+            lock.reported_secs = None;
         }
         let grace = u64::from(self.grace_secs) * SECOND;
         let is_short =
@@ -55,28 +54,27 @@ impl Model {
         }
     }
 
-    /// Grants that reached nobody, and for which nobody will come.
-    fn unheard(&self) -> Vec<(u64, Key)> {
-        let unheard = self.turns.undelivered(&self.closed).into_iter();
-        unheard
-            .filter(|(conn, ..)| !self.away.contains_key(conn))
+    /// Returns the unsent grants that no client will claim.
+    fn unsent(&self) -> Vec<(u64, Key)> {
+        let unsent = self.pipeline.undelivered(&self.closed).into_iter();
+        unsent
+            .filter(|(conn, ..)| !self.detached.contains_key(conn))
             .map(|(_, token, key)| (token, key))
             .collect()
     }
 
-    pub(super) fn relies_on_nobody(&self, token: u64, key: Key) -> bool {
+    pub(super) fn is_revocable(&self, token: u64, key: Key) -> bool {
         self.locks.get(key).is_some_and(|lock| lock.token == token && !lock.verified)
     }
 
     pub(super) fn undelivered(&mut self, now: Nanos, token: u64, key: Key) {
-        self.give_back(now, vec![(token, key)]);
+        self.revoke(now, vec![(token, key)]);
     }
 
-    /// Frees locks whose grant reached nobody. One that a verify was told of is
-    /// relied upon and stays.
-    fn give_back(&mut self, now: Nanos, grants: Vec<(u64, Key)>) {
+    /// Releases locks whose grant reached no client. A grant that a verify confirmed stays.
+    fn revoke(&mut self, now: Nanos, grants: Vec<(u64, Key)>) {
         for (token, key) in grants {
-            if self.relies_on_nobody(token, key) && !self.retired {
+            if self.is_revocable(token, key) && !self.retired {
                 self.end(now, key, false);
             }
         }
@@ -90,8 +88,8 @@ impl Model {
             let Some(timer) = self.earliest_timer().filter(|timer| timer.due <= now) else { return };
             match timer.kind {
                 Kind::Wait => {
-                    let waiter = self.take_out(|waiter| waiter.wait == timer)[0];
-                    self.say(
+                    let waiter = self.remove_waiters(|waiter| waiter.wait == timer)[0];
+                    self.respond(
                         waiter.conn,
                         waiter.key,
                         Answer::TimedOut { owner: waiter.owner, key: waiter.key },
@@ -102,7 +100,7 @@ impl Model {
                     self.end(now, key, true);
                 }
                 Kind::Grace => {
-                    let (&conn, _) = self.away.iter().find(|(_, grace)| **grace == timer).unwrap();
+                    let (&conn, _) = self.detached.iter().find(|(_, grace)| **grace == timer).unwrap();
                     self.close(now, conn);
                 }
                 Kind::Tombstone => {
@@ -115,8 +113,8 @@ impl Model {
     }
 
     pub(super) fn committed(&mut self, now: Nanos, seq: Seq) {
-        self.turns.commit(seq);
-        while let Some(effects) = self.turns.settle_next() {
+        self.pipeline.commit(seq);
+        while let Some(effects) = self.pipeline.settle_next() {
             if !self.retired {
                 self.begin(now, effects);
             }
@@ -124,7 +122,7 @@ impl Model {
     }
 
     fn begin(&mut self, now: Nanos, effects: Vec<Effect<'static>>) {
-        let unheard = self.turns.undelivered(&self.closed);
+        let unsent = self.pipeline.undelivered(&self.closed);
         for effect in effects {
             match effect {
                 Effect::Grant { key, token, lease_secs, .. }
@@ -135,15 +133,15 @@ impl Model {
                     {
                         lock.lease = Some(lease);
                     }
-                    let of = unheard.iter().find(|(_, unheard, _)| *unheard == token).map(|&(conn, ..)| conn);
-                    if let Some(conn) = of.filter(|conn| self.away.contains_key(conn)) {
-                        self.keep(now, conn, token, key);
+                    let of = unsent.iter().find(|(_, unsent, _)| *unsent == token).map(|&(conn, ..)| conn);
+                    if let Some(conn) = of.filter(|conn| self.detached.contains_key(conn)) {
+                        self.keep_unclaimed(now, conn, token, key);
                     }
                 }
                 Effect::Bury { key, owner } => {
                     let age = self.timer(now, Kind::Tombstone, TOMBSTONE_SECS);
-                    let unborn = |tomb: &&mut Tombstone| (tomb.owner, tomb.key) == (owner, key);
-                    self.tombstones.iter_mut().find(unborn).unwrap().age = Some(age);
+                    let is_match = |tomb: &&mut Tombstone| (tomb.owner, tomb.key) == (owner, key);
+                    self.tombstones.iter_mut().find(is_match).unwrap().age = Some(age);
                 }
                 Effect::Release { .. }
                 | Effect::Expire { .. }
@@ -153,36 +151,36 @@ impl Model {
                 | Effect::Forget { .. } => {}
             }
         }
-        self.give_back(now, self.unheard());
+        self.revoke(now, self.unsent());
     }
 
-    /// What was decided later stands on this batch: there is no epoch without it.
-    pub(super) fn lost(&mut self, seq: Seq, word: impl Fn(Key, Answer<'static>) -> Answer<'static>) {
-        if self.turns.lose(seq, word) {
+    /// Later decisions depend on a lost batch, so the epoch ends.
+    pub(super) fn lost(&mut self, seq: Seq, replacement: impl Fn(Key, Answer<'static>) -> Answer<'static>) {
+        if self.pipeline.lose(seq, replacement) {
             self.retire();
         }
     }
 
-    /// Who can come back, and waited at the last such moment already, has a place in the log from now on,
-    /// or when those before have theirs.
+    /// Replicates, oldest first, the waiters that can reattach and were already waiting at the previous call.
     pub(super) fn write_places(&mut self, now: Nanos, all: bool) {
         if self.retired || self.grace_secs == 0 {
             return;
         }
-        let mut unwritten = self.waiters.iter().filter(|it| it.keeps_place && !it.is_written);
+        let mut unreplicated = self.waiters.iter().filter(|it| it.keeps_place && !it.is_replicated);
         if all {
             (self.old_before, self.young_from) = (self.next_arrival, self.next_arrival);
-        } else if !unwritten.any(|it| it.arrival < self.old_before) {
+        } else if !unreplicated.any(|it| it.arrival < self.old_before) {
             self.old_before = std::mem::replace(&mut self.young_from, self.next_arrival);
         }
-        let mut room = self.limits.places as usize - self.waiters.iter().filter(|it| it.is_written).count();
+        let mut room =
+            self.limits.places as usize - self.waiters.iter().filter(|it| it.is_replicated).count();
         if !all {
             room = room.min(self.limits.places_at_a_time as usize);
         }
         let mut places = Vec::new();
-        for waiter in self.waiters.iter_mut().filter(|it| it.keeps_place && !it.is_written) {
+        for waiter in self.waiters.iter_mut().filter(|it| it.keeps_place && !it.is_replicated) {
             if waiter.arrival < self.old_before && room > 0 {
-                waiter.is_written = true;
+                waiter.is_replicated = true;
                 room -= 1;
                 places.push(*waiter);
             }
@@ -198,7 +196,7 @@ impl Model {
     pub(super) fn drain_server(&mut self) {
         if !self.drained && !self.retired {
             self.drained = true;
-            self.refuse_waiters(|waiter| !waiter.is_written);
+            self.reject_all(|waiter| !waiter.is_replicated);
         }
     }
 
@@ -207,8 +205,8 @@ impl Model {
             return;
         }
         self.retired = true;
-        self.turns.abandon(refusal(self.had_place.clone()));
-        self.refuse_waiters(|_| true);
-        self.away.clear();
+        self.pipeline.abandon(rejection(self.was_replicated.clone()));
+        self.reject_all(|_| true);
+        self.detached.clear();
     }
 }

@@ -1,38 +1,37 @@
-//! The lock engine as a specification that runs: slow, and as plain as possible.
+//! An executable specification of the lock engine, written for clarity rather than speed.
 //!
-//! One list of waiters, one table of locks, one list of tombstones, and every
-//! question is answered by looking at all of it. It was written from the rules,
-//! not from the engine, so that the two agree only where both are right.
+//! It has one list of waiters, one map of locks and one list of tombstones, and answers every query
+//! by a full scan. It was written from the rules and not from the engine, so that the two are
+//! unlikely to share a bug.
 //!
-//! The table is decided ahead: it shows what will be true once everything that
-//! was proposed has committed. What is decided between two seals is a turn. Its
-//! effects leave together as a batch, and an answer that is a definite word
-//! about the table (a gated one) waits for that batch to commit.
+//! The state is speculative: it assumes that everything proposed will commit. The effects decided
+//! between two seals form a batch, and a response that asserts something about the table (a gated
+//! response) waits for that batch to commit.
 
 mod events;
+mod pipeline;
 mod requests;
 mod restore;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ticketing_engine::{Answer, Config, ConnId, Effect, Input, Limits, Nanos, SECOND, Seq};
 
-pub(crate) use self::turns::Said;
-use self::turns::{Leaves, Turns};
+pub(crate) use self::pipeline::Response;
+use self::pipeline::{Pipeline, SendWhen};
 
-/// Tests name keys by literals.
+/// Tests use literals as keys.
 pub(crate) type Key = &'static [u8];
 
 const TOMBSTONE_SECS: u16 = 600;
 
-/// When something is due. The order of the fields is the order of firing.
+/// A timer. The field order determines the firing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Timer {
     due: Nanos,
     kind: Kind,
     secs: u16,
-    /// The how-manieth timer it is.
+    /// The order in which the timer was set.
     serial: u64,
 }
 
@@ -56,11 +55,10 @@ struct Lock {
     is_claim: bool,
     /// The maximum hold time limited the lease of that attach.
     is_capped: bool,
-    /// A verify was told this token: somebody may rely on it, whatever became of
-    /// the connection that asked for the lock.
+    /// A verify returned this token, so a client may rely on it even if the acquiring connection is closed.
     verified: bool,
-    /// The lease that its client is told; `None`: it never will be.
-    told_secs: Option<u8>,
+    /// The lease reported to the client, or `None` if the response will never be sent.
+    reported_secs: Option<u8>,
 }
 
 impl Lock {
@@ -73,7 +71,7 @@ impl Lock {
             is_claim: false,
             is_capped: false,
             verified: false,
-            told_secs: Some(lease_secs),
+            reported_secs: Some(lease_secs),
         }
     }
 
@@ -91,10 +89,10 @@ struct Waiter {
     lease_secs: u8,
     received: Nanos,
     wait: Timer,
-    /// How many came before, over all keys.
+    /// The arrival number across all keys.
     arrival: u64,
     keeps_place: bool,
-    is_written: bool,
+    is_replicated: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,36 +100,36 @@ struct Tombstone {
     owner: u64,
     key: Key,
     by: Option<ConnId>,
-    /// Set when the burial commits.
+    /// Set when the tombstone commits.
     age: Option<Timer>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Model {
     limits: Limits,
-    /// `None`: the last token of all was given out.
+    /// `None` once all tokens are exhausted.
     next_token: Option<u64>,
     locks: BTreeMap<Key, Lock>,
     /// All waiters of all keys, in order of arrival.
     waiters: Vec<Waiter>,
     tombstones: Vec<Tombstone>,
-    turns: Turns,
-    /// Nobody is there to be told anything.
+    pipeline: Pipeline,
+    /// Connections that can no longer receive responses.
     closed: BTreeSet<ConnId>,
-    /// Of them: those whose clients may come back, and until when.
-    away: BTreeMap<ConnId, Timer>,
+    /// The closed connections whose clients may reattach, with their grace timers.
+    detached: BTreeMap<ConnId, Timer>,
     /// Grants that wait for their owners, and the connection of each acquire.
     unclaimed: BTreeSet<(ConnId, u64, Key)>,
     grace_secs: u8,
     max_hold_secs: u64,
     renews: bool,
     next_arrival: u64,
-    /// Places of those who came before are written, the first ones first.
+    /// Waiters with a smaller arrival number are replicated, oldest first.
     old_before: u64,
-    /// Those of these are when that is done.
+    /// The next value of `old_before`.
     young_from: u64,
-    /// Tokens of those who had a place in the log.
-    had_place: BTreeSet<u64>,
+    /// Tokens granted to replicated waiters.
+    was_replicated: BTreeSet<u64>,
     /// The latest receipt of an acquire that queued.
     latest_received: Nanos,
     timers_set: u64,
@@ -147,9 +145,9 @@ impl Model {
             locks: BTreeMap::new(),
             waiters: Vec::new(),
             tombstones: Vec::new(),
-            turns: Turns::new(),
+            pipeline: Pipeline::new(),
             closed: BTreeSet::new(),
-            away: BTreeMap::new(),
+            detached: BTreeMap::new(),
             unclaimed: BTreeSet::new(),
             grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs.into(),
@@ -157,7 +155,7 @@ impl Model {
             next_arrival: 1,
             old_before: 0,
             young_from: 0,
-            had_place: BTreeSet::new(),
+            was_replicated: BTreeSet::new(),
             latest_received: 0,
             timers_set: 0,
             drained: false,
@@ -168,20 +166,20 @@ impl Model {
     pub(crate) fn handle(&mut self, now: Nanos, input: Input<'static>) {
         match input {
             Input::Request(conn, request) => self.request(now, conn, request),
-            Input::HalfClosed(conn) => drop(self.take_out(|waiter| waiter.conn == conn)),
+            Input::HalfClosed(conn) => drop(self.remove_waiters(|waiter| waiter.conn == conn)),
             Input::Closed(conn) => self.close(now, conn),
-            Input::Parted(conn) => self.part(now, conn),
+            Input::Parted(conn) => self.detach(now, conn),
             Input::Unclaimed { connection, token, key } => {
-                if !self.retired && self.relies_on_nobody(token, key) {
-                    self.keep(now, connection, token, key);
+                if !self.retired && self.is_revocable(token, key) {
+                    self.keep_unclaimed(now, connection, token, key);
                 }
             }
             Input::Undelivered { token, key } => self.undelivered(now, token, key),
             Input::Tick => self.tick(now),
             Input::Committed(seq) => self.committed(now, seq),
-            Input::Refused(seq) => self.lost(seq, refusal(self.had_place.clone())),
+            Input::Refused(seq) => self.lost(seq, rejection(self.was_replicated.clone())),
             Input::Unknown(seq) => self.lost(seq, |_, _| Answer::CloseUnknown),
-            Input::Renewals(made) => self.renews = made,
+            Input::Renewals(enabled) => self.renews = enabled,
             Input::WritePlaces => self.write_places(now, false),
             Input::WriteAllPlaces => self.write_places(now, true),
             Input::Drain => self.drain_server(),
@@ -190,11 +188,11 @@ impl Model {
     }
 
     pub(crate) fn seal(&mut self) -> Option<(Seq, Vec<Effect<'static>>)> {
-        self.turns.seal()
+        self.pipeline.seal()
     }
 
-    pub(crate) fn drain(&mut self) -> Vec<Said> {
-        self.turns.drain(&self.closed)
+    pub(crate) fn drain(&mut self) -> Vec<Response> {
+        self.pipeline.drain(&self.closed)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
@@ -206,7 +204,7 @@ impl Model {
         self.next_token
     }
 
-    /// The token under which the key is held, as far as it was decided.
+    /// Returns the key's token in the speculative state.
     pub(crate) fn current_token(&self, key: Key) -> Option<u64> {
         self.locks.get(key).map(|lock| lock.token)
     }
@@ -219,37 +217,37 @@ impl Model {
         self.waiters.len()
     }
 
-    pub(crate) fn buried(&self) -> usize {
+    pub(crate) fn tombstone_count(&self) -> usize {
         self.tombstones.len()
     }
 
     pub(crate) fn pending(&self) -> usize {
-        self.turns.pending()
+        self.pipeline.pending()
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.turns.is_idle()
+        self.pipeline.is_idle()
     }
 }
 
-/// What requests and events are made of.
+/// Building blocks for requests and events.
 impl Model {
-    /// The lock of this key ends, and in the same step its next waiter has it.
+    /// Ends the key's grant and hands the key to the next waiter in the same step.
     fn end(&mut self, now: Nanos, key: Key, expired: bool) {
         let ended = self.locks.remove(key).unwrap().token;
         if self.out_of_tokens() {
-            // All of them, also those whose wait is over.
-            self.dismiss(|waiter| waiter.key == key, Self::say);
+            // Reject all waiters, including those that have timed out.
+            self.reject(|waiter| waiter.key == key, Self::respond);
         }
-        while let Some(&Waiter { conn, owner, lease_secs, received, wait, arrival, is_written, .. }) =
+        while let Some(&Waiter { conn, owner, lease_secs, received, wait, arrival, is_replicated, .. }) =
             self.waiters.iter().find(|waiter| waiter.key == key)
         {
-            self.take_out(|waiter| waiter.arrival == arrival);
+            self.remove_waiters(|waiter| waiter.arrival == arrival);
             if wait.due <= now {
-                self.say(conn, key, Answer::TimedOut { owner, key });
+                self.respond(conn, key, Answer::TimedOut { owner, key });
             } else {
                 let token = self.take_token();
-                self.had_place.extend(is_written.then_some(token));
+                self.was_replicated.extend(is_replicated.then_some(token));
                 self.effect(Effect::HandOff { key, ended, expired, owner, token, lease_secs });
                 self.grant(now, conn, (owner, key, token), (received, lease_secs));
                 return;
@@ -271,43 +269,43 @@ impl Model {
     ) {
         self.locks.insert(key, Lock::new(now, owner, token, lease_secs));
         let ends_ms = ends_ms(now, received, lease_secs);
-        self.say_once_committed(conn, key, Answer::Granted { token, owner, ends_ms, key });
+        self.respond_after_commit(conn, key, Answer::Granted { token, owner, ends_ms, key });
     }
 
-    /// Takes waiters out of their queues, each with a refusal.
-    fn dismiss(
+    /// Removes the matching waiters and rejects each.
+    fn reject(
         &mut self,
-        who: impl Fn(&Waiter) -> bool,
-        say: impl Fn(&mut Self, ConnId, Key, Answer<'static>),
+        matches: impl Fn(&Waiter) -> bool,
+        respond: impl Fn(&mut Self, ConnId, Key, Answer<'static>),
     ) {
-        for Waiter { conn, owner, key, is_written, .. } in self.take_out(who) {
-            // Another leader has its place.
-            let is_kept = self.retired && is_written;
+        for Waiter { conn, owner, key, is_replicated, .. } in self.remove_waiters(matches) {
+            // The next leader has this waiter's queue entry.
+            let is_kept = self.retired && is_replicated;
             let busy = Answer::Busy { owner, key };
-            say(self, conn, key, if is_kept { Answer::Elsewhere { owner, key } } else { busy });
+            respond(self, conn, key, if is_kept { Answer::Elsewhere { owner, key } } else { busy });
         }
     }
 
-    /// Those who leave, in the order in which they came.
-    fn take_out(&mut self, who: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
-        let leaving = self.waiters.extract_if(.., |waiter| who(waiter)).collect::<Vec<_>>();
-        for waiter in leaving.iter().filter(|waiter| waiter.is_written && !self.retired) {
-            self.turns.effect(Effect::Leave { place: waiter.arrival });
+    /// Removes the matching waiters and returns them in arrival order.
+    fn remove_waiters(&mut self, matches: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
+        let leaving = self.waiters.extract_if(.., |waiter| matches(waiter)).collect::<Vec<_>>();
+        for waiter in leaving.iter().filter(|waiter| waiter.is_replicated && !self.retired) {
+            self.pipeline.effect(Effect::Leave { place: waiter.arrival });
         }
         leaving
     }
 
-    fn refuse_waiters(&mut self, who: impl Fn(&Waiter) -> bool) {
-        let sweep = self.turns.begin_sweep();
-        self.dismiss(who, Self::say);
-        self.turns.end_sweep(sweep);
+    fn reject_all(&mut self, matches: impl Fn(&Waiter) -> bool) {
+        let sweep = self.pipeline.begin_sweep();
+        self.reject(matches, Self::respond);
+        self.pipeline.end_sweep(sweep);
     }
 
     fn queue(&self, key: Key) -> impl Iterator<Item = &Waiter> {
         self.waiters.iter().filter(move |waiter| waiter.key == key)
     }
 
-    fn is_buried(&self, owner: u64, key: Key) -> bool {
+    fn has_tombstone(&self, owner: u64, key: Key) -> bool {
         self.tombstones.iter().any(|tomb| tomb.owner == owner && tomb.key == key)
     }
 
@@ -330,7 +328,7 @@ impl Model {
     /// Acquires of a connection that wait, or whose grant has not committed yet.
     fn pending_acquires(&self, conn: ConnId) -> usize {
         let queued = self.waiters.iter().filter(|waiter| waiter.conn == conn).count();
-        queued + self.turns.grants_in_flight(conn)
+        queued + self.pipeline.grants_in_flight(conn)
     }
 
     const fn out_of_tokens(&self) -> bool {
@@ -352,41 +350,40 @@ impl Model {
         let waits = self.waiters.iter().map(|waiter| waiter.wait);
         let leases = self.locks.values().filter_map(|lock| lock.lease);
         let ages = self.tombstones.iter().filter_map(|tomb| tomb.age);
-        waits.chain(leases).chain(self.away.values().copied()).chain(ages).min()
+        waits.chain(leases).chain(self.detached.values().copied()).chain(ages).min()
     }
 
     fn effect(&mut self, effect: Effect<'static>) {
-        self.turns.effect(effect);
+        self.pipeline.effect(effect);
     }
 
-    /// Says something that nobody's commit can make untrue.
-    fn say(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
-        self.turns.say(to, key, answer, Leaves::AtOnce);
+    /// Sends a response that is true whatever commits.
+    fn respond(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
+        self.pipeline.respond(to, key, answer, SendWhen::Immediately);
     }
 
-    fn say_once_committed(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
-        self.turns.say(to, key, answer, Leaves::OnceCommitted);
+    fn respond_after_commit(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
+        self.pipeline.respond(to, key, answer, SendWhen::AfterCommit);
     }
 
-    /// Says at once what became of a request, but for one thing: what a connection
-    /// asked about a key before is answered before.
-    fn say_in_turn(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
-        let leaves = if self.retired { Leaves::AtOnce } else { Leaves::WithTurn };
-        self.turns.say(to, key, answer, leaves);
+    /// Sends a response without a commit, but after earlier responses for the same connection and key.
+    fn respond_in_order(&mut self, to: ConnId, key: Key, answer: Answer<'static>) {
+        let when = if self.retired { SendWhen::Immediately } else { SendWhen::WithBatch };
+        self.pipeline.respond(to, key, answer, when);
     }
 }
 
-/// The lease, and what has passed since the request came.
+/// Returns the lease plus the time since the request was received.
 fn ends_ms(now: Nanos, received: Nanos, lease_secs: u8) -> u32 {
     let passed_ms = (now - received) / 1_000_000;
     u32::try_from(passed_ms + u64::from(lease_secs) * 1_000).unwrap_or(u32::MAX)
 }
 
-/// What a gated answer becomes when its batch certainly never was appended. Whoever had a place has it
-/// again.
-fn refusal(had_place: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> Answer<'static> {
+/// Returns the replacement for a gated response whose batch was never appended. A replicated waiter
+/// keeps its queue entry.
+fn rejection(was_replicated: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> Answer<'static> {
     move |key, answer| match answer {
-        Answer::Granted { owner, token, .. } if had_place.contains(&token) => {
+        Answer::Granted { owner, token, .. } if was_replicated.contains(&token) => {
             Answer::Elsewhere { owner, key }
         }
         Answer::Granted { owner, .. } => Answer::Busy { owner, key },

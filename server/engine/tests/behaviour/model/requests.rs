@@ -1,4 +1,4 @@
-//! What a client asks for.
+//! Client requests.
 
 use ticketing_engine::{Answer, ConnId, Effect, Nanos, Request, SECOND};
 
@@ -12,9 +12,9 @@ impl Model {
             }
             Request::Release { token, key } => self.release(now, conn, token, key),
             Request::Cancel { owner, key } => {
-                let is_meant =
+                let is_match =
                     |waiter: &Waiter| (waiter.conn, waiter.owner, waiter.key) == (conn, owner, key);
-                self.dismiss(is_meant, Self::say_in_turn);
+                self.reject(is_match, Self::respond_in_order);
             }
             Request::Renew { lease_secs, token, key, received } => {
                 self.renew(now, conn, (token, key), (lease_secs, received));
@@ -35,16 +35,16 @@ impl Model {
         (lease_secs, received): (u8, Nanos),
     ) {
         if self.retired {
-            return self.say_in_turn(conn, key, Answer::Elsewhere { owner, key });
+            return self.respond_in_order(conn, key, Answer::Elsewhere { owner, key });
         }
-        if self.is_buried(owner, key) {
-            return self.say_in_turn(conn, key, Answer::Busy { owner, key });
+        if self.has_tombstone(owner, key) {
+            return self.respond_in_order(conn, key, Answer::Busy { owner, key });
         }
         if let Some(&old) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
-            // What a client may have been told stays true for everybody else.
-            let verified = old.verified || old.told_secs.is_some();
+            // A lease that a client may have received must not be shortened.
+            let verified = old.verified || old.reported_secs.is_some();
             let left = old.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
-            let left = left.or(old.told_secs.map(u64::from)).unwrap_or(0);
+            let left = left.or(old.reported_secs.map(u64::from)).unwrap_or(0);
             let wanted = if verified { left.max(lease_secs.into()) } else { lease_secs.into() };
             let starts_hold = !verified && !old.is_claim;
             let held = if starts_hold { 0 } else { old.held(now) };
@@ -52,7 +52,7 @@ impl Model {
             let is_capped = !starts_hold && wanted > room;
             let secs = u8::try_from(if is_capped { wanted.min(room.max(left)) } else { wanted }).unwrap();
             if is_capped && (old.is_capped || secs == 0) {
-                return self.say_once_committed(conn, key, Answer::Unknown { owner, key });
+                return self.respond_after_commit(conn, key, Answer::Unknown { owner, key });
             }
             let (ended, token) = (old.token, self.take_token());
             self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs: secs });
@@ -64,12 +64,12 @@ impl Model {
             let held_since = if starts_hold { new.held_since } else { old.held_since };
             self.locks.insert(key, Lock { held_since, is_claim: true, is_capped, verified, ..new });
             let ends_ms = ends_ms(now, received, lease_secs.min(secs));
-            return self.say_once_committed(conn, key, Answer::Claimed { token, owner, ends_ms, key });
+            return self.respond_after_commit(conn, key, Answer::Claimed { token, owner, ends_ms, key });
         }
         let holds = self.locks.get(key).is_some_and(|lock| lock.owner == owner);
-        let is_meant = |waiter: &&mut Waiter| !holds && (waiter.owner, waiter.key) == (owner, key);
-        let Some(waiter) = self.waiters.iter_mut().find(is_meant) else {
-            return self.say_once_committed(conn, key, Answer::Unknown { owner, key });
+        let is_match = |waiter: &&mut Waiter| !holds && (waiter.owner, waiter.key) == (owner, key);
+        let Some(waiter) = self.waiters.iter_mut().find(is_match) else {
+            return self.respond_after_commit(conn, key, Answer::Unknown { owner, key });
         };
         let before = std::mem::replace(&mut waiter.conn, conn);
         (waiter.received, waiter.lease_secs) = (received, lease_secs);
@@ -77,7 +77,7 @@ impl Model {
         if !self.closed.contains(&before) {
             let elsewhere = Answer::Elsewhere { owner, key };
             let busy = Answer::Busy { owner, key };
-            self.say_in_turn(before, key, if keeps_place { elsewhere } else { busy });
+            self.respond_in_order(before, key, if keeps_place { elsewhere } else { busy });
         }
     }
 
@@ -93,24 +93,24 @@ impl Model {
         let timed_out = Answer::TimedOut { owner, key };
         let held = self.locks.contains_key(key);
 
-        if self.retired || self.is_buried(owner, key) {
-            self.say_in_turn(conn, key, busy);
+        if self.retired || self.has_tombstone(owner, key) {
+            self.respond_in_order(conn, key, busy);
         } else if held && wait_secs == 0 {
-            self.say_in_turn(conn, key, timed_out);
+            self.respond_in_order(conn, key, timed_out);
         } else if self.drained || self.out_of_tokens() || !self.has_room(conn, owner, key) {
-            self.say_in_turn(conn, key, busy);
+            self.respond_in_order(conn, key, busy);
         } else if !held {
             let token = self.take_token();
             self.effect(Effect::Grant { key, owner, token, lease_secs });
             self.grant(now, conn, (owner, key, token), (received, lease_secs));
         } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
-            self.say_in_turn(conn, key, timed_out);
+            self.respond_in_order(conn, key, timed_out);
         } else {
-            // Two connections may hand in their frames in another order than they
-            // came; a wait is then counted from the later one, never from an earlier.
+            // Frames from two connections may be handled out of receipt order. A wait then runs
+            // from the later receipt, never from an earlier one.
             self.latest_received = self.latest_received.max(received);
             let wait = self.timer(self.latest_received, Kind::Wait, u16::from(wait_secs));
-            let (arrival, is_written) = (self.next_arrival, false);
+            let (arrival, is_replicated) = (self.next_arrival, false);
             self.next_arrival += 1;
             self.waiters.push(Waiter {
                 conn,
@@ -121,19 +121,19 @@ impl Model {
                 wait,
                 arrival,
                 keeps_place,
-                is_written,
+                is_replicated,
             });
         }
     }
 
     fn release(&mut self, now: Nanos, conn: ConnId, token: u64, key: Key) {
         if self.retired {
-            self.say(conn, key, Answer::NotLeader);
+            self.respond(conn, key, Answer::NotLeader);
         } else if self.current_token(key) == Some(token) {
-            self.say_once_committed(conn, key, Answer::Released { token, key });
+            self.respond_after_commit(conn, key, Answer::Released { token, key });
             self.end(now, key, false);
         } else {
-            self.say_once_committed(conn, key, Answer::NotHeld { token, key });
+            self.respond_after_commit(conn, key, Answer::NotHeld { token, key });
         }
     }
 
@@ -145,10 +145,10 @@ impl Model {
         (lease_secs, received): (u8, Nanos),
     ) {
         if self.retired {
-            return self.say(conn, key, Answer::NotLeader);
+            return self.respond(conn, key, Answer::NotLeader);
         }
         if self.current_token(key) != Some(token) {
-            return self.say_once_committed(conn, key, Answer::NotHeld { token, key });
+            return self.respond_after_commit(conn, key, Answer::NotHeld { token, key });
         }
         let lock = self.locks.get_mut(key).unwrap();
         lock.verified = true;
@@ -156,26 +156,26 @@ impl Model {
         let secs = u64::from(lease_secs).min(self.max_hold_secs.saturating_sub(held));
         let is_longer = lock.lease.is_some_and(|lease| lease.due < now + secs * SECOND);
         if !self.renews || secs == 0 || !is_longer {
-            return self.say_in_turn(conn, key, Answer::Renewed { token, ends_ms: 0, key });
+            return self.respond_in_order(conn, key, Answer::Renewed { token, ends_ms: 0, key });
         }
         let lease = self.timer(now, Kind::Lease, secs.try_into().unwrap());
         self.locks.get_mut(key).unwrap().lease = Some(lease);
         let (lease_secs, held_secs) = (secs.try_into().unwrap(), held.try_into().unwrap());
         self.effect(Effect::Renew { key, token, lease_secs, held_secs });
         let ends_ms = ends_ms(now, received, lease_secs);
-        self.say_once_committed(conn, key, Answer::Renewed { token, ends_ms, key });
+        self.respond_after_commit(conn, key, Answer::Renewed { token, ends_ms, key });
     }
 
     fn place(&mut self, conn: ConnId, owner: u64, key: Key) {
         let place = self.queue(key).position(|waiter| waiter.owner == owner).map_or(0, |index| index + 1);
         let place = u32::try_from(place).unwrap();
         let waiters = u32::try_from(self.queue(key).count()).unwrap();
-        self.say_in_turn(conn, key, Answer::Place { owner, place, waiters, key });
+        self.respond_in_order(conn, key, Answer::Place { owner, place, waiters, key });
     }
 
     fn verify(&mut self, conn: ConnId, owner: u64, key: Key) {
         if self.retired {
-            self.say(conn, key, Answer::NotLeader);
+            self.respond(conn, key, Answer::NotLeader);
             return;
         }
         if let Some(lock) = self.locks.get_mut(key)
@@ -183,22 +183,22 @@ impl Model {
         {
             lock.verified = true;
             let token = lock.token;
-            self.say_once_committed(conn, key, Answer::Verified { token, owner, key });
+            self.respond_after_commit(conn, key, Answer::Verified { token, owner, key });
             return;
         }
-        self.dismiss(|waiter| waiter.owner == owner && waiter.key == key, Self::say_in_turn);
-        if !self.is_buried(owner, key) {
-            // At least one, and no more than a third of what is left to all others.
+        self.reject(|waiter| waiter.owner == owner && waiter.key == key, Self::respond_in_order);
+        if !self.has_tombstone(owner, key) {
+            // A connection may have one tombstone, or up to a third of what remains for the others.
             let free =
                 self.limits.tombstones as usize - self.tombstones.len().min(self.limits.tombstones as usize);
             let share = self.tombstones.iter().filter(|tomb| tomb.by == Some(conn)).count();
             if free == 0 || share > 0 && 3 * (share + 1) > free {
-                self.say(conn, key, Answer::CloseOverloaded);
+                self.respond(conn, key, Answer::CloseOverloaded);
                 return;
             }
             self.tombstones.push(Tombstone { owner, key, by: Some(conn), age: None });
             self.effect(Effect::Bury { key, owner });
         }
-        self.say_once_committed(conn, key, Answer::VerifiedBusy { owner, key });
+        self.respond_after_commit(conn, key, Answer::VerifiedBusy { owner, key });
     }
 }

@@ -1,38 +1,38 @@
-//! A model that takes over what others have decided.
+//! Restores a model from replicated state.
 
 use ticketing_engine::{Config, ConnId, Nanos};
 
 use super::{Kind, Lock, Model, TOMBSTONE_SECS, Tombstone, Waiter};
-use crate::plain::{Plain, PlainPlace};
+use crate::model_table::{ModelQueueEntry, ModelTable};
 
-/// Whoever waits since before is on no connection yet.
+/// The pseudo-connection of restored waiters.
 const FORMER: ConnId = ConnId(u64::MAX);
 
 impl Model {
-    pub(crate) fn restore(now: Nanos, config: &Config, plain: &Plain) -> Self {
+    pub(crate) fn restore(now: Nanos, config: &Config, model_table: &ModelTable) -> Self {
         let mut model = Self::new(config);
-        let next = plain.last_token.checked_add(1);
+        let next = model_table.last_token.checked_add(1);
         model.next_token = next.map(|next| next.max(config.next_token.max(1)));
 
-        let mut locks = plain.locks.iter().collect::<Vec<_>>();
+        let mut locks = model_table.locks.iter().collect::<Vec<_>>();
         locks.sort_by_key(|(_, lock)| (lock.since, lock.token));
         for (&key, lock) in locks {
             let lease = Some(model.timer(lock.since, Kind::Lease, u16::from(lock.lease_secs)));
             let (owner, token) = (lock.owner, lock.token);
-            // Whoever decided it may have told anybody.
+            // A previous leader may have acknowledged this grant.
             let mut restored = Lock::new(lock.since, owner, token, lock.lease_secs);
             restored.held_since -= i64::from(lock.held_secs);
             model.locks.insert(key, Lock { lease, verified: true, ..restored });
         }
 
-        let mut tombstones = plain.tombstones.iter().collect::<Vec<_>>();
-        tombstones.sort_by_key(|&(&buried, &since)| (since, buried));
+        let mut tombstones = model_table.tombstones.iter().collect::<Vec<_>>();
+        tombstones.sort_by_key(|&(&tombstone, &since)| (since, tombstone));
         for (&(owner, key), &since) in tombstones {
             let age = Some(model.timer(since, Kind::Tombstone, TOMBSTONE_SECS));
             model.tombstones.push(Tombstone { owner, key, by: None, age });
         }
 
-        for (&arrival, &PlainPlace { key, owner, wait_secs, lease_secs, since }) in &plain.places {
+        for (&arrival, &ModelQueueEntry { key, owner, wait_secs, lease_secs, since }) in &model_table.places {
             model.latest_received = model.latest_received.max(since);
             let wait = model.timer(model.latest_received, Kind::Wait, wait_secs.into());
             model.waiters.push(Waiter {
@@ -44,14 +44,14 @@ impl Model {
                 wait,
                 arrival,
                 keeps_place: true,
-                is_written: true,
+                is_replicated: true,
             });
             model.next_arrival = arrival + 1;
         }
-        if !plain.places.is_empty() {
+        if !model_table.places.is_empty() {
             model.closed.insert(FORMER);
             let grace = model.timer(now, Kind::Grace, u16::from(config.place_grace_secs.max(1)));
-            model.away.insert(FORMER, grace);
+            model.detached.insert(FORMER, grace);
         }
         model
     }

@@ -1,5 +1,4 @@
-//! The applied state, its records and its snapshots.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! The replicated lock table, log records and snapshots.
 
 mod records;
 mod rules;

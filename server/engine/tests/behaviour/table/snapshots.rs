@@ -1,9 +1,9 @@
-//! Tables as bytes.
+//! The snapshot encoding.
 
 use proptest::prelude::*;
 use ticketing_engine::{Effect, SECOND, Table};
 
-use crate::{hex, unhex};
+use super::{hex, unhex};
 
 const TOKEN: u64 = 0x0102_0304_0506_0708;
 
@@ -29,8 +29,8 @@ fn read(bytes: &[u8]) -> Result<Table, String> {
     Table::read(1_000 * SECOND, [3, 4], bytes).map_err(|bad| bad.to_string())
 }
 
-/// With the right checksum, so that what is behind it is tried.
-fn sealed(mut content: Vec<u8>) -> Vec<u8> {
+/// Appends a valid checksum, so that the checks after it are exercised.
+fn with_checksum(mut content: Vec<u8>) -> Vec<u8> {
     let checksum = crc32fast::hash(&content);
     content.extend_from_slice(&checksum.to_le_bytes());
     content
@@ -42,10 +42,10 @@ fn content(table: &Table) -> Vec<u8> {
     bytes
 }
 
-/// Written down by hand, after the description in the source. Nodes of other builds
-/// write and read exactly this, and compare these hashes.
+/// The expected bytes follow the format description in the source. Nodes running other builds
+/// depend on exactly these bytes and compare these hashes.
 #[test]
-fn snapshots_and_hashes_are_what_they_always_were() {
+fn snapshots_and_hashes_match_golden_values() {
     let empty = Table::new([5, 6]);
     assert_eq!(empty.hash(), 0x2849_17d0_b1b7_871f);
     let bytes = "0100000000000000001f87b7b1d017492800000000000000000000000000000000f7144aba";
@@ -63,37 +63,37 @@ fn snapshots_and_hashes_are_what_they_always_were() {
 }
 
 #[test]
-fn a_renewed_lock_says_for_how_long_it_was_held() {
+fn renewed_lock_records_its_hold_time() {
     let mut table = table();
     table
         .apply(105 * SECOND, Effect::Renew { key: b"seat:12", token: TOKEN, lease_secs: 9, held_secs: 5 })
         .unwrap();
     let bytes = write(&table, 106 * SECOND);
-    assert_eq!(bytes[0], 2, "older builds must not take it for what they know");
+    assert_eq!(bytes[0], 2, "older builds must reject this snapshot");
     let held =
         read(&bytes).unwrap().get(b"seat:12").map(|held| (held.since, held.lease_secs, held.held_secs));
     assert_eq!(held, Some((999 * SECOND, 9, 5)));
     table.apply(107 * SECOND, Effect::Release { key: b"seat:12", token: TOKEN }).unwrap();
-    assert_eq!(write(&table, 108 * SECOND)[0], 1, "nothing is left that needs it");
+    assert_eq!(write(&table, 108 * SECOND)[0], 1, "version 2 is no longer needed");
 }
 
 #[test]
-fn whoever_waits_has_waited_no_longer_at_another_node() {
+fn queue_entry_keeps_its_elapsed_wait() {
     let mut table = table();
     let (wait_secs, lease_secs, key) = (30, 9, b"seat:12".as_slice());
     let wait = Effect::Wait { key, owner: 5, place: 4, wait_secs, waited_ms: 2000, lease_secs };
     table.apply(105 * SECOND, wait).unwrap();
     let bytes = write(&table, 106 * SECOND);
-    assert_eq!(bytes[0], 2, "older builds must not take it for what they know");
+    assert_eq!(bytes[0], 2, "older builds must reject this snapshot");
     let read = read(&bytes).unwrap();
     let places = read.places().map(|it| (it.key, it.owner, it.place, it.wait_secs, it.since));
     assert_eq!(places.collect::<Vec<_>>(), [(key, 5, 4, 30, 997 * SECOND)]);
     table.apply(107 * SECOND, Effect::Leave { place: 4 }).unwrap();
-    assert_eq!(write(&table, 108 * SECOND)[0], 1, "nothing is left that needs it");
+    assert_eq!(write(&table, 108 * SECOND)[0], 1, "version 2 is no longer needed");
 }
 
 #[test]
-fn what_has_elapsed_goes_on_elapsing_and_nothing_else_is_lost() {
+fn round_trip_preserves_content_and_elapsed_times() {
     let mut table = Table::new([1, 2]);
     table.apply(100, Effect::Grant { key: b"a", owner: 1, token: 7, lease_secs: 10 }).unwrap();
     table.apply(130, Effect::Grant { key: b"b", owner: 2, token: 8, lease_secs: 250 }).unwrap();
@@ -113,19 +113,19 @@ fn what_has_elapsed_goes_on_elapsing_and_nothing_else_is_lost() {
         (held.key, held.owner, held.token, held.lease_secs, held.since),
         (b"b".as_slice(), 2, 8, 250, 5_030)
     );
-    let buried = read.tombstones().collect::<Vec<_>>();
-    let [buried] = buried[..] else { panic!("{buried:?}") };
-    assert_eq!((buried.key, buried.owner, buried.since), (b"b".as_slice(), 3, 5_060));
+    let tombstones = read.tombstones().collect::<Vec<_>>();
+    let [tombstone] = tombstones[..] else { panic!("{tombstones:?}") };
+    assert_eq!((tombstone.key, tombstone.owner, tombstone.since), (b"b".as_slice(), 3, 5_060));
 }
 
-/// Later is safe, earlier is not.
+/// A later start is safe, and an earlier one is not.
 #[test]
-fn what_was_before_the_clock_began_counts_from_its_beginning() {
+fn start_before_the_clock_origin_is_clamped() {
     let bytes = write(&table(), 103 * SECOND);
     let read = Table::read(2 * SECOND, [3, 4], &bytes).unwrap();
     assert_eq!(read.get(b"seat:12").unwrap().since, 0, "3 seconds ago");
     assert_eq!(read.tombstones().next().unwrap().since, SECOND / 2);
-    // And what seems to lie ahead was just applied.
+    // A start time in the future is treated as now.
     let bytes = write(&table(), 99 * SECOND);
     assert_eq!(read_at(7 * SECOND, &bytes), 7 * SECOND);
 }
@@ -135,29 +135,29 @@ fn read_at(now: u64, bytes: &[u8]) -> u64 {
 }
 
 #[test]
-fn damage_at_any_bit_or_a_cut_at_any_byte_is_found() {
+fn any_bit_flip_or_truncation_is_detected() {
     let bytes = write(&table(), 103 * SECOND);
     for len in 0..bytes.len() {
-        read(&bytes[..len]).expect_err("cut short");
+        read(&bytes[..len]).expect_err("truncated");
     }
     for len in 0..bytes.len() - 4 {
-        let sealed = sealed(bytes[..len].to_vec());
-        read(&sealed).expect_err("cut short before it was sealed");
+        let with_checksum = with_checksum(bytes[..len].to_vec());
+        read(&with_checksum).expect_err("truncated with a valid checksum");
     }
     for bit in 0..bytes.len() * 8 {
         let mut damaged = bytes.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
-        read(&damaged).expect_err("damaged");
+        read(&damaged).expect_err("corrupted");
     }
 }
 
 #[test]
-fn what_is_no_snapshot_is_refused_and_the_error_names_the_place() {
+fn invalid_snapshots_report_offset_and_cause() {
     let good = content(&table());
     let with = |at: usize, bytes: &[u8]| {
         let mut content = good.clone();
         content[at..at + bytes.len()].copy_from_slice(bytes);
-        sealed(content)
+        with_checksum(content)
     };
     let (lock, tombstone) = (33..69, 69..95);
     let two_of = |count_at: usize, part: std::ops::Range<usize>| {
@@ -165,43 +165,43 @@ fn what_is_no_snapshot_is_refused_and_the_error_names_the_place() {
         content[count_at] = 2;
         let entry = content[part.clone()].to_vec();
         content.splice(part.end..part.end, entry);
-        sealed(content)
+        with_checksum(content)
     };
-    let mut goes_on = good.clone();
-    goes_on.push(0);
-    let mut of_the_holder = good.clone();
-    of_the_holder.truncate(tombstone.start);
-    of_the_holder.extend_from_slice(&[0; 8]);
-    of_the_holder.extend_from_slice(&7u64.to_le_bytes());
-    of_the_holder.extend_from_slice(b"\x07\0\0\0seat:12");
+    let mut trailing = good.clone();
+    trailing.push(0);
+    let mut holder_tombstone = good.clone();
+    holder_tombstone.truncate(tombstone.start);
+    holder_tombstone.extend_from_slice(&[0; 8]);
+    holder_tombstone.extend_from_slice(&7u64.to_le_bytes());
+    holder_tombstone.extend_from_slice(b"\x07\0\0\0seat:12");
     let cases = [
-        (Vec::new(), "snapshot, byte 0: it is cut short here"),
-        (with(0, &[3]), "snapshot, byte 0: it is of version 3, this build reads 1 and 2"),
-        (with(0, &[0]), "snapshot, byte 0: it is of version 0, this build reads 1 and 2"),
-        (vec![1], "snapshot, byte 0: the checksum is wrong"),
-        (write(&table(), 1)[..50].to_vec(), "snapshot, byte 46: the checksum is wrong"),
-        (sealed(good[..30].to_vec()), "snapshot, byte 0: it is cut short here"),
-        (sealed(good[..60].to_vec()), "snapshot, byte 33: it is cut short here"),
-        (sealed(good[..80].to_vec()), "snapshot, byte 69: it is cut short here"),
-        (with(17, &[0xff; 8]), "snapshot, byte 69: it is cut short here"),
-        (with(25, &[0xff; 8]), "snapshot, byte 95: it is cut short here"),
-        (with(17, &[0]), "snapshot, byte 33: it is cut short here"),
-        (with(25, &[0]), "snapshot, byte 69: it goes on behind its end"),
-        (sealed(goes_on), "snapshot, byte 95: it goes on behind its end"),
-        (with(1, &[7]), "snapshot, byte 33: a lock is held under a token that was never given out"),
-        (with(49, &[0; 8]), "snapshot, byte 33: a lock is held under a token that was never given out"),
-        (two_of(17, lock), "snapshot, byte 69: a key is held a second time"),
-        (two_of(25, tombstone), "snapshot, byte 95: a tombstone comes a second time, or of a holder"),
-        (sealed(of_the_holder), "snapshot, byte 69: a tombstone comes a second time, or of a holder"),
-        (with(57, &[11]), "snapshot, byte 0: its content does not add up to its hash"),
-        (with(1, &[9]), "snapshot, byte 0: its content does not add up to its hash"),
+        (Vec::new(), "snapshot, byte 0: unexpected end of data"),
+        (with(0, &[3]), "snapshot, byte 0: unsupported version 3 (this build supports 1 and 2)"),
+        (with(0, &[0]), "snapshot, byte 0: unsupported version 0 (this build supports 1 and 2)"),
+        (vec![1], "snapshot, byte 0: checksum mismatch"),
+        (write(&table(), 1)[..50].to_vec(), "snapshot, byte 46: checksum mismatch"),
+        (with_checksum(good[..30].to_vec()), "snapshot, byte 0: unexpected end of data"),
+        (with_checksum(good[..60].to_vec()), "snapshot, byte 33: unexpected end of data"),
+        (with_checksum(good[..80].to_vec()), "snapshot, byte 69: unexpected end of data"),
+        (with(17, &[0xff; 8]), "snapshot, byte 69: unexpected end of data"),
+        (with(25, &[0xff; 8]), "snapshot, byte 95: unexpected end of data"),
+        (with(17, &[0]), "snapshot, byte 33: unexpected end of data"),
+        (with(25, &[0]), "snapshot, byte 69: trailing data"),
+        (with_checksum(trailing), "snapshot, byte 95: trailing data"),
+        (with(1, &[7]), "snapshot, byte 33: lock has a token that was never issued"),
+        (with(49, &[0; 8]), "snapshot, byte 33: lock has a token that was never issued"),
+        (two_of(17, lock), "snapshot, byte 69: duplicate key"),
+        (two_of(25, tombstone), "snapshot, byte 95: duplicate tombstone, or tombstone of a holder"),
+        (with_checksum(holder_tombstone), "snapshot, byte 69: duplicate tombstone, or tombstone of a holder"),
+        (with(57, &[11]), "snapshot, byte 0: table hash mismatch"),
+        (with(1, &[9]), "snapshot, byte 0: table hash mismatch"),
     ];
     for (number, (bytes, why)) in cases.into_iter().enumerate() {
         assert_eq!(read(&bytes).map(|table| table.hash()), Err(why.to_owned()), "case {number}");
     }
 }
 
-/// Whatever can be read is a table that can be written again.
+/// Any snapshot that decodes must survive another round trip.
 fn assert_sound(bytes: &[u8]) {
     if let Ok(table) = Table::read(1_000 * SECOND, [3, 4], bytes) {
         let again = Table::read(0, [5, 6], &write(&table, 0)).unwrap();
@@ -216,16 +216,16 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_are_read_or_refused(mut bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0u8..3], 0..200)) {
+    fn arbitrary_bytes_decode_or_fail(mut bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0u8..3], 0..200)) {
         assert_sound(&bytes);
         if let Some(version) = bytes.first_mut() {
             *version = 1;
         }
-        assert_sound(&sealed(bytes));
+        assert_sound(&with_checksum(bytes));
     }
 
     #[test]
-    fn a_snapshot_that_was_changed_before_it_was_sealed_is_read_or_refused(
+    fn corrupted_snapshot_with_valid_checksum_decodes_or_fails(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -235,6 +235,6 @@ proptest! {
             content[at] = byte;
         }
         content.truncate(cut.index(content.len() + 1));
-        assert_sound(&sealed(content));
+        assert_sound(&with_checksum(content));
     }
 }

@@ -1,20 +1,16 @@
-//! What the applied table costs. One test to the process, as it counts every byte
-//! that the process has.
-#![allow(clippy::unwrap_used)]
+//! Heap usage of the replicated lock table.
 
-use peak_alloc::PeakAlloc;
 use ticketing_engine::{Effect, Table};
 
-#[global_allocator]
-static ALLOCATED: PeakAlloc = PeakAlloc;
+use crate::{ALLOCATED, exclusive};
 
-const MOST: u64 = 1_000_000;
-/// Bytes that one held lock with a key of 8 bytes may cost.
-const LOCK: usize = 200;
-/// Bytes that one place in the queue of a lock may cost, on every node.
-const PLACE: usize = 32;
-/// Bytes that a table may keep for what comes next.
-const KEPT: usize = 1 << 18;
+const COUNT: u64 = 1_000_000;
+/// The byte budget for one held lock with an 8-byte key.
+const MAX_LOCK_BYTES: usize = 200;
+/// The byte budget for one replicated queue entry.
+const MAX_QUEUE_ENTRY_BYTES: usize = 32;
+/// The memory that an empty table may retain for reuse.
+const MAX_RETAINED: usize = 1 << 18;
 
 fn used(before: usize) -> usize {
     ALLOCATED.current_usage().saturating_sub(before)
@@ -25,48 +21,52 @@ fn grant(key: &[u8], token: u64) -> Effect<'_> {
 }
 
 #[test]
-fn a_lock_costs_little_a_copy_nothing_and_what_is_over_nothing() {
+fn entries_are_compact_clones_are_shared_and_memory_is_freed() {
+    let _exclusive = exclusive();
     let before = ALLOCATED.current_usage();
     let mut table = Table::new([1, 2]);
-    assert!(used(before) < KEPT, "an empty table uses {} bytes", used(before));
+    assert!(used(before) < MAX_RETAINED, "an empty table uses {} bytes", used(before));
     ALLOCATED.reset_peak_usage();
 
-    for token in 1..=MOST {
+    for token in 1..=COUNT {
         table.apply(0, grant(&token.to_be_bytes(), token)).unwrap();
         if token % 50_000 == 0 {
             let each = used(before) / usize::try_from(token).unwrap();
-            assert!(each <= LOCK, "{each} bytes for each of {token} locks");
-            assert!(each >= 60, "{each} bytes for each of {token} locks: the counting is off");
+            assert!(each <= MAX_LOCK_BYTES, "{each} bytes for each of {token} locks");
+            assert!(each >= 60, "{each} bytes for each of {token} locks: the measurement is broken");
         }
     }
 
     let full = used(before);
     let copy = table.clone();
-    assert!(used(before) - full < KEPT, "a copy uses {} bytes", used(before) - full);
+    assert!(used(before) - full < MAX_RETAINED, "a copy uses {} bytes", used(before) - full);
     table.apply(0, Effect::Release { key: &1u64.to_be_bytes(), token: 1 }).unwrap();
     let one_write = used(before) - full;
     assert!(one_write < full / 100, "a copy and one write use {one_write} bytes, the table {full}");
     drop(copy);
 
-    for token in 2..=MOST {
+    for token in 2..=COUNT {
         table.apply(0, Effect::Bury { key: &token.to_be_bytes(), owner: 0 }).unwrap();
         table.apply(0, Effect::Release { key: &token.to_be_bytes(), token }).unwrap();
         table.apply(0, Effect::Forget { key: &token.to_be_bytes(), owner: 0 }).unwrap();
     }
-    let token = MOST + 1;
+    let token = COUNT + 1;
     table.apply(0, grant(b"payroll", token)).unwrap();
-    for place in 1..=MOST {
+    for place in 1..=COUNT {
         let owner = place;
         let wait =
             Effect::Wait { key: b"payroll", owner, place, wait_secs: 200, waited_ms: 0, lease_secs: 10 };
         table.apply(0, wait).unwrap();
         if place % 50_000 == 0 {
             let each = used(before) / usize::try_from(place).unwrap();
-            assert!((20..=PLACE).contains(&each), "{each} bytes for each of {place} places");
+            assert!(
+                (20..=MAX_QUEUE_ENTRY_BYTES).contains(&each),
+                "{each} bytes for each of {place} queue entries"
+            );
         }
     }
-    (1..=MOST).for_each(|place| table.apply(0, Effect::Leave { place }).unwrap());
+    (1..=COUNT).for_each(|place| table.apply(0, Effect::Leave { place }).unwrap());
     table.apply(0, Effect::Release { key: b"payroll", token }).unwrap();
     assert_eq!((table.held(), table.buried(), table.queued()), (0, 0, 0));
-    assert!(used(before) < KEPT, "{} bytes are left of {full}", used(before));
+    assert!(used(before) < MAX_RETAINED, "{} bytes remain of {full}", used(before));
 }

@@ -1,20 +1,20 @@
-//! What goes through the log, and what it makes of the table.
+//! Checks on the effects in the log and the state that they produce.
 
 use ticketing_engine::{Effect, Nanos, SECOND, Seq};
 
-use super::{End, Grant, Held, Ledger, demand};
+use super::{Checker, End, Grant, HeldLock, require};
 use crate::model::Key;
 use crate::state_machine::{effect, known, name};
 
 const TOMBSTONE: Nanos = 600 * SECOND;
 
-impl Ledger {
-    /// The engine wants this batch in the log.
+impl Checker {
+    /// Records a batch that the engine has proposed.
     pub(crate) fn sealed<'a>(&mut self, seq: Seq, effects: impl Iterator<Item = Effect<'a>>) {
-        demand(&mut self.objections, !self.retired, || {
-            format!("batch {seq} of an engine that no longer leads")
+        require(&mut self.violations, !self.retired, || {
+            format!("batch {seq} was sealed by a retired engine")
         });
-        demand(&mut self.objections, seq == self.last_seq + 1, || {
+        require(&mut self.violations, seq == self.last_seq + 1, || {
             format!("batch {seq} after batch {}", self.last_seq)
         });
         self.last_seq = seq;
@@ -33,23 +33,22 @@ impl Ledger {
         self.in_flight.insert(seq, effects);
     }
 
-    /// Another engine begins an epoch. What the last one decided and was not applied
-    /// never was.
-    pub(crate) fn succeed(&mut self, now: Nanos) {
+    /// Starts a new epoch and discards the previous engine's unapplied decisions.
+    pub(crate) fn fail_over(&mut self, now: Nanos) {
         self.epoch += 1;
-        // Whoever has a place is away until it comes back.
+        // Replicated waiters are detached until they reattach.
         for &(owner, key) in self.places.values() {
             self.abandoned.insert((owner, key), now);
-            self.kept.insert((owner, key));
+            self.detached.insert((owner, key));
         }
         for effect in std::mem::take(&mut self.in_flight).into_values().flatten() {
             match effect {
-                Effect::Grant { token, .. } => self.never_given(token),
+                Effect::Grant { token, .. } => self.discard_grant(token),
                 Effect::HandOff { token, ended, .. } => {
-                    self.never_given(token);
-                    self.never_ended(ended);
+                    self.discard_grant(token);
+                    self.discard_end(ended);
                 }
-                Effect::Release { token, .. } | Effect::Expire { token, .. } => self.never_ended(token),
+                Effect::Release { token, .. } | Effect::Expire { token, .. } => self.discard_end(token),
                 Effect::Renew { .. }
                 | Effect::Wait { .. }
                 | Effect::Leave { .. }
@@ -57,53 +56,53 @@ impl Ledger {
                 | Effect::Forget { .. } => {}
             }
         }
-        let is_over = |token: &u64| self.grants.get(token).is_some_and(|grant| grant.ended.is_some());
-        self.asked_back.retain(|(token, _)| is_over(token));
+        let has_ended = |token: &u64| self.grants.get(token).is_some_and(|grant| grant.ended.is_some());
+        self.release_requested.retain(|(token, _)| has_ended(token));
         let last = self.grants.last_key_value().map_or(0, |(&token, _)| token);
         self.last_token = last.max(self.config.next_token.max(1) - 1);
         (self.last_seq, self.last_tick) = (0, 0);
         self.retired = false;
     }
 
-    fn never_given(&mut self, token: u64) {
+    fn discard_grant(&mut self, token: u64) {
         let grant = self.grants.remove(&token);
-        demand(&mut self.objections, grant.is_some_and(|grant| !grant.told), || {
-            format!("REPLY: token {token} was told, and is lost with its engine")
+        require(&mut self.violations, grant.is_some_and(|grant| !grant.sent), || {
+            format!("REPLY: token {token} was acknowledged but lost in a failover")
         });
     }
 
-    fn never_ended(&mut self, token: u64) {
+    fn discard_end(&mut self, token: u64) {
         if let Some(grant) = self.grants.get_mut(&token) {
-            demand(&mut self.objections, !grant.release_told, || {
-                format!("REPLY: the release of {token} was told, and is lost with its engine")
+            require(&mut self.violations, !grant.release_sent, || {
+                format!("REPLY: the release of {token} was acknowledged but lost in a failover")
             });
             grant.ended = None;
         }
     }
 
-    /// Judges what can be judged before the commit, in log order.
+    /// Runs, in log order, the checks that do not need the commit.
     fn decided(&mut self, seq: Seq, decision: Effect<'static>) {
-        let turn = (self.epoch, seq);
+        let batch = (self.epoch, seq);
         match decision {
             Effect::Grant { key, owner, token, lease_secs } => {
-                self.given(token, Grant::new(key, owner, lease_secs, turn, false));
+                self.issued(token, Grant::new(key, owner, lease_secs, batch, false));
             }
             Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                 let is_own = self.grants.get(&ended).is_some_and(|grant| grant.owner == owner);
-                let was_released = expired || self.asked_back.contains(&(ended, key));
-                let mut grant = Grant::new(key, owner, lease_secs, turn, true);
+                let was_released = expired || self.release_requested.contains(&(ended, key));
+                let mut grant = Grant::new(key, owner, lease_secs, batch, true);
                 if is_own && !was_released && self.attached.contains_key(&(owner, key)) {
-                    // Its owner came for it.
+                    // The owner claimed the grant.
                     let before = self.grants.get_mut(&ended).unwrap();
                     before.ended = Some(End::Claimed);
-                    // The attach may be a late one, whose client works with what it was told.
-                    let was_heard = before.told && !self.undelivered.contains(&(ended, key));
-                    grant.verified = before.verified || was_heard;
+                    // The attach may be a late one whose client is already using the previous grant.
+                    let was_received = before.sent && !self.undelivered.contains(&(ended, key));
+                    grant.verified = before.verified || was_received;
                     self.attached.insert((owner, key), ended);
                 } else {
                     self.ended(ended, key, expired);
                 }
-                self.given(token, grant);
+                self.issued(token, grant);
             }
             Effect::Release { key, token } => self.ended(token, key, false),
             Effect::Expire { key, token } => self.ended(token, key, true),
@@ -115,8 +114,8 @@ impl Ledger {
         }
     }
 
-    fn given(&mut self, token: u64, grant: Grant) {
-        demand(&mut self.objections, self.last_token.checked_add(1) == Some(token), || {
+    fn issued(&mut self, token: u64, grant: Grant) {
+        require(&mut self.violations, self.last_token.checked_add(1) == Some(token), || {
             format!("FENCE: token {token} follows {}", self.last_token)
         });
         self.last_token = token;
@@ -125,63 +124,63 @@ impl Ledger {
 
     fn ended(&mut self, token: u64, key: Key, expired: bool) {
         let Some(grant) = self.grants.get_mut(&token) else {
-            self.object(format!("token {token} ends, which never was given"));
+            self.violation(format!("token {token} ends but was never issued"));
             return;
         };
-        let asked = self.asked_back.contains(&(token, key));
+        let asked = self.release_requested.contains(&(token, key));
         grant.ended = Some(match (expired, asked) {
             (true, _) => End::Expired,
             (false, true) => End::Released,
-            (false, false) => End::GivenBack,
+            (false, false) => End::Revoked,
         });
         let grant = *grant;
-        let of_this_epoch = grant.turn.0 == self.epoch;
+        let of_this_epoch = grant.batch.0 == self.epoch;
         if expired {
-            let over = self.held.get(key).filter(|held| held.token == token).map(|held| held.lease_over);
+            let lease_end = self.held.get(key).filter(|held| held.token == token).map(|held| held.lease_end);
             let tick = self.last_tick;
-            demand(&mut self.objections, over.is_some_and(|over| over <= tick), || {
-                format!("LEASE: {} {token} expired at {tick}, its lease is over at {over:?}", name(key))
+            require(&mut self.violations, lease_end.is_some_and(|lease_end| lease_end <= tick), || {
+                format!("LEASE: {} {token} expired at {tick}, but its lease ends at {lease_end:?}", name(key))
             });
-            let somebody_may_know = grant.told
+            let client_may_know = grant.sent
                 || !of_this_epoch
                 || self.verifies.contains(&(grant.owner, key))
                 || self.renewals.contains_key(&(token, key))
                 || self.attached.contains_key(&(grant.owner, key))
                 || self.arrivals.iter().any(|arrival| (arrival.owner, arrival.key) == (grant.owner, key))
-                || self.abandoned.get(&(grant.owner, key)).copied() >= over;
-            demand(&mut self.objections, somebody_may_know, || {
-                format!("ORPH: {} {token} was held to the end for nobody", name(key))
+                || self.abandoned.get(&(grant.owner, key)).copied() >= lease_end;
+            require(&mut self.violations, client_may_know, || {
+                format!("ORPH: {} {token} was held until expiry although no client knew of it", name(key))
             });
         } else if !asked {
-            demand(&mut self.objections, of_this_epoch, || {
-                format!("LOST: {} {token} was taken back by another engine than granted it", name(key))
+            require(&mut self.violations, of_this_epoch, || {
+                format!("LOST: {} {token} was revoked by an engine that did not grant it", name(key))
             });
-            let nobody_was_told = !grant.told && self.abandoned.contains_key(&(grant.owner, key));
-            demand(&mut self.objections, nobody_was_told || self.undelivered.contains(&(token, key)), || {
+            let was_never_sent = !grant.sent && self.abandoned.contains_key(&(grant.owner, key));
+            require(&mut self.violations, was_never_sent || self.undelivered.contains(&(token, key)), || {
                 format!("LOST: {} {token} ended without a reason", name(key))
             });
-            demand(&mut self.objections, !grant.verified, || {
-                format!("LOST: {} {token} was taken back while somebody counted on it", name(key))
+            require(&mut self.violations, !grant.verified, || {
+                format!("LOST: {} {token} was revoked while a client relied on it", name(key))
             });
         }
     }
 
-    /// A batch of the engine that leads is applied.
+    /// Applies a batch of the current leader.
     pub(crate) fn applied(&mut self, now: Nanos, seq: Seq) {
         for effect in self.in_flight.remove(&seq).expect("a batch in flight") {
             self.apply(now, effect);
         }
-        let (held, buried) = (self.held.len(), self.buried.len());
-        let (most_held, most_buried) = (self.config.limits.held, self.config.limits.tombstones);
-        demand(&mut self.objections, held <= most_held as usize, || {
-            format!("{held} held locks, the limit is {most_held}")
+        let (held, tombstones) = (self.held.len(), self.tombstones.len());
+        let (max_held, max_tombstones) = (self.config.limits.held, self.config.limits.tombstones);
+        require(&mut self.violations, held <= max_held as usize, || {
+            format!("{held} held locks, the limit is {max_held}")
         });
-        demand(&mut self.objections, buried <= most_buried as usize, || {
-            format!("{buried} tombstones, the limit is {most_buried}")
+        require(&mut self.violations, tombstones <= max_tombstones as usize, || {
+            format!("{tombstones} tombstones, the limit is {max_tombstones}")
         });
     }
 
-    /// Does what any node does with a committed effect: to apply it, or to object.
+    /// Applies a committed effect, or records a violation if it is inconsistent.
     fn apply(&mut self, now: Nanos, decision: Effect<'static>) {
         let fits = match decision {
             Effect::Grant { key, owner, token, .. } => {
@@ -199,14 +198,14 @@ impl Ledger {
             }
             Effect::Renew { key, token, lease_secs, .. } => {
                 let lease = u64::from(lease_secs) * SECOND;
-                // It counts from its decision, which came no earlier than the first request.
-                let over = self.renewals.get(&(token, key)).map(|asked| asked + lease);
+                // The renewed lease runs from the decision, which is no earlier than the first request.
+                let lease_end = self.renewals.get(&(token, key)).map(|asked| asked + lease);
                 let grant = self.grants.get_mut(&token).filter(|grant| grant.committed);
                 let held = self.held.get_mut(key).filter(|held| held.token == token);
-                match (over, grant, held) {
-                    (Some(over), Some(grant), Some(held)) => {
+                match (lease_end, grant, held) {
+                    (Some(lease_end), Some(grant), Some(held)) => {
                         grant.lease = lease;
-                        held.lease_over = over;
+                        held.lease_end = lease_end;
                         true
                     }
                     _ => false,
@@ -218,30 +217,30 @@ impl Ledger {
             Effect::Leave { place } => self.places.remove(&place).is_some(),
             Effect::Bury { key, owner } => {
                 let holds = self.held.get(key).is_some_and(|held| held.owner == owner);
-                self.ever_buried.insert((owner, key));
-                self.buried.insert((owner, key), now).is_none() && !holds
+                self.ever_tombstoned.insert((owner, key));
+                self.tombstones.insert((owner, key), now).is_none() && !holds
             }
             Effect::Forget { key, owner } => {
                 let tick = self.last_tick;
-                self.buried.remove(&(owner, key)).is_some_and(|since| since + TOMBSTONE <= tick)
+                self.tombstones.remove(&(owner, key)).is_some_and(|since| since + TOMBSTONE <= tick)
             }
         };
-        demand(&mut self.objections, fits, || {
-            format!("this effect does not fit the table: {}", effect(decision))
+        require(&mut self.violations, fits, || {
+            format!("effect conflicts with the table: {}", effect(decision))
         });
     }
 
     fn take(&mut self, now: Nanos, key: Key, owner: u64, token: u64) {
-        demand(&mut self.objections, !self.buried.contains_key(&(owner, key)), || {
-            format!("{} {token} granted to {owner}, of whom a verify said that it never would", name(key))
+        require(&mut self.violations, !self.tombstones.contains_key(&(owner, key)), || {
+            format!("{} {token} granted to {owner}, who has a tombstone", name(key))
         });
-        if let Some(certain) = self.certain.remove(key) {
-            demand(&mut self.objections, certain.until <= now, || {
+        if let Some(reliance) = self.reliance.remove(key) {
+            require(&mut self.violations, reliance.until <= now, || {
                 format!(
-                    "EXCL: {} {token} granted at {now}, the holder of {} is certain until {}",
+                    "EXCL: {} {token} granted at {now}, the holder of {} relies on it until {}",
                     name(key),
-                    certain.token,
-                    certain.until
+                    reliance.token,
+                    reliance.until
                 )
             });
         }
@@ -252,7 +251,7 @@ impl Ledger {
         }
         let grant = self.grants.get_mut(&token).expect("a sealed grant");
         grant.committed = true;
-        self.held.insert(key, Held { token, owner, lease_over: now + grant.lease });
+        self.held.insert(key, HeldLock { token, owner, lease_end: now + grant.lease });
     }
 
     fn own(&self, effect: Effect<'_>) -> Effect<'static> {

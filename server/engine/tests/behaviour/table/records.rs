@@ -1,16 +1,15 @@
-//! Effects as bytes.
+//! The log record encoding.
 
 use proptest::prelude::*;
 use ticketing_engine::{Effect, record};
 
-use crate::{hex, unhex};
+use super::{hex, unhex};
 
 const TOKEN: u64 = 0x0102_0304_0506_0708;
 const KEY: &[u8] = b"seat:12";
 const ARABIC: &[u8] = "قفل".as_bytes();
 
-/// Other builds, and other nodes of this one, read and write exactly this. To change
-/// one is to change the version.
+/// Other nodes and other builds depend on exactly these bytes. Changing one requires a new version.
 const GOLDEN: [(Effect<'static>, &str); 10] = [
     (
         Effect::Grant { key: KEY, owner: 7, token: TOKEN, lease_secs: 10 },
@@ -67,7 +66,7 @@ fn encode<'a>(effects: impl IntoIterator<Item = Effect<'a>>) -> Vec<u8> {
 }
 
 #[test]
-fn records_are_the_bytes_that_they_always_were() {
+fn encoding_matches_golden_bytes() {
     let mut all = String::from("01");
     for (effect, bytes) in GOLDEN {
         assert_eq!(hex(&encode([effect])), format!("01{bytes}"));
@@ -81,25 +80,25 @@ fn records_are_the_bytes_that_they_always_were() {
 }
 
 #[test]
-fn what_is_written_goes_behind_what_is_there() {
+fn encode_appends_to_the_buffer() {
     let mut bytes = b"term".to_vec();
     record::encode([GOLDEN[1].0].into_iter(), &mut bytes);
     assert_eq!(bytes.strip_prefix(b"term").unwrap(), encode([GOLDEN[1].0]));
 }
 
 #[test]
-fn what_is_no_record_is_refused_and_the_error_names_the_place() {
+fn invalid_records_report_offset_and_cause() {
     let whole = hex(&encode([GOLDEN[1].0]));
     let cases = [
-        (String::new(), "record, byte 0: it is cut short here"),
-        ("00".into(), "record, byte 0: it is of version 0, this build reads 1"),
-        (format!("02{}", &whole[2..]), "record, byte 0: it is of version 2, this build reads 1"),
-        (format!("{whole}00"), "record, byte 21: there is no effect of kind 0"),
-        (format!("{whole}0b"), "record, byte 21: there is no effect of kind 11"),
-        (format!("{whole}07"), "record, byte 21: it is cut short here"),
-        (whole[..whole.len() - 2].to_owned(), "record, byte 1: it is cut short here"),
-        // A key that is said to be longer than everything.
-        ("01060900000000000000ffffffff6b".into(), "record, byte 1: it is cut short here"),
+        (String::new(), "record, byte 0: unexpected end of data"),
+        ("00".into(), "record, byte 0: unsupported version 0 (this build supports 1)"),
+        (format!("02{}", &whole[2..]), "record, byte 0: unsupported version 2 (this build supports 1)"),
+        (format!("{whole}00"), "record, byte 21: unknown effect kind 0"),
+        (format!("{whole}0b"), "record, byte 21: unknown effect kind 11"),
+        (format!("{whole}07"), "record, byte 21: unexpected end of data"),
+        (whole[..whole.len() - 2].to_owned(), "record, byte 1: unexpected end of data"),
+        // A key length that exceeds the input.
+        ("01060900000000000000ffffffff6b".into(), "record, byte 1: unexpected end of data"),
     ];
     for (bytes, why) in cases {
         assert_eq!(record::decode(&unhex(&bytes)).map(Iterator::count).unwrap_err().to_string(), why);
@@ -141,7 +140,7 @@ fn effects() -> impl Strategy<Value = Vec<Fields>> {
     prop::collection::vec(fields, 0..20)
 }
 
-/// What can be read is written as the same bytes: there are no two records of one batch.
+/// The encoding is canonical: anything that decodes re-encodes to the same bytes.
 fn assert_sound(bytes: &[u8]) {
     if let Ok(effects) = record::decode(bytes) {
         assert_eq!(encode(effects), bytes);
@@ -152,13 +151,13 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_batch_comes_back(batch in effects()) {
+    fn every_batch_round_trips(batch in effects()) {
         let bytes = encode(batch.iter().map(Fields::effect));
         prop_assert!(record::decode(&bytes).unwrap().eq(batch.iter().map(Fields::effect)));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(
+    fn arbitrary_bytes_decode_or_fail(
         mut bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0u8..12], 0..400),
         is_of_this_version in any::<bool>(),
     ) {
@@ -169,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_record_is_read_or_refused(
+    fn corrupted_record_decodes_or_fails(
         batch in effects(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         cut in any::<prop::sample::Index>(),
@@ -184,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_that_is_cut_short_is_not_read_as_another_batch(batch in effects(), cut in any::<prop::sample::Index>()) {
+    fn truncated_record_never_decodes_to_other_effects(batch in effects(), cut in any::<prop::sample::Index>()) {
         let bytes = encode(batch.iter().map(Fields::effect));
         let cut = &bytes[..cut.index(bytes.len())];
         if let Ok(read) = record::decode(cut) {

@@ -1,17 +1,13 @@
-//! What is over uses no memory. One test to the process, as it counts every byte
-//! that the process has.
-#![allow(clippy::unwrap_used)]
+//! Heap usage of the engine.
 
-use peak_alloc::PeakAlloc;
 use ticketing_engine::{Batch, Config, ConnId, Engine, Input, Limits, Nanos, Request, SECOND};
 
-#[global_allocator]
-static ALLOCATED: PeakAlloc = PeakAlloc;
+use crate::{ALLOCATED, exclusive};
 
-/// What an engine may keep for its next requests.
-const KEPT: usize = 1 << 20;
-/// What an engine may take to write places to the log, however many.
-const WRITING: usize = KEPT / 4;
+/// The memory that an idle engine may retain for reuse.
+const MAX_RETAINED: usize = 1 << 20;
+/// The memory that replicating any number of queue entries may use.
+const MAX_REPLICATION_OVERHEAD: usize = MAX_RETAINED / 4;
 const MANY: u64 = 100_000;
 const QUEUE: &[u8] = b"queue";
 
@@ -60,8 +56,8 @@ impl Server {
         self.engine.drain(|_, _| {});
     }
 
-    /// Time passes, and everything runs out.
-    fn run_out(&mut self, secs: u64) {
+    /// Advances time and fires all due timers.
+    fn advance(&mut self, secs: u64) {
         self.now += secs * SECOND;
         while self.engine.next_deadline().is_some_and(|deadline| deadline <= self.now) {
             self.engine.handle(self.now, Input::Tick);
@@ -82,7 +78,7 @@ fn key_number(number: u64) -> [u8; 100] {
     key
 }
 
-fn many_locks_at_one_time(server: &mut Server) {
+fn many_concurrent_locks(server: &mut Server) {
     let first = server.engine.next_token();
     for number in 0..MANY {
         server.acquire(number, &key_number(number), number);
@@ -104,14 +100,13 @@ fn many_waiters_of_one_key(server: &mut Server) {
         server.ask(1, Request::Cancel { owner, key: QUEUE });
     }
     server.close(2);
-    server.run_out(250);
+    server.advance(250);
     server.close(0);
     server.close(1);
 }
 
-/// What the places of a crowd take on their way to the log is little, as an allocator keeps for a while
-/// what was freed.
-fn many_waiters_with_places(server: &mut Server) {
+/// Replicating a burst of waiters must use little memory, because allocators retain freed memory for a while.
+fn many_replicated_waiters(server: &mut Server) {
     server.engine.handle(server.now, Input::WritePlaces);
     for owner in 0..MANY {
         let received = server.now;
@@ -134,10 +129,10 @@ fn many_waiters_with_places(server: &mut Server) {
     }
     assert_eq!(server.engine.stats().places, MANY - 1);
     let Used { now, peak } = used(before);
-    assert!(peak <= WRITING, "{peak} bytes more while the places of {MANY} waiters were written");
-    assert!(now <= WRITING, "{now} bytes more for the places of {MANY} waiters");
+    assert!(peak <= MAX_REPLICATION_OVERHEAD, "{peak} bytes more while {MANY} queue entries were replicated");
+    assert!(now <= MAX_REPLICATION_OVERHEAD, "{now} bytes more for {MANY} replicated queue entries");
     server.close(1);
-    server.run_out(250);
+    server.advance(250);
 }
 
 fn many_tombstones(server: &mut Server) {
@@ -146,10 +141,10 @@ fn many_tombstones(server: &mut Server) {
     }
     server.settle();
     server.close(1);
-    server.run_out(600);
+    server.advance(600);
 }
 
-fn one_lock_after_the_other(server: &mut Server) {
+fn sequential_locks(server: &mut Server) {
     for number in 0..MANY {
         let token = server.engine.next_token();
         server.acquire(number, &key_number(number), number);
@@ -161,7 +156,7 @@ fn one_lock_after_the_other(server: &mut Server) {
 }
 
 /// In a cluster there may always be a batch in flight.
-fn one_lock_after_the_other_in_a_pipeline(server: &mut Server) {
+fn pipelined_sequential_locks(server: &mut Server) {
     let mut in_flight: Option<Batch> = None;
     for number in 0..MANY {
         let token = server.engine.next_token();
@@ -176,8 +171,8 @@ fn one_lock_after_the_other_in_a_pipeline(server: &mut Server) {
     server.close(1);
 }
 
-/// A leader that is cut off says "timed out" and "place" for as long as it takes.
-fn a_turn_that_cannot_be_sealed(server: &mut Server) {
+/// A partitioned leader keeps sending responses that need no commit, for an unbounded time.
+fn responses_without_a_commit(server: &mut Server) {
     let token = server.engine.next_token();
     server.acquire(1, QUEUE, 1);
     for number in 0..MANY {
@@ -191,14 +186,14 @@ fn a_turn_that_cannot_be_sealed(server: &mut Server) {
     server.close(2);
 }
 
-/// One lock with a waiter is there before all others, one after; both stay.
-fn many_locks_and_waiters_but_two_of_each_stay(server: &mut Server) {
+/// One lock with a waiter is created before all others and one after them. Only those two remain.
+fn two_survivors_of_many_locks_and_waiters(server: &mut Server) {
     let first = server.engine.next_token() + 1;
-    for (who, key) in [(MANY, b"first".as_slice()), (MANY + 1, b"last")] {
-        server.acquire(who, key, who);
-        server.acquire(who, key, who);
+    for (id, key) in [(MANY, b"first".as_slice()), (MANY + 1, b"last")] {
+        server.acquire(id, key, id);
+        server.acquire(id, key, id);
         server.settle();
-        for number in (0..MANY).filter(|_| who == MANY) {
+        for number in (0..MANY).filter(|_| id == MANY) {
             server.acquire(number, &key_number(number), number);
             server.acquire(number, &key_number(number), number);
             server.settle();
@@ -211,7 +206,7 @@ fn many_locks_and_waiters_but_two_of_each_stay(server: &mut Server) {
     }
 }
 
-/// What an engine uses now and used at most, beyond what it did before.
+/// Current and peak heap usage above a baseline.
 struct Used {
     now: usize,
     peak: usize,
@@ -223,46 +218,47 @@ fn used(before: usize) -> Used {
 }
 
 #[test]
-fn what_is_over_uses_no_memory() {
-    type Story = fn(&mut Server);
+fn memory_is_freed_after_use() {
+    type Scenario = fn(&mut Server);
+    let _exclusive = exclusive();
 
     let before = ALLOCATED.current_usage();
     ALLOCATED.reset_peak_usage();
     let mut server = Server::new();
     let Used { now, .. } = used(before);
-    assert!(now < KEPT, "a new engine uses {now} bytes");
+    assert!(now < MAX_RETAINED, "a new engine uses {now} bytes");
 
-    let one_by_one: [(&str, Story); 3] = [
-        ("locks", one_lock_after_the_other),
-        ("locks in a pipeline", one_lock_after_the_other_in_a_pipeline),
-        ("answers of one turn", a_turn_that_cannot_be_sealed),
+    let sequential: [(&str, Scenario); 3] = [
+        ("locks", sequential_locks),
+        ("locks in a pipeline", pipelined_sequential_locks),
+        ("responses of one batch", responses_without_a_commit),
     ];
-    for (what, story) in one_by_one {
-        story(&mut server);
+    for (what, scenario) in sequential {
+        scenario(&mut server);
         server.assert_idle();
         let Used { peak, .. } = used(before);
-        assert!(peak < KEPT, "{peak} bytes at the most for {MANY} {what}, one after the other");
+        assert!(peak < MAX_RETAINED, "{peak} bytes at peak for {MANY} sequential {what}");
     }
 
-    let at_one_time: [(&str, Story); 4] = [
-        ("locks", many_locks_at_one_time),
+    let concurrent: [(&str, Scenario); 4] = [
+        ("locks", many_concurrent_locks),
         ("waiters", many_waiters_of_one_key),
-        ("waiters with places", many_waiters_with_places),
+        ("replicated waiters", many_replicated_waiters),
         ("tombstones", many_tombstones),
     ];
-    for (what, story) in at_one_time {
+    for (what, scenario) in concurrent {
         ALLOCATED.reset_peak_usage();
-        story(&mut server);
+        scenario(&mut server);
         server.assert_idle();
         let Used { now, peak } = used(before);
-        assert!(peak > KEPT, "{peak} bytes were enough for {MANY} {what}: the counting is off");
-        assert!(now < KEPT, "{now} of {peak} bytes are left of {MANY} {what}");
+        assert!(peak > MAX_RETAINED, "{peak} bytes were enough for {MANY} {what}: the measurement is broken");
+        assert!(now < MAX_RETAINED, "{now} of {peak} bytes remain after {MANY} {what}");
     }
 
     ALLOCATED.reset_peak_usage();
-    many_locks_and_waiters_but_two_of_each_stay(&mut server);
+    two_survivors_of_many_locks_and_waiters(&mut server);
     let stats = server.engine.stats();
     assert_eq!((stats.held, stats.waiters), (2, 2));
     let Used { now, peak } = used(before);
-    assert!(now < KEPT, "{now} of {peak} bytes are left of {MANY} locks and waiters, and two of each stay");
+    assert!(now < MAX_RETAINED, "{now} of {peak} bytes remain for two of {MANY} locks and waiters");
 }

@@ -1,25 +1,24 @@
-//! What is decided while nothing commits piles up. However much it is, each entry of the log
-//! stays small enough to be sent to another node, and everybody gets the one right answer.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
+//! Decisions accumulate while nothing commits. However large the backlog, each log entry must stay
+//! small enough to replicate, and every client must get exactly one correct response.
 
 use ticketing_engine::{
     Answer, Batch, Config, ConnId, Engine, Input, Limits, Request, SECOND, Table, record,
 };
 
-/// A node takes 16 MiB at most from another one.
-const LARGEST: usize = 2 << 20;
+/// A peer message is limited to 16 MiB.
+const MAX_ENTRY_BYTES: usize = 2 << 20;
 
 const CLIENT: ConnId = ConnId(1);
 const LOCKS: u64 = 40_000;
 const LEASE_SECS: u8 = 10;
 
-/// As long as keys may be.
+/// Returns a key of the maximum length.
 fn key(number: u64) -> Vec<u8> {
     format!("{number:0128}").into_bytes()
 }
 
-/// An engine that has granted many locks, none of which is in the log yet.
-fn piled_up() -> Engine {
+/// Returns an engine with many grants, none of which is in the log yet.
+fn with_backlog() -> Engine {
     let limits =
         Limits { in_flight_per_connection: u32::MAX, timers_per_tick: u32::MAX, ..Limits::default() };
     let mut engine = Engine::new(Config { limits, ..Config::default() });
@@ -38,13 +37,13 @@ fn piled_up() -> Engine {
     engine
 }
 
-/// Takes what is to be replicated, applies it, and looks how large it is as entries.
+/// Seals all batches, checks their encoded size, and applies them.
 fn replicate(engine: &mut Engine, table: &mut Table) -> Vec<Batch> {
     let batches = std::iter::from_fn(|| engine.seal()).collect::<Vec<_>>();
     for batch in &batches {
         let mut bytes = Vec::new();
         record::encode(batch.effects(), &mut bytes);
-        assert!(bytes.len() <= LARGEST, "an entry of {} bytes", bytes.len());
+        assert!(bytes.len() <= MAX_ENTRY_BYTES, "an entry of {} bytes", bytes.len());
         table.apply_batch(SECOND, batch.effects()).unwrap();
     }
     assert!(batches.len() > 2, "only {} batches", batches.len());
@@ -60,8 +59,8 @@ fn commit(engine: &mut Engine, batches: Vec<Batch>) {
     engine.check().unwrap();
 }
 
-/// To which owners something was said, in the order in which it was.
-fn told(engine: &mut Engine, wanted: impl Fn(&Answer<'_>) -> Option<u64>) -> Vec<u64> {
+/// Drains the responses and returns their owners in order.
+fn drain_owners(engine: &mut Engine, wanted: impl Fn(&Answer<'_>) -> Option<u64>) -> Vec<u64> {
     let mut owners = Vec::new();
     engine.drain(|_, answer| owners.push(wanted(&answer).unwrap_or_else(|| panic!("{answer:?}"))));
     owners
@@ -75,29 +74,29 @@ fn granted(answer: &Answer<'_>) -> Option<u64> {
 }
 
 #[test]
-fn grants_that_pile_up_come_in_entries_that_can_be_sent() {
-    let (mut engine, mut table) = (piled_up(), Table::new([0; 2]));
+fn grant_backlog_is_split_into_bounded_entries() {
+    let (mut engine, mut table) = (with_backlog(), Table::new([0; 2]));
     let batches = replicate(&mut engine, &mut table);
     assert_eq!(table.held() as u64, LOCKS);
-    assert!(told(&mut engine, granted).is_empty(), "nothing has committed");
+    assert!(drain_owners(&mut engine, granted).is_empty(), "nothing has committed");
     commit(&mut engine, batches);
-    assert!(told(&mut engine, granted).into_iter().eq(0..LOCKS));
+    assert!(drain_owners(&mut engine, granted).into_iter().eq(0..LOCKS));
 }
 
 #[test]
-fn so_do_leases_that_end_together() {
-    let (mut engine, mut table) = (piled_up(), Table::new([0; 2]));
+fn mass_expiry_is_split_into_bounded_entries() {
+    let (mut engine, mut table) = (with_backlog(), Table::new([0; 2]));
     let batches = replicate(&mut engine, &mut table);
     commit(&mut engine, batches);
-    told(&mut engine, granted);
+    drain_owners(&mut engine, granted);
     engine.handle(SECOND * (2 + u64::from(LEASE_SECS)), Input::Tick);
     replicate(&mut engine, &mut table);
     assert_eq!(table.held(), 0);
 }
 
 #[test]
-fn so_do_grants_whose_connection_is_gone() {
-    let (mut engine, mut table) = (piled_up(), Table::new([0; 2]));
+fn mass_revocation_is_split_into_bounded_entries() {
+    let (mut engine, mut table) = (with_backlog(), Table::new([0; 2]));
     engine.handle(SECOND, Input::Closed(CLIENT));
     let batches = replicate(&mut engine, &mut table);
     assert_eq!(table.held() as u64, LOCKS);
@@ -106,10 +105,10 @@ fn so_do_grants_whose_connection_is_gone() {
     assert_eq!(table.held(), 0);
 }
 
-/// Its epoch ends before anybody has taken them: they never were in the log.
+/// The epoch ends before these batches are proposed, so they were never in the log.
 #[test]
-fn what_was_not_proposed_is_refused_once() {
-    let mut engine = piled_up();
+fn unproposed_grants_are_rejected_once() {
+    let mut engine = with_backlog();
     let first = engine.seal().unwrap();
     let proposed = first.effects().count() as u64;
     engine.handle(SECOND, Input::Retire);
@@ -118,9 +117,9 @@ fn what_was_not_proposed_is_refused_once() {
         Answer::Busy { owner, .. } => Some(*owner),
         _ => None,
     };
-    assert!(told(&mut engine, busy).into_iter().eq(proposed..LOCKS));
-    assert!(!engine.is_idle(), "the fate of the first is open");
+    assert!(drain_owners(&mut engine, busy).into_iter().eq(proposed..LOCKS));
+    assert!(!engine.is_idle(), "the first batch has no outcome yet");
     commit(&mut engine, vec![first]);
-    assert!(told(&mut engine, granted).into_iter().eq(0..proposed));
+    assert!(drain_owners(&mut engine, granted).into_iter().eq(0..proposed));
     assert!(engine.is_idle());
 }

@@ -1,27 +1,24 @@
-//! What must be true of any lock service, checked from the outside.
+//! A black-box checker for the guarantees of any lock service.
 //!
-//! The ledger knows no rule of how the engine decides. It sees what clients
-//! asked, which batches committed, and what clients were told; it applies the
-//! committed effects to a table of its own, and objects when a promise is broken:
+//! The checker knows nothing about how the engine decides. It observes the requests, the committed
+//! batches and the responses, applies the committed effects to its own table, and records a
+//! violation when a guarantee is broken:
 //!
-//! - EXCL: while a client may be certain that it holds a key, nobody else gets it.
-//! - FENCE: tokens are dense and grow in log order.
-//! - LEASE: nothing expires before its lease is over, counted from the commit, and
-//!   nothing is still held at a tick after that, counted on the node that leads.
-//! - LOST: a lock ends because its lease ran out, because it was released, or
-//!   because nobody was told of it; never otherwise.
-//! - ORPH: and if nobody can ever be told of it, it does not wait for its lease.
-//! - FIFO: acquires of a key are granted in their order of arrival, and nobody gets
-//!   a key in the moment between two holders.
-//! - REPLY: one answer to each request, and a true one.
+//! - EXCL: while a client may rely on holding a key, no other client is granted it.
+//! - FENCE: tokens are consecutive and increase in log order.
+//! - LEASE: no lock expires before the end of its lease, measured from the commit, and none
+//!   survives a tick after that end, measured on the leader.
+//! - LOST: a lock ends only by expiry, by release, or because no client received the grant.
+//! - ORPH: a grant that no client can ever receive does not last until its lease expires.
+//! - FIFO: acquires of a key are granted in arrival order, and no acquire slips in between two holders.
+//! - REPLY: every request gets exactly one response, and that response is true.
 //!
-//! One engine leads at a time. Another one may follow it, and then only what
-//! was applied of the first is true, whatever that one goes on to decide. A lock
-//! whose grant is older than the epoch ends by its release or its lease alone, as
-//! nobody there knows who was told of it.
+//! One engine is the leader at a time. After a failover only the applied batches of the previous
+//! engine count, whatever else it decides. A lock granted in an earlier epoch ends only by release
+//! or expiry, because the new leader cannot know whether a client received it.
 
-mod answers;
 mod log;
+mod responses;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,14 +26,14 @@ use ticketing_engine::{Config, ConnId, Effect, Input, Nanos, Request, SECOND, Se
 
 use crate::model::Key;
 
-/// A request, as its answer names it.
+/// A request, identified by the fields that its response repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Asked {
+enum RequestId {
     Acquire {
         owner: u64,
         key: Key,
     },
-    /// A release or a renewal: one answer can be to both.
+    /// A release or a renewal. `NotHeld` can be the response to either.
     UnderToken {
         token: u64,
         key: Key,
@@ -55,39 +52,38 @@ enum Asked {
     },
 }
 
-/// An acquire that was not answered yet.
+/// An acquire that has had no response yet.
 #[derive(Clone, Copy, Debug)]
 struct Arrival {
     conn: ConnId,
     owner: u64,
     key: Key,
     received: Nanos,
-    wait_over: Nanos,
+    wait_end: Nanos,
     number: u64,
-    /// The batch that was being collected.
-    turn: Turn,
-    /// Its connection had another one of the same owner and key open, so that
-    /// an answer does not say which of them it is for.
+    /// The batch that was open at its arrival.
+    batch: BatchId,
+    /// Its connection had another pending acquire with the same owner and key, so a response is ambiguous.
     twin: bool,
 }
 
-/// An epoch, and the number of a batch in it.
-type Turn = (usize, Seq);
+/// An epoch and a sequence number within it.
+type BatchId = (usize, Seq);
 
-/// What became of a token.
+/// The history of one token.
 #[derive(Clone, Copy, Debug)]
 struct Grant {
     key: Key,
     owner: u64,
     lease: Nanos,
-    turn: Turn,
+    batch: BatchId,
     handed_off: bool,
     committed: bool,
-    told: bool,
-    /// To whom.
-    told_to: Option<ConnId>,
+    sent: bool,
+    /// The connection to which the grant was sent.
+    sent_to: Option<ConnId>,
     verified: bool,
-    release_told: bool,
+    release_sent: bool,
     ended: Option<End>,
     /// When a later grant of the same key committed.
     succeeded: Option<Nanos>,
@@ -97,67 +93,67 @@ struct Grant {
 enum End {
     Expired,
     Released,
-    /// Nobody had asked for it.
-    GivenBack,
-    /// Its owner got it anew.
+    /// Released without a request.
+    Revoked,
+    /// Replaced by a new grant to the same owner.
     Claimed,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct HeldLock {
     token: u64,
     owner: u64,
-    lease_over: Nanos,
+    lease_end: Nanos,
 }
 
-/// Somebody who may rely on a lock until then.
+/// A grant on which a client may rely until `until`.
 #[derive(Clone, Copy, Debug)]
-struct Certain {
+struct Reliance {
     token: u64,
     until: Nanos,
 }
 
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(crate) struct Checker {
     keys: &'static [Key],
     config: Config,
-    /// Number of the engine that leads.
+    /// The index of the current leader's engine.
     epoch: usize,
     last_token: u64,
     last_seq: Seq,
     last_tick: Nanos,
     retired: bool,
 
-    /// The table, as the committed effects make it.
-    held: BTreeMap<Key, Held>,
-    /// When each burial committed.
-    buried: BTreeMap<(u64, Key), Nanos>,
-    ever_buried: BTreeSet<(u64, Key)>,
-    /// Owner and key of each place in the log.
+    /// The committed state.
+    held: BTreeMap<Key, HeldLock>,
+    /// The commit time of each tombstone.
+    tombstones: BTreeMap<(u64, Key), Nanos>,
+    ever_tombstoned: BTreeSet<(u64, Key)>,
+    /// The owner and key of each replicated queue entry.
     places: BTreeMap<u64, (u64, Key)>,
     in_flight: BTreeMap<Seq, Vec<Effect<'static>>>,
 
     grants: BTreeMap<u64, Grant>,
-    certain: BTreeMap<Key, Certain>,
-    /// Tokens that a client asked the engine that leads to release.
-    asked_back: BTreeSet<(u64, Key)>,
-    /// Tokens that a client asked anybody to release: it does not count on them.
+    reliance: BTreeMap<Key, Reliance>,
+    /// Tokens whose release was requested from the current leader.
+    release_requested: BTreeSet<(u64, Key)>,
+    /// Tokens whose release was requested from any node. The client no longer relies on them.
     given_up: BTreeSet<(u64, Key)>,
     undelivered: BTreeSet<(u64, Key)>,
-    /// Owners and keys of acquires whose connection closed before their answer, and when.
+    /// Acquires whose connection closed before the response, with the time of the close.
     abandoned: BTreeMap<(u64, Key), Nanos>,
-    /// Owners and keys that somebody asked about.
+    /// Acquires that a client has verified.
     verifies: BTreeSet<(u64, Key)>,
-    /// Owners and keys of places that wait for their clients: their leases may be longer.
-    kept: BTreeSet<(u64, Key)>,
-    /// Owners and keys that came back on another connection, and the last token that was given up
-    /// for that: nobody counts on it.
+    /// Detached waiters. Their leases may be extended to the grace period.
+    detached: BTreeSet<(u64, Key)>,
+    /// Acquires that reattached, each with the last token that the attach gave up. No client relies
+    /// on that token.
     attached: BTreeMap<(u64, Key), u64>,
-    /// When a renewal of a token was first asked for, and the latest one on each connection; `None`: an
-    /// answer may be to another one.
+    /// When each token's renewal was first requested. `renewed_on` has the latest request per
+    /// connection, or `None` if a response is ambiguous.
     renewals: BTreeMap<(u64, Key), Nanos>,
     renewed_on: BTreeMap<(ConnId, u64, Key), Option<Nanos>>,
-    /// When the latest attach came of an owner, on a connection; `None`: an answer may be to
+    /// The time of an owner's latest attach on a connection, or `None` if a response may be to
     /// another acquire of that owner.
     attaches: BTreeMap<(ConnId, u64, Key), Option<Nanos>>,
 
@@ -166,18 +162,18 @@ pub(crate) struct Ledger {
     /// The arrivals that were granted, by key and token.
     granted: BTreeMap<(Key, u64), u64>,
 
-    open: BTreeMap<(ConnId, Asked), usize>,
+    open: BTreeMap<(ConnId, RequestId), usize>,
     closed: BTreeSet<ConnId>,
-    /// Those whose waiters were to leave without an answer.
+    /// Connections whose waiters were to be removed without a response.
     left: BTreeSet<ConnId>,
-    /// Answers that do not say what they answer.
+    /// Counts of responses that do not identify their request.
     not_leader: BTreeMap<ConnId, usize>,
-    close_told: BTreeMap<ConnId, usize>,
+    closes_sent: BTreeMap<ConnId, usize>,
 
-    objections: Vec<String>,
+    violations: Vec<String>,
 }
 
-impl Ledger {
+impl Checker {
     pub(crate) fn new(config: &Config, keys: &'static [Key]) -> Self {
         Self {
             keys,
@@ -188,18 +184,18 @@ impl Ledger {
             last_tick: 0,
             retired: false,
             held: BTreeMap::new(),
-            buried: BTreeMap::new(),
-            ever_buried: BTreeSet::new(),
+            tombstones: BTreeMap::new(),
+            ever_tombstoned: BTreeSet::new(),
             places: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             grants: BTreeMap::new(),
-            certain: BTreeMap::new(),
-            asked_back: BTreeSet::new(),
+            reliance: BTreeMap::new(),
+            release_requested: BTreeSet::new(),
             given_up: BTreeSet::new(),
             undelivered: BTreeSet::new(),
             abandoned: BTreeMap::new(),
             verifies: BTreeSet::new(),
-            kept: BTreeSet::new(),
+            detached: BTreeSet::new(),
             attached: BTreeMap::new(),
             renewals: BTreeMap::new(),
             renewed_on: BTreeMap::new(),
@@ -211,50 +207,50 @@ impl Ledger {
             closed: BTreeSet::new(),
             left: BTreeSet::new(),
             not_leader: BTreeMap::new(),
-            close_told: BTreeMap::new(),
-            objections: Vec::new(),
+            closes_sent: BTreeMap::new(),
+            violations: Vec::new(),
         }
     }
 
-    /// Broken promises so far.
-    pub(crate) fn objections(&self) -> &[String] {
-        &self.objections
+    /// Returns the violations found so far.
+    pub(crate) fn violations(&self) -> &[String] {
+        &self.violations
     }
 
-    /// A token that some client was told for this key, the latest first.
-    pub(crate) fn told_token(&self, key: Key) -> Option<u64> {
-        self.grants.iter().rev().find(|(_, grant)| grant.key == key && grant.told).map(|(&token, _)| token)
+    /// Returns the latest token for this key that was sent to a client.
+    pub(crate) fn sent_token(&self, key: Key) -> Option<u64> {
+        self.grants.iter().rev().find(|(_, grant)| grant.key == key && grant.sent).map(|(&token, _)| token)
     }
 
-    /// What is held as of what was applied, and under which tokens.
+    /// Returns the keys and tokens held in the committed state.
     pub(crate) fn holds(&self) -> impl Iterator<Item = (Key, u64)> {
         self.held.iter().map(|(&key, held)| (key, held.token))
     }
 
-    /// The lease of this token is over, as the node that leads counts it from this moment.
+    /// Checks that this token's lease, which the leader measures from `since`, is not overdue.
     pub(crate) fn is_due(&mut self, token: u64, since: Nanos) {
         let Some(grant) = self.grants.get(&token) else { return };
-        let is_kept = self.kept.contains(&(grant.owner, grant.key));
-        // A longer lease may be on its way into the log.
+        let is_extended = self.detached.contains(&(grant.owner, grant.key));
+        // A renewal may be in flight.
         let renews = |effect: &Effect<'_>| matches!(effect, Effect::Renew { token: of, .. } if *of == token);
-        let is_kept = is_kept || self.in_flight.values().flatten().any(renews);
-        let is_late = !is_kept && grant.ended.is_none() && since + grant.lease <= self.last_tick;
-        demand(&mut self.objections, !is_late, || {
-            format!("LEASE: {token} is over since {}, and there was a tick since", since + grant.lease)
+        let is_extended = is_extended || self.in_flight.values().flatten().any(renews);
+        let is_late = !is_extended && grant.ended.is_none() && since + grant.lease <= self.last_tick;
+        require(&mut self.violations, !is_late, || {
+            format!("LEASE: {token} expired at {} but survived a later tick", since + grant.lease)
         });
     }
 
-    /// Whether this token was given by an engine before the one that leads.
+    /// Returns whether an earlier engine issued this token.
     pub(crate) fn is_of_an_earlier_epoch(&self, token: u64) -> bool {
-        self.grants.get(&token).is_some_and(|grant| grant.turn.0 < self.epoch)
+        self.grants.get(&token).is_some_and(|grant| grant.batch.0 < self.epoch)
     }
 
-    /// Something is about to happen to this engine, the one that leads or an earlier one.
+    /// Records an input that is about to be sent to the engine of `epoch`.
     pub(crate) fn see(&mut self, now: Nanos, epoch: usize, input: Input<'static>) {
         let leading = epoch == self.epoch;
         match input {
             Input::Request(conn, request) => self.asked(now, conn, request, leading),
-            // Which of its acquires were decided is for the model to say.
+            // Only the model knows which of its acquires have been decided.
             Input::HalfClosed(conn) => {
                 for arrival in self.arrivals.iter().filter(|arrival| arrival.conn == conn) {
                     self.abandoned.insert((arrival.owner, arrival.key), now);
@@ -269,26 +265,26 @@ impl Ledger {
                 self.open.retain(|(of, _), _| *of != conn);
                 self.closed.insert(conn);
             }
-            // Its arrivals keep their places.
+            // Its waiters keep their queue positions.
             Input::Parted(conn) => {
                 self.abandon_attaches(now, conn);
                 let attaches = self.attaches.keys().filter(|(of, ..)| *of == conn);
-                self.kept.extend(attaches.map(|&(_, owner, key)| (owner, key)));
+                self.detached.extend(attaches.map(|&(_, owner, key)| (owner, key)));
                 for arrival in self.arrivals.iter().filter(|arrival| arrival.conn == conn) {
                     self.abandoned.insert((arrival.owner, arrival.key), now);
-                    self.kept.insert((arrival.owner, arrival.key));
+                    self.detached.insert((arrival.owner, arrival.key));
                 }
                 self.open.retain(|(of, _), _| *of != conn);
                 self.closed.insert(conn);
             }
             Input::Unclaimed { token, key, .. } | Input::Undelivered { token, key } => {
                 if let (Input::Unclaimed { .. }, Some(grant)) = (input, self.grants.get(&token)) {
-                    self.kept.insert((grant.owner, key));
+                    self.detached.insert((grant.owner, key));
                 }
                 if leading {
                     self.undelivered.insert((token, key));
                 }
-                self.no_longer_certain(token, key);
+                self.stop_relying(token, key);
             }
             Input::Tick if leading => self.last_tick = now,
             Input::Refused(seq) | Input::Unknown(seq) if leading => {
@@ -308,31 +304,31 @@ impl Ledger {
                     self.attaches.iter_mut().filter(|((_, of, on), _)| (*of, *on) == (owner, key));
                 let attached = attaches.by_ref().map(|(_, received)| *received = None).count();
                 let twin = twins + attached > 0;
-                let wait_over = received + u64::from(wait_secs) * SECOND;
+                let wait_end = received + u64::from(wait_secs) * SECOND;
                 self.arrived += 1;
-                let (number, turn) = (self.arrived, (self.epoch, self.last_seq + 1));
-                self.arrivals.push(Arrival { conn, owner, key, received, wait_over, number, turn, twin });
-                Asked::Acquire { owner, key }
+                let (number, batch) = (self.arrived, (self.epoch, self.last_seq + 1));
+                self.arrivals.push(Arrival { conn, owner, key, received, wait_end, number, batch, twin });
+                RequestId::Acquire { owner, key }
             }
             Request::Release { token, key } => {
                 if leading && !self.retired {
-                    self.asked_back.insert((token, key));
+                    self.release_requested.insert((token, key));
                 }
-                self.no_longer_certain(token, key);
-                Asked::UnderToken { token, key }
+                self.stop_relying(token, key);
+                RequestId::UnderToken { token, key }
             }
-            Request::Place { owner, key } => Asked::Place { owner, key },
+            Request::Place { owner, key } => RequestId::Place { owner, key },
             Request::Verify { owner, key } => {
                 self.verifies.insert((owner, key));
-                Asked::Verify { owner, key }
+                RequestId::Verify { owner, key }
             }
             Request::Attach { owner, key, received, .. } => {
-                self.comes_back(conn, owner, key, received);
-                Asked::Attach { owner, key }
+                self.reattach(conn, owner, key, received);
+                RequestId::Attach { owner, key }
             }
             Request::Renew { token, key, received, .. } => {
                 self.renewals.entry((token, key)).or_insert(now);
-                let asked = Asked::UnderToken { token, key };
+                let asked = RequestId::UnderToken { token, key };
                 self.renewed_on.insert((conn, token, key), (!self.is_open(conn, asked)).then_some(received));
                 asked
             }
@@ -341,16 +337,16 @@ impl Ledger {
         *self.open.entry((conn, asked)).or_default() += 1;
     }
 
-    /// Whoever waits keeps the place, and counts on nothing that it may have been granted before.
-    fn comes_back(&mut self, conn: ConnId, owner: u64, key: Key, received: Nanos) {
+    /// Records an attach. The waiter keeps its position and stops relying on any earlier grant.
+    fn reattach(&mut self, conn: ConnId, owner: u64, key: Key, received: Nanos) {
         let is_own = |token| self.grants.get(&token).is_some_and(|grant: &Grant| grant.owner == owner);
-        if let Some(certain) = self.certain.get(key).copied().filter(|certain| is_own(certain.token)) {
-            self.no_longer_certain(certain.token, key);
+        if let Some(reliance) = self.reliance.get(key).copied().filter(|reliance| is_own(reliance.token)) {
+            self.stop_relying(reliance.token, key);
         }
         let own = self.grants.iter().rfind(|(_, grant)| (grant.owner, grant.key) == (owner, key));
         let last = own.map_or(0, |(&token, _)| token);
         self.attached.insert((owner, key), last);
-        // Whether one of these goes on there, no answer tells.
+        // No response reveals which of these the attach resumes.
         let own = self.arrivals.iter_mut().filter(|arrival| (arrival.owner, arrival.key) == (owner, key));
         let own = own.map(|arrival| arrival.twin = true).count();
         self.attaches.insert((conn, owner, key), (own <= 1).then_some(received));
@@ -362,21 +358,21 @@ impl Ledger {
         }
     }
 
-    /// Grants that a connection was told of, the earliest first.
-    pub(crate) fn told_to(&self, conn: ConnId) -> Vec<(u64, Key)> {
-        let told = self.grants.iter().filter(|(_, grant)| grant.told_to == Some(conn));
-        told.map(|(&token, grant)| (token, grant.key)).collect()
+    /// Returns the grants sent to a connection, earliest first.
+    pub(crate) fn sent_to(&self, conn: ConnId) -> Vec<(u64, Key)> {
+        let sent = self.grants.iter().filter(|(_, grant)| grant.sent_to == Some(conn));
+        sent.map(|(&token, grant)| (token, grant.key)).collect()
     }
 
-    fn no_longer_certain(&mut self, token: u64, key: Key) {
+    fn stop_relying(&mut self, token: u64, key: Key) {
         self.given_up.insert((token, key));
-        if self.certain.get(key).is_some_and(|certain| certain.token == token) {
-            self.certain.remove(key);
+        if self.reliance.get(key).is_some_and(|reliance| reliance.token == token) {
+            self.reliance.remove(key);
         }
     }
 
-    fn object(&mut self, objection: impl Into<String>) {
-        self.objections.push(objection.into());
+    fn violation(&mut self, violation: impl Into<String>) {
+        self.violations.push(violation.into());
     }
 }
 
@@ -387,26 +383,26 @@ impl Arrival {
 }
 
 impl Grant {
-    fn new(key: Key, owner: u64, lease_secs: u8, turn: Turn, handed_off: bool) -> Self {
+    fn new(key: Key, owner: u64, lease_secs: u8, batch: BatchId, handed_off: bool) -> Self {
         Self {
             key,
             owner,
             lease: u64::from(lease_secs) * SECOND,
-            turn,
+            batch,
             handed_off,
             committed: false,
-            told: false,
-            told_to: None,
+            sent: false,
+            sent_to: None,
             verified: false,
-            release_told: false,
+            release_sent: false,
             ended: None,
             succeeded: None,
         }
     }
 }
 
-fn demand(objections: &mut Vec<String>, promise: bool, objection: impl FnOnce() -> String) {
-    if !promise {
-        objections.push(objection());
+fn require(violations: &mut Vec<String>, holds: bool, violation: impl FnOnce() -> String) {
+    if !holds {
+        violations.push(violation());
     }
 }

@@ -1,27 +1,27 @@
-//! A machine with the few words that hand-written tests need.
+//! A fixture that drives an engine or a model in scripted tests.
 
 use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Nanos, Request, SECOND, Seq, Table};
 
 use crate::model::Key;
-use crate::plain::Plain;
+use crate::model_table::ModelTable;
 use crate::state_machine::StateMachine;
 
-/// The key of most stories.
+/// The key that most scenarios use.
 pub(crate) const K: Key = b"k";
-/// A lease that nobody chose on purpose, in seconds.
+/// The default lease, in seconds.
 pub(crate) const LEASE_SECS: u8 = 10;
 const BEGIN: Nanos = 1_000 * SECOND;
-/// Nothing was said, or nothing sealed.
+/// Stands for no response or no batch.
 pub(crate) const NOTHING: &str = "-";
 
-pub(crate) struct Scene<M> {
+pub(crate) struct Fixture<M> {
     machine: M,
     pub(crate) now: Nanos,
     in_flight: Vec<Seq>,
 }
 
-/// Room for everything.
-pub(crate) fn roomy() -> Config {
+/// Returns a configuration with limits that no scenario reaches.
+pub(crate) fn high_limits() -> Config {
     let limits = Limits {
         waiters_per_key: 1_000,
         waiters: 1_000,
@@ -35,52 +35,51 @@ pub(crate) fn roomy() -> Config {
     Config { limits, hash_seed: [1, 2], ..Config::default() }
 }
 
-impl<M: StateMachine> Scene<M> {
+impl<M: StateMachine> Fixture<M> {
     pub(crate) fn new(config: &Config) -> Self {
         Self { machine: M::new(config), now: BEGIN, in_flight: Vec::new() }
     }
 
-    /// A machine that takes over, at the same time as others begin, what these effects
-    /// left; each was applied so long before.
+    /// Restores a machine from these effects, each applied the given time before the usual start time.
     pub(crate) fn after(config: &Config, applied: &[(Nanos, Effect<'static>)]) -> Self {
         let now = BEGIN;
-        let (mut table, mut plain) = (Table::new([8, 9]), Plain::default());
+        let (mut table, mut model_table) = (Table::new([8, 9]), ModelTable::default());
         for &(ago, effect) in applied {
             table.apply(now - ago, effect).unwrap();
-            plain.apply(now - ago, effect).unwrap();
+            model_table.apply(now - ago, effect).unwrap();
         }
-        Self { machine: M::restore(now, config, &table, &plain), now, in_flight: Vec::new() }
+        Self { machine: M::restore(now, config, &table, &model_table), now, in_flight: Vec::new() }
     }
 
     pub(crate) fn handle(&mut self, input: Input<'static>) {
         self.machine.handle(self.now, input);
     }
 
-    pub(crate) fn ask(&mut self, conn: u64, request: Request<'static>) {
+    pub(crate) fn send(&mut self, conn: u64, request: Request<'static>) {
         self.handle(Input::Request(ConnId(conn), request));
     }
 
     pub(crate) fn acquire(&mut self, conn: u64, key: Key, owner: u64, wait_secs: u8) {
         let received = self.now;
-        self.ask(
+        self.send(
             conn,
             Request::Acquire { wait_secs, lease_secs: LEASE_SECS, owner, key, received, keeps_place: false },
         );
     }
 
     pub(crate) fn release(&mut self, conn: u64, key: Key, token: u64) {
-        self.ask(conn, Request::Release { token, key });
+        self.send(conn, Request::Release { token, key });
     }
 
     pub(crate) fn verify(&mut self, conn: u64, key: Key, owner: u64) {
-        self.ask(conn, Request::Verify { owner, key });
+        self.send(conn, Request::Verify { owner, key });
     }
 
     pub(crate) fn close(&mut self, conn: u64) {
         self.handle(Input::Closed(ConnId(conn)));
     }
 
-    pub(crate) fn pass(&mut self, nanos: Nanos) {
+    pub(crate) fn advance(&mut self, nanos: Nanos) {
         self.now += nanos;
     }
 
@@ -92,30 +91,30 @@ impl<M: StateMachine> Scene<M> {
         self.machine.next_deadline()
     }
 
-    /// The effects of the turn, "barrier" for a batch without, "-" for no batch.
+    /// Seals a batch and returns its effects, "barrier" if it is empty, or "-" if there is none.
     pub(crate) fn seal(&mut self) -> String {
         let Some((seq, effects)) = self.machine.seal() else { return NOTHING.to_owned() };
         self.in_flight.push(seq);
         if effects.is_empty() { "barrier".to_owned() } else { effects.join("; ") }
     }
 
-    /// All batches in flight commit.
+    /// Commits all batches in flight.
     pub(crate) fn commit(&mut self) {
         for seq in std::mem::take(&mut self.in_flight) {
             self.handle(Input::Committed(seq));
         }
     }
 
-    /// What is said now, "-" for nothing.
-    pub(crate) fn said(&mut self) -> String {
-        let said = self.machine.drain();
-        if said.is_empty() { NOTHING.to_owned() } else { said.join("; ") }
+    /// Drains the ready responses, or returns "-" if there are none.
+    pub(crate) fn responses(&mut self) -> String {
+        let responses = self.machine.drain();
+        if responses.is_empty() { NOTHING.to_owned() } else { responses.join("; ") }
     }
 
-    /// Seals, commits, and tells what is said.
+    /// Seals, commits, and returns the responses.
     pub(crate) fn settle(&mut self) -> String {
         self.seal();
         self.commit();
-        self.said()
+        self.responses()
     }
 }
