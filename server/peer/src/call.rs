@@ -1,4 +1,4 @@
-//! A call on its way to a peer, and what becomes of it.
+//! An outbound call and its result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,70 +9,70 @@ use tokio::time::Instant;
 
 use crate::refusal::Refusal;
 
-/// What becomes of a call.
+/// The result of a call.
 pub type CallResult = Result<Bytes, CallError>;
 
-/// Why a call has no answer.
+/// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no connection. The call was never sent.
-    #[error("the peer cannot be reached: {0}")]
+    #[error("peer is unreachable: {0}")]
     Unreachable(Arc<str>),
-    /// One of the two ends does not want the other. The call was never sent.
-    #[error("no connection to the peer: {0}")]
+    /// One side rejected the handshake. The call was never sent.
+    #[error("peer handshake rejected: {0}")]
     Refused(Refusal),
-    /// Too many calls, or bytes of calls, wait for answers. The call was never sent.
-    #[error("too many calls to the peer wait for an answer")]
+    /// Too many calls or bytes are in flight. The call was never sent.
+    #[error("too many calls to the peer are in flight")]
     Overloaded,
-    /// The body is larger than bodies may be. The call was never sent.
-    #[error("the body of the call has {bytes} bytes; the most is {max}")]
+    /// The body exceeds the size limit. The call was never sent.
+    #[error("the request has {bytes} bytes; the limit is {max}")]
     TooLarge {
         /// Its size.
         bytes: usize,
         /// [`Limits::max_body`](crate::Limits::max_body).
         max: u32,
     },
-    /// No answer came before the deadline. The peer may have done what was asked.
-    #[error("the peer did not answer in time")]
+    /// No response arrived before the deadline. The peer may have executed the call.
+    #[error("peer call timed out")]
     TimedOut,
-    /// The connection ended, or the [`Peer`](crate::Peer) was dropped, before an answer came.
-    /// The peer may have done what was asked.
-    #[error("the connection to the peer ended: {0}")]
+    /// The connection closed, or the [`Peer`](crate::Peer) was dropped, before a response arrived.
+    /// The peer may have executed the call.
+    #[error("peer connection closed: {0}")]
     Closed(Arc<str>),
-    /// The peer says that it failed, and why.
-    #[error("the peer failed: {0}")]
+    /// The peer responded with an error.
+    #[error("peer returned an error: {0}")]
     Failed(Arc<str>),
 }
 
-/// A call on its way.
+/// A call that has not been sent yet.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct QueuedCall {
     pub(crate) kind: u8,
     pub(crate) body: Bytes,
     pub(crate) made: Instant,
     pub(crate) deadline: Instant,
-    /// Whether it has to wait for the answers to those before it.
-    pub(crate) in_row: bool,
-    pub(crate) end: End,
+    /// Whether the call is pipelined: its timeout restarts with every response.
+    pub(crate) pipelined: bool,
+    pub(crate) end: Completion,
 }
 
-impl Asked {
-    /// How long an answer may take.
-    pub(crate) fn patience(&self) -> Duration {
+impl QueuedCall {
+    /// The call's timeout.
+    pub(crate) fn timeout(&self) -> Duration {
         self.deadline.saturating_duration_since(self.made)
     }
 }
 
-/// The caller who waits for a call, and the room that the call takes until then.
+/// The channel for a call's result, and the in-flight permits that the call holds until then.
 #[derive(Debug)]
-pub(crate) struct End {
+pub(crate) struct Completion {
     pub(crate) caller: oneshot::Sender<CallResult>,
     pub(crate) _taken: [OwnedSemaphorePermit; 2],
 }
 
-impl End {
+impl Completion {
     pub(crate) fn with(self, result: CallResult) {
-        // A caller that no longer waits needs no answer.
+        // The caller may have dropped its future.
         let _ = self.caller.send(result);
     }
 }

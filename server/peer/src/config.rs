@@ -5,23 +5,23 @@ use std::time::Duration;
 use crate::secret::Secret;
 use crate::tls::PeerTls;
 
-/// How a node talks to its peers, in both directions.
+/// The transport configuration, for both inbound and outbound connections.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// What all nodes know.
+    /// The secret shared by all nodes.
     pub secret: Secret,
-    /// Whether the connections are under TLS: all of them, or none.
+    /// The TLS configuration. It applies to all connections or none.
     ///
-    /// Without it the handshake still keeps strangers out, but whoever can read
-    /// or change the traffic between two nodes can do so after the handshake.
+    /// Without TLS, the handshake still authenticates peers, but an attacker on the network path
+    /// can read and modify the traffic after it.
     pub tls: Option<PeerTls>,
-    /// The bounds.
+    /// Resource limits and timeouts.
     pub limits: Limits,
 }
 
 impl Config {
-    /// Becomes what `newer` is, with all its clones, as far as secret and certificates go.
-    /// Connections that are open go on; those that come take what is new.
+    /// Replaces the secret and certificates with those of `newer`, in all clones. Only new
+    /// connections are affected.
     pub fn renew(&self, newer: &Self) {
         self.secret.renew(&newer.secret);
         if let (Some(tls), Some(newer)) = (&self.tls, &newer.tls) {
@@ -30,32 +30,31 @@ impl Config {
     }
 }
 
-/// The bounds of everything that could grow or last.
+/// Resource limits and timeouts of the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of the largest body of a call or an answer. The same on all nodes.
+    /// Maximum body size of a call or response, in bytes. Must be the same on all nodes.
     pub max_body: u32,
-    /// Calls of one connection that have not been answered. A [`Peer`] refuses
-    /// more; a listener reads no more.
+    /// Maximum calls in flight per connection. At the limit, a [`Peer`] rejects new calls and a
+    /// listener stops reading.
     ///
     /// [`Peer`]: crate::Peer
     pub calls: usize,
-    /// Bytes of the bodies of all calls of one [`Peer`] that have not been
-    /// answered. One call of the largest size always fits.
+    /// Maximum total body size of the calls in flight per [`Peer`], in bytes. One call of the
+    /// maximum size always fits.
     ///
     /// [`Peer`]: crate::Peer
     pub call_bytes: usize,
-    /// Connections that a listener serves at a time.
+    /// Maximum authenticated connections per listener.
     pub connections: usize,
-    /// Connections that have not proved the secret yet. The oldest makes place
-    /// for one more.
+    /// Maximum unauthenticated connections. At the limit, a new one evicts the oldest.
     pub half_open: usize,
-    /// How long a listener waits for the whole handshake, TLS included.
+    /// The listener's timeout for the whole handshake, including TLS.
     pub handshake_timeout: Duration,
-    /// How long a dialler tries to connect, handshake included.
+    /// The dialler's timeout for connecting, including the handshake.
     pub connect_timeout: Duration,
-    /// How long a listener keeps a connection that it may not read from, because
-    /// its calls are not answered or its answers are not taken.
+    /// How long a listener keeps a connection on which reading is paused, because its calls are
+    /// pending or the peer does not read the responses.
     pub stall_timeout: Duration,
 }
 

@@ -1,5 +1,4 @@
-//! The task behind a [`Peer`](crate::Peer): connects when there is a call, and
-//! hands calls to the connection while there is one.
+//! The task behind a [`Peer`](crate::Peer). It connects on demand and passes calls to the connection.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,37 +10,37 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info, warn};
 
-use crate::asking::{Disconnected, Lost, ask};
-use crate::call::{Asked, CallError};
+use crate::call::{CallError, QueuedCall};
 use crate::config::Config;
-use crate::handshake::dial::{NoLink, dial};
+use crate::handshake::dial::{ConnectError, dial};
 use crate::handshake::messages::Binding;
 use crate::identity::Party;
-use crate::quiet::Quiet;
+use crate::log_limiter::LogLimiter;
+use crate::outbound::{CloseReason, Disconnected, send_calls};
 use crate::refusal::Refusal;
 use crate::secret::Key;
 use crate::socket::{self, Stream};
 use crate::tls::server_name;
 
-/// After the first attempt that failed.
-const LEAST_PAUSE: Duration = Duration::from_millis(20);
+/// The backoff after the first failed attempt.
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
 
-/// After many attempts that failed.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The maximum backoff.
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Opens the connection, again and again.
+/// Connects and reconnects to one peer.
 pub(crate) struct Dialler {
     target: Target,
-    calls: UnboundedReceiver<Asked>,
-    /// Calls that were made while there is no connection yet.
-    waiting: Vec<Asked>,
+    calls: UnboundedReceiver<QueuedCall>,
+    /// Calls that are waiting for a connection.
+    waiting: Vec<QueuedCall>,
     outage: Option<Outage>,
-    /// What was logged last of why the peer is out of reach, by its kind.
-    told: Option<&'static str>,
-    log: Quiet,
+    /// The kind of the last logged failure, until the peer is reachable again.
+    logged: Option<&'static str>,
+    log: LogLimiter,
 }
 
-/// What is dialled, and as whom.
+/// The address to dial and the identities for the handshake.
 struct Target {
     address: Arc<str>,
     from: Party,
@@ -49,10 +48,10 @@ struct Target {
     config: Config,
 }
 
-/// Nothing worked since it last worked.
+/// The backoff state after consecutive failures.
 struct Outage {
     why: CallError,
-    pause: Duration,
+    backoff: Duration,
     until: Instant,
 }
 
@@ -62,53 +61,53 @@ impl Dialler {
         from: Party,
         meant: Party,
         config: Config,
-        calls: UnboundedReceiver<Asked>,
+        calls: UnboundedReceiver<QueuedCall>,
     ) -> Self {
         let target = Target { address, from, meant, config };
-        Self { target, calls, waiting: Vec::new(), outage: None, told: None, log: Quiet::default() }
+        Self { target, calls, waiting: Vec::new(), outage: None, logged: None, log: LogLimiter::default() }
     }
 
-    /// Until the last [`Peer`](crate::Peer) is dropped.
+    /// Runs until the last [`Peer`](crate::Peer) is dropped.
     pub(crate) async fn run(mut self) {
-        while let Some(asked) = self.calls.recv().await {
+        while let Some(call) = self.calls.recv().await {
             match &self.outage {
-                Some(outage) if Instant::now() < outage.until => asked.end.with(Err(outage.why.clone())),
+                Some(outage) if Instant::now() < outage.until => call.end.with(Err(outage.why.clone())),
                 Some(_) | None => {
-                    self.waiting.push(asked);
+                    self.waiting.push(call);
                     match self.connect().await {
                         Some(Ok(stream)) => {
-                            if self.converse(stream).await.is_none() {
+                            if self.exchange(stream).await.is_none() {
                                 return;
                             }
                         }
-                        Some(Err(no_link)) => self.failed(&no_link),
+                        Some(Err(error)) => self.failed(&error),
                         None => break,
                     }
                 }
             }
         }
-        for asked in self.waiting {
-            asked.end.with(Err(CallError::from(&Lost::Dropped)));
+        for call in self.waiting {
+            call.end.with(Err(CallError::from(&CloseReason::Dropped)));
         }
     }
 
-    /// Tries to connect, while calls come in and run out of time. `None`: the
-    /// last [`Peer`](crate::Peer) was dropped.
+    /// Makes one connection attempt, while queueing new calls and expiring old ones. Returns `None`
+    /// if the last [`Peer`](crate::Peer) was dropped.
     ///
-    /// An attempt has its own deadline: were it that of a call, calls with short
-    /// ones could never open a connection to a distant peer.
-    async fn connect(&mut self) -> Option<Result<Box<dyn Stream>, NoLink>> {
+    /// The attempt has its own deadline. Otherwise, calls with short deadlines could never open a
+    /// connection to a distant peer.
+    async fn connect(&mut self) -> Option<Result<Box<dyn Stream>, ConnectError>> {
         let Self { target, calls, waiting, .. } = self;
         let mut attempt = pin!(target.connect());
         loop {
-            let first = waiting.iter().map(|asked| asked.deadline).min();
+            let first = waiting.iter().map(|call| call.deadline).min();
             tokio::select! {
                 biased;
                 connected = &mut attempt => return Some(connected),
-                asked = calls.recv() => waiting.push(asked?),
+                call = calls.recv() => waiting.push(call?),
                 () = sleep_until(first.unwrap_or_else(Instant::now)), if first.is_some() => {
                     let now = Instant::now();
-                    for late in waiting.extract_if(.., |asked| asked.deadline <= now) {
+                    for late in waiting.extract_if(.., |call| call.deadline <= now) {
                         late.end.with(Err(CallError::TimedOut));
                     }
                 }
@@ -116,84 +115,83 @@ impl Dialler {
         }
     }
 
-    /// Uses the connection until it ends. `None`: the last
-    /// [`Peer`](crate::Peer) was dropped.
-    async fn converse(&mut self, stream: Box<dyn Stream>) -> Option<()> {
+    /// Uses the connection until it closes. Returns `None` if the last [`Peer`](crate::Peer) was dropped.
+    async fn exchange(&mut self, stream: Box<dyn Stream>) -> Option<()> {
         let Target { address, meant, config, .. } = &self.target;
-        debug!(peer = %address, node = meant.node, "a peer is connected");
-        if self.told.take().is_some() {
-            info!(peer = %address, node = meant.node, "a peer is connected again");
+        debug!(peer = %address, node = meant.node, "peer connected");
+        if self.logged.take().is_some() {
+            info!(peer = %address, node = meant.node, "peer reconnected");
         }
-        let Disconnected { lost, useful } =
-            ask(stream, &mut self.waiting, &mut self.calls, &config.limits).await;
-        if useful {
+        let Disconnected { lost, has_responded } =
+            send_calls(stream, &mut self.waiting, &mut self.calls, &config.limits).await;
+        if has_responded {
             self.outage = None;
         }
-        if matches!(lost, Lost::Dropped) {
+        if matches!(lost, CloseReason::Dropped) {
             return None;
         }
-        if let Some(left_out) = self.log.may_say(lost.kind(), Instant::now()) {
-            self.told = Some(lost.kind());
-            warn!(peer = %address, node = meant.node, reason = %lost, left_out, "the connection to a peer was lost");
+        if let Some(left_out) = self.log.allow(lost.kind(), Instant::now()) {
+            self.logged = Some(lost.kind());
+            warn!(peer = %address, node = meant.node, reason = %lost, left_out, "peer connection lost");
         }
-        if !useful {
-            let why = format!("the last connection ended without an answer: {lost}");
-            self.pause(CallError::Unreachable(why.into()));
+        if !has_responded {
+            let why = format!("the last connection closed without a response: {lost}");
+            self.backoff(CallError::Unreachable(why.into()));
         }
         Some(())
     }
 
-    fn failed(&mut self, no_link: &NoLink) {
+    fn failed(&mut self, error: &ConnectError) {
         let Target { address, meant, .. } = &self.target;
-        // Once, however long it lasts, unless the reason becomes another one.
-        if self.told != Some(no_link.kind())
-            && let Some(left_out) = self.log.may_say(no_link.kind(), Instant::now())
+        // Log once per outage, unless the reason changes.
+        if self.logged != Some(error.kind())
+            && let Some(left_out) = self.log.allow(error.kind(), Instant::now())
         {
-            self.told = Some(no_link.kind());
-            warn!(peer = %address, node = meant.node, reason = %no_link, left_out, "a peer cannot be reached");
+            self.logged = Some(error.kind());
+            warn!(peer = %address, node = meant.node, reason = %error, left_out, "cannot connect to peer");
         }
-        let why = if let NoLink::Refused(refusal) = no_link {
+        let why = if let ConnectError::Refused(refusal) = error {
             CallError::Refused(*refusal)
         } else {
-            CallError::Unreachable(no_link.to_string().into())
+            CallError::Unreachable(error.to_string().into())
         };
-        for asked in self.waiting.drain(..) {
-            asked.end.with(Err(why.clone()));
+        for call in self.waiting.drain(..) {
+            call.end.with(Err(why.clone()));
         }
-        self.pause(why);
+        self.backoff(why);
     }
 
-    fn pause(&mut self, why: CallError) {
-        let pause = self.outage.as_ref().map_or(LEAST_PAUSE, |last| (last.pause * 2).min(LONGEST_PAUSE));
-        self.outage = Some(Outage { why, pause, until: Instant::now() + pause });
+    fn backoff(&mut self, why: CallError) {
+        let backoff = self.outage.as_ref().map_or(MIN_BACKOFF, |last| (last.backoff * 2).min(MAX_BACKOFF));
+        self.outage = Some(Outage { why, backoff, until: Instant::now() + backoff });
     }
 }
 
 impl Target {
-    /// With each secret that is good, until the listener knows one: while one replaces
-    /// another, it need not be the first.
-    async fn connect(&self) -> Result<Box<dyn Stream>, NoLink> {
+    /// Tries each secret until the listener accepts one. During a rotation, that may not be the first.
+    async fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
         let timeout = self.config.limits.connect_timeout;
         for key in &*self.config.secret.keys() {
             match timeout_at(Instant::now() + timeout, self.link(key)).await {
-                Ok(Err(NoLink::Refused(Refusal::Secret))) => {}
+                Ok(Err(ConnectError::Refused(Refusal::Secret))) => {}
                 Ok(connected) => return connected,
-                Err(_) => return Err(NoLink::Late(timeout)),
+                Err(_) => return Err(ConnectError::Timeout(timeout)),
             }
         }
-        Err(NoLink::Refused(Refusal::Secret))
+        Err(ConnectError::Refused(Refusal::Secret))
     }
 
-    async fn link(&self, key: &Key) -> Result<Box<dyn Stream>, NoLink> {
-        let tcp = TcpStream::connect(&*self.address).await.map_err(NoLink::Connect)?;
-        socket::tune(&tcp).and_then(|()| socket::end_at_once(&tcp)).map_err(NoLink::Connect)?;
+    async fn link(&self, key: &Key) -> Result<Box<dyn Stream>, ConnectError> {
+        let tcp = TcpStream::connect(&*self.address).await.map_err(ConnectError::Connect)?;
+        socket::tune(&tcp).and_then(|()| socket::reset_on_close(&tcp)).map_err(ConnectError::Connect)?;
         let Some(tls) = &self.config.tls else {
             return self.prove(key, Box::new(tcp), &Binding::default()).await;
         };
-        let name = server_name(&self.address).ok_or_else(|| NoLink::Address(self.address.to_string()))?;
+        let name =
+            server_name(&self.address).ok_or_else(|| ConnectError::Address(self.address.to_string()))?;
         let connector = TlsConnector::from(tls.current().dialler);
-        let stream = connector.connect(name, tcp).await.map_err(NoLink::Tls)?;
-        let binding = socket::binding(stream.get_ref().1).map_err(NoLink::Tls)?;
+        let stream = connector.connect(name, tcp).await.map_err(ConnectError::Tls)?;
+        let binding = socket::binding(stream.get_ref().1).map_err(ConnectError::Tls)?;
         self.prove(key, Box::new(stream), &binding).await
     }
 
@@ -202,7 +200,7 @@ impl Target {
         key: &Key,
         mut stream: Box<dyn Stream>,
         binding: &Binding,
-    ) -> Result<Box<dyn Stream>, NoLink> {
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         dial(&mut stream, self.from, self.meant, key, binding).await?;
         Ok(stream)
     }

@@ -1,5 +1,5 @@
-//! The files of a node: secrets, certificates, keys. A path may lead anywhere, so
-//! what is read is a regular file and has an end.
+//! Reads secrets, certificates and keys. A configured path can point to anything, so only regular
+//! files of bounded size are accepted.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use ticketing_inputs::BadPem;
 
-/// The most bytes of a file with a secret, far more than one needs.
+/// The maximum size of a secret file in bytes, far more than any secret needs.
 pub const SECRET_BYTES: u64 = 64 * 1024;
 
-/// The most bytes of a PEM file: room for every CA of a system.
+/// The maximum size of a PEM file in bytes, enough for a system's whole CA bundle.
 const PEM_BYTES: u64 = 1024 * 1024;
 
-/// Why a file cannot be used.
+/// The reason why a file is unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
 pub struct FileError {
@@ -24,30 +24,30 @@ pub struct FileError {
 
 #[derive(Debug, thiserror::Error)]
 enum Problem {
-    #[error("no {what} could be read from it: {error}")]
+    #[error("cannot read the {what}: {error}")]
     Read { what: &'static str, error: io::Error },
-    #[error("no {what} could be read from it: {error}")]
+    #[error("cannot read the {what}: {error}")]
     Pem { what: &'static str, error: BadPem },
 }
 
-/// Reads a regular file of at most so many bytes.
+/// Reads a regular file of at most `max_bytes` bytes.
 ///
 /// # Errors
-/// Those of the system, and what else is wrong with the file.
-pub fn read_file(path: &Path, most_bytes: u64) -> io::Result<Vec<u8>> {
-    // Before it is opened: to open a pipe waits for whoever writes to it.
+/// An I/O error, or an error if the file is not a regular file or is too large.
+pub fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    // Check before opening, because opening a FIFO blocks until it has a writer.
     if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("not a regular file"));
     }
     let mut bytes = Vec::new();
-    File::open(path)?.take(most_bytes + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > most_bytes {
-        return Err(io::Error::other(format!("it has more than {} KiB", most_bytes / 1024)));
+    File::open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(io::Error::other(format!("the file is larger than {} KiB", max_bytes / 1024)));
     }
     Ok(bytes)
 }
 
-/// Reads a chain of certificates, at least one.
+/// Reads a chain of at least one certificate.
 pub(crate) fn read_certificates(
     path: &Path,
     what: &'static str,
@@ -81,34 +81,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_end_or_nobody_writes_to_is_refused_at_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let pipe = folder.path().join("pipe");
+    fn devices_fifos_and_directories_are_rejected_without_blocking() {
+        let directory = tempfile::tempdir().unwrap();
+        let pipe = directory.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        for path in [Path::new("/dev/zero"), &pipe, folder.path()] {
+        for path in [Path::new("/dev/zero"), &pipe, directory.path()] {
             let error = read_file(path, SECRET_BYTES).unwrap_err().to_string();
-            assert!(error.contains("no regular file"), "{}: {error}", path.display());
+            assert!(error.contains("not a regular file"), "{}: {error}", path.display());
             let error = read_private_key(path).unwrap_err().to_string();
-            assert!(error.contains("no regular file") && error.contains(path.to_str().unwrap()), "{error}");
+            assert!(
+                error.contains("not a regular file") && error.contains(path.to_str().unwrap()),
+                "{error}"
+            );
         }
     }
 
     #[test]
-    fn a_file_may_have_so_many_bytes_and_no_more() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file");
+    fn the_size_limit_is_enforced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
         fs::write(&path, [7; 100]).unwrap();
         assert_eq!(read_file(&path, 100).unwrap(), [7; 100]);
         assert!(read_file(&path, 99).is_err());
-        let link = folder.path().join("link");
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         assert_eq!(read_file(&link, 100).unwrap(), [7; 100]);
     }
 
     #[test]
-    fn what_is_wrong_with_a_file_is_told_with_its_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("file.pem");
+    fn errors_include_the_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file.pem");
         let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         fs::write(&path, pair.cert.pem()).unwrap();
         assert_eq!(read_certificates(&path, "chain").unwrap().len(), 1);

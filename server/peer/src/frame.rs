@@ -1,9 +1,9 @@
-//! Frames, once the handshake is done.
+//! The frame format used after the handshake.
 //!
 //! ```text
-//! u32 LE  bytes of the body
-//! u8      kind: of a call, what is asked for; of an answer, whether it is one
-//! u64 LE  number of the call on this connection
+//! u32 LE  body length in bytes
+//! u8      kind: the operation in a call; success or failure in a response
+//! u64 LE  call ID, unique on this connection
 //! body
 //! ```
 
@@ -12,18 +12,17 @@ use std::io;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Bytes before the body.
+/// The header size in bytes.
 pub(crate) const HEADER: usize = 4 + 1 + 8;
 
-/// Bytes that are read at a time at most, so that a buffer holds no more than
-/// one large body and these.
-const READ: usize = 64 * 1024;
+/// Maximum bytes per read, so that the buffer holds at most one large body plus this much.
+const READ_BYTES: usize = 64 * 1024;
 
-/// A body below this many bytes is copied out: whoever keeps it would otherwise
-/// keep all of the bytes that it was read with.
-const COPIED: usize = READ / 2;
+/// Smaller bodies are copied out of the read buffer. Otherwise, retaining one would keep the whole
+/// buffer alive.
+const COPY_THRESHOLD: usize = READ_BYTES / 2;
 
-/// A frame that was read.
+/// A received frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) kind: u8,
@@ -31,23 +30,22 @@ pub(crate) struct Frame {
     pub(crate) body: Bytes,
 }
 
-/// A length that cannot be meant.
+/// A frame length that exceeds the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame announces a body of {bytes} bytes; the most is {max}")]
+#[error("a frame announces a body of {bytes} bytes; the limit is {max}")]
 pub(crate) struct TooLong {
     pub(crate) bytes: u32,
     pub(crate) max: u32,
 }
 
-/// Appends what stands before a body.
+/// Appends a frame header.
 pub(crate) fn put_header(kind: u8, id: u64, body_bytes: u32, out: &mut BytesMut) {
     out.put_u32_le(body_bytes);
     out.put_u8(kind);
     out.put_u64_le(id);
 }
 
-/// Takes frames from a stream. What it holds grows with what has come, not with
-/// what is announced.
+/// Reads frames from a stream. Its buffer grows with the bytes received, not with the announced length.
 #[derive(Debug)]
 pub(crate) struct FrameReader<R> {
     stream: R,
@@ -60,26 +58,25 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { stream, read: BytesMut::new(), max_body }
     }
 
-    /// Reads once; `false`: the stream has ended. Nothing is lost if the future
-    /// is dropped.
+    /// Reads once. Returns `false` at EOF. Cancellation safe.
     pub(crate) async fn fill(&mut self) -> io::Result<bool> {
-        self.read.reserve(READ);
-        match self.stream.read_buf(&mut (&mut self.read).limit(READ)).await {
+        self.read.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut (&mut self.read).limit(READ_BYTES)).await {
             Ok(bytes) => Ok(bytes > 0),
-            // TLS without its last word, as any process that is killed leaves it. Frames tell their
-            // length, so nothing that was cut off passes for whole.
+            // EOF without TLS `close_notify`, which is normal when the peer was killed. Frames are
+            // length-prefixed, so truncation is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// The next frame that is here as a whole.
+    /// Takes the next complete frame from the buffer.
     pub(crate) fn frame(&mut self) -> Result<Option<Frame>, TooLong> {
         let mut header = &*self.read;
         let (Ok(bytes), Ok(kind), Ok(id)) =
             (header.try_get_u32_le(), header.try_get_u8(), header.try_get_u64_le())
         else {
-            // The length alone is enough to refuse.
+            // Reject an excessive length without waiting for the rest of the header.
             return self.announced().map_or(Ok(None), |bytes| self.bounded(bytes).map(|_| None));
         };
         let len = self.bounded(bytes)?;
@@ -87,12 +84,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         self.read.advance(HEADER);
-        let body = if len < COPIED {
+        let body = if len < COPY_THRESHOLD {
             let body = self.read.get(..len).map(Bytes::copy_from_slice).unwrap_or_default();
             self.read.advance(len);
             body
         } else {
-            // The body takes the buffer with it, which has grown to its size.
+            // The body takes ownership of the buffer, which has grown to its size.
             let rest = self.read.get(len..).map(BytesMut::from).unwrap_or_default();
             let mut body = std::mem::replace(&mut self.read, rest);
             body.truncate(len);
@@ -102,7 +99,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// Whether the stream is in the middle of a frame.
-    pub(crate) fn inside(&self) -> bool {
+    pub(crate) fn has_partial_frame(&self) -> bool {
         !self.read.is_empty()
     }
 
@@ -139,7 +136,7 @@ mod tests {
                 frames.push(frame);
             }
             if !reader.fill().await.unwrap() {
-                assert!(!reader.inside());
+                assert!(!reader.has_partial_frame());
                 return Ok(frames);
             }
         }
@@ -153,8 +150,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_read_however_they_are_cut() {
-        let large = vec![7; COPIED + 1];
+    async fn frames_are_reassembled_from_any_fragmentation() {
+        let large = vec![7; COPY_THRESHOLD + 1];
         let bodies: [&[u8]; 4] = [b"", b"x", &large, b"last"];
         let sent = bodies.iter().enumerate().flat_map(|(id, body)| bytes(3, id as u64, body));
         let sent = sent.collect::<Vec<_>>();
@@ -173,9 +170,9 @@ mod tests {
         }
     }
 
-    /// A length alone is refused, before anything else has come.
+    /// The length is rejected before the rest of the header arrives.
     #[tokio::test]
-    async fn a_length_beyond_the_bound_is_refused_at_once() {
+    async fn an_excessive_length_is_rejected_immediately() {
         for (announced, refused) in [(1024, false), (1025, true), (u32::MAX, true)] {
             let length = u32::to_le_bytes(announced);
             let mut reader = FrameReader::new(&length[..], 1024);
@@ -186,15 +183,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_length_that_is_announced_takes_no_memory() {
+    async fn an_announced_length_allocates_no_memory() {
         let announced = bytes(0, 0, &[0; 100]);
         let announced = [&0x0100_0000_u32.to_le_bytes()[..], announced.get(4..).unwrap()].concat();
         let mut reader = FrameReader::new(&announced[..], 16 << 20);
         while reader.fill().await.unwrap() {
             assert_eq!(reader.frame(), Ok(None));
         }
-        assert!(reader.inside());
-        assert!(reader.read.capacity() < 3 * READ, "{}", reader.read.capacity());
+        assert!(reader.has_partial_frame());
+        assert!(reader.read.capacity() < 3 * READ_BYTES, "{}", reader.read.capacity());
     }
 
     #[tokio::test]
@@ -204,8 +201,8 @@ mod tests {
         while reader.fill().await.unwrap() {
             let Some(large) = reader.frame().unwrap() else { continue };
             assert!(large.body == vec![1; 8 << 20]);
-            assert!(reader.read.capacity() <= READ, "{}", reader.read.capacity());
-            // What was read with it is not lost.
+            assert!(reader.read.capacity() <= READ_BYTES, "{}", reader.read.capacity());
+            // Bytes that were read together with the large body are preserved.
             while reader.fill().await.unwrap() {}
             assert_eq!(reader.frame().unwrap().unwrap().body, "small");
             return;
@@ -213,9 +210,9 @@ mod tests {
         panic!("no frame");
     }
 
-    /// Whoever keeps a small body does not keep what was read with it.
+    /// Retaining a small body does not keep the read buffer alive.
     #[tokio::test]
-    async fn a_small_body_is_its_own() {
+    async fn a_small_body_is_copied_out_of_the_buffer() {
         let sent = [bytes(0, 1, b"kept"), bytes(0, 2, &[0; 1000])].concat();
         let mut reader = FrameReader::new(&sent[..], 1 << 20);
         reader.fill().await.unwrap();

@@ -1,8 +1,8 @@
-//! Who speaks, and who is meant.
+//! The identities of clusters, nodes and connections.
 
 use std::fmt;
 
-/// The identity of a cluster: 128 random bits, made once. All zero: none yet.
+/// A cluster ID: 128 random bits, generated at initialization. All zeros means no cluster.
 ///
 /// ```
 /// use ticketing_peer::ClusterId;
@@ -37,39 +37,37 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// A node of a cluster, as it names itself or as another one means it.
+/// The identity of a node, either claimed by itself or expected by a dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Party {
-    /// Its cluster. None: a process that belongs to no cluster yet, or a dialler
-    /// that takes any.
+    /// The cluster ID. Zero for an uninitialized process, or if the dialler accepts any cluster.
     pub cluster: ClusterId,
-    /// Its node id. 0: a process that has none yet, or a dialler that takes
-    /// whoever answers.
+    /// The node ID. Zero for an uninitialized process, or if the dialler accepts any node.
     pub node: u64,
 }
 
 impl Party {
-    /// No cluster and no node: a blank process, or whoever answers.
+    /// No cluster and no node: an uninitialized process, or a wildcard.
     pub const NOBODY: Self = Self { cluster: ClusterId([0; 16]), node: 0 };
 }
 
 impl fmt::Display for Party {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.node {
-            0 => f.write_str("a process without a node id")?,
+            0 => f.write_str("a process without a node ID")?,
             node => write!(f, "node {node}")?,
         }
         if self.cluster.is_none() { Ok(()) } else { write!(f, " of cluster {}", self.cluster) }
     }
 }
 
-/// The two ends of a connection, once both have proved the secret.
+/// The identities on an authenticated connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Who dialled.
+    /// The dialler.
     pub from: Party,
-    /// Whom it meant.
+    /// The node that the dialler expected.
     pub meant: Party,
-    /// Who answered.
+    /// The listener.
     pub answering: Party,
 }

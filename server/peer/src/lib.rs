@@ -1,12 +1,14 @@
-//! Authenticated, pipelined calls between the nodes of a cluster.
+//! Authenticated, pipelined RPC between the nodes of a cluster.
 //!
-//! A node serves its peers with [`serve`] and calls each of them through a
-//! [`Peer`]. A connection carries calls in one direction only, so that two nodes
-//! that call each other have two. What the calls mean is not known here.
+//! **This crate is internal to Ticketing and has no semver guarantee.** Use `ticketing-server` instead.
 //!
-//! Both ends prove that they know the [`Secret`] before anything else is read,
-//! and agree on who they are and who is meant: a call never reaches a node of
-//! another cluster, nor one that has taken the place of the node that is meant.
+//! A node serves its peers with [`serve`] and calls each of them through a [`Peer`]. A connection
+//! carries calls in one direction only, so two nodes that call each other use two connections. Call
+//! kinds and bodies are opaque to this crate.
+//!
+//! Both sides prove that they know the [`Secret`] and verify each other's identity before any call
+//! is read. A call never reaches a node of another cluster, or a node that has replaced the
+//! intended one.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -18,7 +20,7 @@
 //! const ALICE: Party = Party { cluster: CLUSTER, node: 1 };
 //! const BOB: Party = Party { cluster: CLUSTER, node: 2 };
 //!
-//! /// Node 2 says everything twice.
+//! /// Node 2 repeats each request body twice.
 //! struct Bob;
 //!
 //! impl Service for Bob {
@@ -41,21 +43,19 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let secret = Secret::new(b"in truth, of random bytes")?;
+//! let secret = Secret::new(b"use random bytes in production")?;
 //! let config = Config { secret, tls: None, limits: Limits::default() };
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
 //! let address = listener.local_addr()?.to_string();
 //! tokio::spawn(ticketing_peer::serve(listener, Arc::new(Bob), config.clone(), std::future::pending()));
 //!
 //! let bob = Peer::new(address, ALICE, BOB, config);
-//! let answer = bob.call(1, "hey", Instant::now() + Duration::from_secs(1)).await?;
-//! assert_eq!(answer, "heyhey");
+//! let response = bob.call(1, "hey", Instant::now() + Duration::from_secs(30)).await?;
+//! assert_eq!(response, "heyhey");
 //! # Ok(())
 //! # }
 //! ```
 
-mod answering;
-mod asking;
 mod call;
 mod config;
 mod dialler;
@@ -63,10 +63,12 @@ mod files;
 mod frame;
 mod handshake;
 mod identity;
+mod inbound;
+mod log_limiter;
+mod outbound;
 mod outbox;
 mod pair;
 mod peer;
-mod quiet;
 mod refusal;
 mod secret;
 mod serve;

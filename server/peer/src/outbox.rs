@@ -1,5 +1,4 @@
-//! Frames that wait to be written: all of them at once, as soon as the last
-//! ones are gone.
+//! The write buffer. All pending frames are coalesced into one write as soon as the previous write completes.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -9,30 +8,29 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use crate::frame::put_header;
 
-/// A body below this many bytes is copied behind its header; a larger one is
-/// written from where it is.
-const COPIED: usize = 4 * 1024;
+/// Smaller bodies are copied behind their header. Larger ones are written without copying.
+const COPY_THRESHOLD: usize = 4 * 1024;
 
-/// Bytes of buffer that are kept for the next frames.
-const KEPT: usize = 256 * 1024;
+/// The buffer capacity that is retained between writes.
+const RETAINED_CAPACITY: usize = 256 * 1024;
 
-/// The frames in their order.
+/// The unsent frames, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// Whole pieces, before the tail.
+    /// Frozen chunks that precede `tail`.
     pieces: VecDeque<Bytes>,
     tail: BytesMut,
     bytes: usize,
-    /// Something was written and may still be in the stream's own buffer.
+    /// Whether written bytes may still be in the stream's own buffer.
     unflushed: bool,
 }
 
 impl Outbox {
-    /// Appends a frame. Whoever made the body has bounded it.
+    /// Appends a frame. The caller must have checked the body size.
     pub(crate) fn push(&mut self, kind: u8, id: u64, body: Bytes) {
         let before = self.tail.len();
         put_header(kind, id, u32::try_from(body.len()).unwrap_or(u32::MAX), &mut self.tail);
-        if body.len() < COPIED {
+        if body.len() < COPY_THRESHOLD {
             self.tail.extend_from_slice(&body);
             self.bytes += self.tail.len() - before;
         } else {
@@ -42,7 +40,7 @@ impl Outbox {
         }
     }
 
-    /// Bytes that wait.
+    /// The number of unsent bytes.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -52,8 +50,7 @@ impl Outbox {
         self.bytes > 0 || self.unflushed
     }
 
-    /// Writes once what waits, or as much of it as the stream takes. Nothing is
-    /// lost or written twice if the future is dropped.
+    /// Performs one write of as many pending bytes as the stream accepts. Cancellation safe.
     pub(crate) async fn write_to<W: AsyncWrite + Unpin>(&mut self, stream: &mut W) -> io::Result<()> {
         if self.bytes > 0 {
             if stream.write_buf(self).await? == 0 {
@@ -64,7 +61,7 @@ impl Outbox {
         if self.bytes == 0 {
             stream.flush().await?;
             self.unflushed = false;
-            if self.tail.capacity() > KEPT {
+            if self.tail.capacity() > RETAINED_CAPACITY {
                 self.tail = BytesMut::new();
             }
         }
@@ -123,16 +120,17 @@ mod tests {
     }
 
     fn frames() -> impl Strategy<Value = Vec<(u8, Vec<u8>)>> {
-        let body = prop_oneof![0..20_usize, COPIED - 2..COPIED + 2].prop_map(|len| vec![b'x'; len]);
+        let body =
+            prop_oneof![0..20_usize, COPY_THRESHOLD - 2..COPY_THRESHOLD + 2].prop_map(|len| vec![b'x'; len]);
         prop::collection::vec((any::<u8>(), body), 0..12)
     }
 
     proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Whatever is written at a time, and whenever frames come in between.
+        /// Holds for any write sizes and any interleaving of pushes and writes.
         #[test]
-        fn the_bytes_are_those_of_the_frames(frames in frames(), steps in prop::collection::vec(1..9000_usize, 1..20)) {
+        fn the_output_is_the_concatenated_frames(frames in frames(), steps in prop::collection::vec(1..9000_usize, 1..20)) {
             let mut outbox = Outbox::default();
             let mut written = Vec::new();
             let mut steps = steps.into_iter().cycle();
@@ -159,31 +157,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everything_that_waits_goes_in_one_write() {
+    async fn pending_frames_are_coalesced_into_one_write() {
         let mut outbox = Outbox::default();
         for id in 0..100 {
             outbox.push(0, id, Bytes::from_static(b"small"));
         }
-        outbox.push(0, 100, vec![1; COPIED].into());
+        outbox.push(0, 100, vec![1; COPY_THRESHOLD].into());
         outbox.push(0, 101, Bytes::from_static(b"behind"));
-        assert_eq!(outbox.bytes(), 102 * HEADER + 100 * 5 + COPIED + 6);
+        assert_eq!(outbox.bytes(), 102 * HEADER + 100 * 5 + COPY_THRESHOLD + 6);
         let mut stream = counting::Counting::default();
         outbox.write_to(&mut stream).await.unwrap();
         assert_eq!((outbox.pending(), stream.writes), (false, 1));
-        assert_eq!(stream.bytes, 102 * HEADER + 100 * 5 + COPIED + 6);
+        assert_eq!(stream.bytes, 102 * HEADER + 100 * 5 + COPY_THRESHOLD + 6);
     }
 
     #[tokio::test]
-    async fn a_burst_gives_its_memory_back() {
+    async fn the_buffer_shrinks_after_a_burst() {
         let mut outbox = Outbox::default();
         for id in 0..1000 {
             outbox.push(0, id, vec![0; 1000].into());
         }
         outbox.write_to(&mut tokio::io::sink()).await.unwrap();
-        assert!(!outbox.pending() && outbox.tail.capacity() <= KEPT);
+        assert!(!outbox.pending() && outbox.tail.capacity() <= RETAINED_CAPACITY);
     }
 
-    /// A stream that counts how often it is written to.
+    /// A stream that counts its writes.
     mod counting {
         use std::pin::Pin;
         use std::task::{Context, Poll};

@@ -1,4 +1,4 @@
-//! A certificate and the key that belongs to it.
+//! A certificate chain and its private key.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::files::{FileError, read_certificates, read_private_key};
 
-/// A certificate, with those between it and its CA, and its private key, from two PEM files.
+/// A certificate chain and its private key, loaded from two PEM files.
 #[derive(Debug)]
 pub struct CertifiedPair {
     cert: PathBuf,
@@ -15,36 +15,34 @@ pub struct CertifiedPair {
     private: PrivateKeyDer<'static>,
 }
 
-/// Why the two files cannot be used.
+/// The reason why the certificate or key is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum PairError {
-    /// One of them cannot be read as what it should be.
+    /// One of the files cannot be read or parsed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// They do not belong together, or are of a kind that is not known.
-    #[error("{} and {}: {}", cert.display(), key.display(), in_words(source))]
+    /// The key does not match the certificate, or its type is unsupported.
+    #[error("{} and {}: {}", cert.display(), key.display(), describe(source))]
     Unfit {
-        /// File of the chain.
+        /// The certificate file.
         cert: PathBuf,
-        /// File of the key.
+        /// The key file.
         key: PathBuf,
-        /// What is wrong.
+        /// The rustls error.
         source: rustls::Error,
     },
 }
 
-#[allow(clippy::wildcard_enum_match_arm)] // The library has words for all others, tomorrow's too.
-fn in_words(error: &rustls::Error) -> String {
+#[allow(clippy::wildcard_enum_match_arm)] // All other variants, including future ones, keep the rustls message.
+fn describe(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InconsistentKeys(_) => {
-            "the private key is not that of the first certificate in the chain".to_owned()
+            "the private key does not match the first certificate in the chain".to_owned()
         }
-        // The library says this of keys alone.
-        rustls::Error::General(_) => {
-            "the private key is of a kind that cannot be used: take one of P-256, P-384, \
+        // In this context, rustls returns `General` only for keys.
+        rustls::Error::General(_) => "unsupported private key type: use P-256, P-384, \
              Ed25519, or RSA with 2048 to 8192 bits (P-521 is not supported)"
-                .to_owned()
-        }
+            .to_owned(),
         _ => error.to_string(),
     }
 }
@@ -53,20 +51,20 @@ impl CertifiedPair {
     /// Reads the files.
     ///
     /// # Errors
-    /// [`FileError`] names the file and says what is wrong with it.
+    /// [`FileError`] with the path and the cause.
     pub fn read(cert: &Path, key: &Path) -> Result<Self, FileError> {
         let chain = read_certificates(cert, "certificate chain (PEM)")?;
         let private = read_private_key(key)?;
         Ok(Self { cert: cert.to_owned(), key: key.to_owned(), chain, private })
     }
 
-    /// A copy for whoever shows them.
+    /// Copies of the chain and the key, for a TLS configuration.
     #[must_use]
     pub fn parts(&self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
         (self.chain.clone(), self.private.clone_key())
     }
 
-    /// Why TLS does not take them.
+    /// Adds both paths to a rustls error about this pair.
     #[must_use]
     pub fn unfit(&self, source: rustls::Error) -> PairError {
         PairError::Unfit { cert: self.cert.clone(), key: self.key.clone(), source }

@@ -1,4 +1,4 @@
-//! A peer that calls are made to.
+//! The client handle for one peer.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,38 +8,36 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::call::{Asked, CallError, CallResult, End};
+use crate::call::{CallError, CallResult, Completion, QueuedCall};
 use crate::config::Config;
 use crate::dialler::Dialler;
 use crate::frame::HEADER;
 use crate::identity::Party;
 
-/// One connection to a peer: opened when there is something to say, opened anew
-/// after it was lost. Clones share it; it is closed with the last one, and what
-/// was not answered then ends as [`CallError::Closed`].
+/// A connection to a peer, opened on the first call and reopened after a failure. Clones share the
+/// connection. Dropping the last clone closes it, and calls in flight fail with
+/// [`CallError::Closed`].
 ///
-/// After an attempt that failed there is a pause, of 20 ms at first and 500 ms
-/// at most, in which calls fail at once.
+/// After a failed attempt, calls fail immediately during a backoff that grows from 20 ms to 500 ms.
 ///
-/// Calls of one peer share a connection, so that a short one waits for the bytes
-/// of a large one before it. Bulk, as snapshots are, goes in pieces of at most
-/// 1 MiB, and better through a `Peer` of its own.
+/// Calls share one connection, so a large call delays those behind it. Send bulk data such as
+/// snapshots in chunks of at most 1 MiB, preferably through a separate `Peer`.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Holds no more than there is room for.
-    calls: mpsc::UnboundedSender<Asked>,
-    room: Arc<Room>,
+    /// Bounded by the in-flight limit.
+    calls: mpsc::UnboundedSender<QueuedCall>,
+    limit: Arc<InFlightLimit>,
 }
 
-/// Room for calls that have not been answered.
+/// The limits on calls in flight.
 #[derive(Debug)]
-struct Room {
+struct InFlightLimit {
     max_body: u32,
     calls: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
 }
 
-impl Room {
+impl InFlightLimit {
     fn take(&self, body_bytes: usize) -> Result<[OwnedSemaphorePermit; 2], CallError> {
         let max = self.max_body;
         let weight = match u32::try_from(body_bytes) {
@@ -53,8 +51,8 @@ impl Room {
 }
 
 impl Peer {
-    /// A peer at `address`, `host:port`. Dials as `from`, and whoever answers
-    /// must be `meant`. Nothing is dialled before the first call.
+    /// Creates a handle for the peer at `address` (`host:port`). It dials as `from`, and the
+    /// listener must match `meant`. No connection is opened before the first call.
     ///
     /// # Panics
     /// Outside of a Tokio runtime.
@@ -62,42 +60,52 @@ impl Peer {
     pub fn new(address: impl Into<Arc<str>>, from: Party, meant: Party, config: Config) -> Self {
         let limits = config.limits;
         let bytes = limits.call_bytes.max(limits.max_body as usize + HEADER);
-        let semaphore = |room: usize| Arc::new(Semaphore::new(room.min(Semaphore::MAX_PERMITS)));
-        let room =
-            Room { max_body: limits.max_body, calls: semaphore(limits.calls), bytes: semaphore(bytes) };
-        let (calls, asked) = mpsc::unbounded_channel();
-        tokio::spawn(Dialler::new(address.into(), from, meant, config, asked).run());
-        Self { calls, room: Arc::new(room) }
+        let semaphore = |limit: usize| Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
+        let limit = InFlightLimit {
+            max_body: limits.max_body,
+            calls: semaphore(limits.calls),
+            bytes: semaphore(bytes),
+        };
+        let (calls, queue) = mpsc::unbounded_channel();
+        tokio::spawn(Dialler::new(address.into(), from, meant, config, queue).run());
+        Self { calls, limit: Arc::new(limit) }
     }
 
-    /// Makes a call. It is sent behind those that were made before, whether the
-    /// future is polled or not; to drop the future gives up the answer alone.
+    /// Makes a call. Calls are sent in order, whether or not their futures are polled. Dropping the
+    /// future discards only the response.
     ///
-    /// A deadline that passes says that the connection is no good: it is dropped
-    /// with all calls on it, and the next call opens another one. Give what takes
-    /// its time a deadline that fits, on a `Peer` of its own if need be. What waits for a
-    /// connection has all of its time again when there is one: to open it takes several times
-    /// as long as an answer, and a connection is no worse for having been opened.
+    /// A missed deadline marks the connection as broken: it is closed, all its calls fail, and the
+    /// next call reconnects. Give slow calls a suitable deadline, and a separate `Peer` if
+    /// necessary. The timeout of a call that waits for a connection restarts once the connection is
+    /// open, because connecting takes several round trips and says nothing about the connection's
+    /// health.
     ///
-    /// The future ends with a [`CallError`] where there is no answer.
+    /// The future resolves to the response or a [`CallError`].
     pub fn call(&self, kind: u8, body: impl Into<Bytes>, deadline: Instant) -> PendingCall {
         self.make(kind, body.into(), deadline, false)
     }
 
-    /// The same, for many calls that are made at once and answered one after the other: each
-    /// has all of its time again whenever any call is answered. So however many there are and
-    /// however slow the line is, the deadline is that of a single one.
+    /// Like [`Self::call`], for pipelined calls that the peer handles one after another. The
+    /// timeout restarts whenever any response arrives, so it only needs to cover one call,
+    /// regardless of the pipeline depth and link speed.
     pub fn call_in_row(&self, kind: u8, body: impl Into<Bytes>, deadline: Instant) -> PendingCall {
         self.make(kind, body.into(), deadline, true)
     }
 
-    fn make(&self, kind: u8, body: Bytes, deadline: Instant, in_row: bool) -> PendingCall {
+    fn make(&self, kind: u8, body: Bytes, deadline: Instant, pipelined: bool) -> PendingCall {
         let (caller, result) = oneshot::channel();
-        match self.room.take(body.len()) {
+        match self.limit.take(body.len()) {
             Ok(taken) => {
-                // If there is no task any more, the caller's end is dropped here.
-                let end = End { caller, _taken: taken };
-                let _ = self.calls.send(Asked { kind, body, made: Instant::now(), deadline, in_row, end });
+                // If the task has exited, this drops the sender, which fails the call.
+                let end = Completion { caller, _taken: taken };
+                let _ = self.calls.send(QueuedCall {
+                    kind,
+                    body,
+                    made: Instant::now(),
+                    deadline,
+                    pipelined,
+                    end,
+                });
             }
             Err(error) => {
                 let _ = caller.send(Err(error));
@@ -107,16 +115,16 @@ impl Peer {
     }
 }
 
-/// A call that was made; becomes its result.
+/// A future for the result of a call.
 #[derive(Debug)]
-#[must_use = "nobody learns what becomes of the call"]
+#[must_use = "the call is sent, but its result is lost"]
 pub struct PendingCall(oneshot::Receiver<CallResult>);
 
 impl Future for PendingCall {
     type Output = CallResult;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CallResult> {
-        let gone = |_| Err(CallError::Closed("the runtime of the peer ended".into()));
+        let gone = |_| Err(CallError::Closed("the runtime has shut down".into()));
         Pin::new(&mut self.0).poll(cx).map(|result| result.unwrap_or_else(gone))
     }
 }

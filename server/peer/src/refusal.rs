@@ -1,61 +1,60 @@
-//! Why a peer is not talked to.
+//! The reasons for rejecting a peer handshake.
 
 use crate::identity::{ClusterId, Link};
 
-/// The version of the peer protocol. Only peers of the same version talk.
+/// The peer protocol version. Both sides must use the same one.
 pub const VERSION: u16 = 1;
 
-/// Why one end of a connection does not want the other one.
+/// The reason why one side rejects a connection.
 ///
-/// A dialler believes [`Refusal::Secret`] and [`Refusal::Version`] from anyone,
-/// as there is nobody yet whom it could believe more; every other one only from
-/// a listener that has proved the secret.
+/// A dialler accepts [`Refusal::Secret`] and [`Refusal::Version`] without authentication, because
+/// none is possible in those cases. It accepts all others only from an authenticated listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refusal {
-    /// Another version of the peer protocol.
-    #[error("the other side speaks version {other} of the peer protocol, this one version {VERSION}")]
+    /// The peer protocol versions differ.
+    #[error("peer protocol version mismatch: remote {other}, local {VERSION}")]
     Version {
-        /// The other side's version.
+        /// The remote version.
         other: u16,
     },
-    /// The dialler did not prove the secret.
-    #[error("the two sides have different peer secrets (or something between them ends TLS)")]
+    /// The dialler failed to authenticate.
+    #[error("the two sides have different peer secrets (or a proxy between them terminates TLS)")]
     Secret,
-    /// The dialler belongs to another cluster, or means another one.
-    #[error("the dialler belongs to or means cluster {dialler}, the listener belongs to cluster {listener}")]
+    /// The dialler belongs to, or expects, a different cluster.
+    #[error("cluster ID mismatch: the dialler expects {dialler}, the listener has {listener}")]
     Cluster {
-        /// What the dialler said.
+        /// The cluster ID sent by the dialler.
         dialler: ClusterId,
-        /// What the listener says.
+        /// The listener's cluster ID.
         listener: ClusterId,
     },
-    /// The dialler means another node.
-    #[error("node {meant} is meant, but the one that answers there is node {answering} (0: none yet)")]
+    /// The dialler expects a different node.
+    #[error("node ID mismatch: expected node {meant}, found node {answering} (0 means uninitialized)")]
     Node {
-        /// Whom the dialler means.
+        /// The expected node ID.
         meant: u64,
-        /// Who answers; 0: a process without a node id.
+        /// The listener's node ID, or 0 if it has none.
         answering: u64,
     },
-    /// Both ends have the same node id.
-    #[error("both ends say that they are node {node} (does a node dial its own address?)")]
+    /// Both sides have the same node ID.
+    #[error("both sides have node ID {node}: check that the node is not dialling its own address")]
     Oneself {
-        /// The id.
+        /// The node ID.
         node: u64,
     },
-    /// The dialler's node id has been given up for good.
-    #[error("the dialler's node id is retired")]
+    /// The dialler has been permanently removed from the cluster.
+    #[error("the dialler's node ID is retired")]
     Retired,
-    /// The listener takes no peers now: it is starting or stopping, say.
-    #[error("the listener takes no peers now")]
+    /// The listener is temporarily not accepting peers, for example during startup or shutdown.
+    #[error("the listener is not accepting peers")]
     NotNow,
-    /// The listener has as many connections as it may have.
-    #[error("the listener has as many peer connections as it takes")]
+    /// The listener is at its connection limit.
+    #[error("the listener has reached its peer connection limit")]
     Full,
 }
 
 impl Link {
-    /// What the ids say against this connection. Both ends ask.
+    /// Checks that the identities are consistent. Both sides run this check.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let Self { from, meant, answering } = *self;
         for cluster in [meant.cluster, from.cluster] {
@@ -73,11 +72,11 @@ impl Link {
     }
 }
 
-/// In the place of a refusal's code: there is none.
-pub(crate) const WELCOME: u8 = 0;
+/// The verdict code for an accepted connection.
+pub(crate) const ACCEPTED: u8 = 0;
 
 impl Refusal {
-    /// What stands for it in the listener's verdict.
+    /// The code of this rejection in the verdict.
     pub(crate) const fn code(self) -> u8 {
         match self {
             Self::Secret => 1,
@@ -86,17 +85,16 @@ impl Refusal {
             Self::Oneself { .. } => 4,
             Self::Retired => 5,
             Self::Full => 6,
-            // A version is refused before there is a verdict.
+            // A version mismatch is detected before the verdict.
             Self::NotNow | Self::Version { .. } => 7,
         }
     }
 
-    /// The refusal with this code, of this connection. Codes that are not known
-    /// say no more than that the listener does not want to.
+    /// Decodes a verdict code. An unknown code becomes [`Self::NotNow`].
     pub(crate) fn from_code(code: u8, link: &Link) -> Self {
         match code {
             1 => Self::Secret,
-            // The ids say what is wrong with them.
+            // The details follow from the identities.
             2..=4 => link.check().err().unwrap_or(Self::NotNow),
             5 => Self::Retired,
             6 => Self::Full,
@@ -104,7 +102,7 @@ impl Refusal {
         }
     }
 
-    /// Its kind in a word, by which log lines are counted.
+    /// The key for rate-limiting log lines.
     pub(crate) const fn kind(self) -> &'static str {
         match self {
             Self::Version { .. } => "version",
@@ -133,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_known_can_contradict() {
+    fn unset_ids_match_anything() {
         let ok = |from, meant, answering| Link { from, meant, answering }.check() == Ok(());
         assert!(ok(party(A, 1), party(A, 2), party(A, 2)));
         assert!(ok(Party::NOBODY, Party::NOBODY, Party::NOBODY));
@@ -143,12 +141,12 @@ mod tests {
     }
 
     #[test]
-    fn each_contradiction_is_named() {
+    fn each_mismatch_has_its_own_reason() {
         let refusal = |from, meant, answering| Link { from, meant, answering }.check().unwrap_err();
         let clusters = Refusal::Cluster { dialler: A, listener: B };
         assert_eq!(refusal(party(A, 1), party(NONE, 0), party(B, 2)), clusters);
         assert_eq!(refusal(party(NONE, 0), party(A, 0), party(B, 2)), clusters);
-        // The node ids of different clusters have nothing to do with each other.
+        // Node IDs of different clusters are unrelated.
         assert_eq!(refusal(party(A, 1), party(A, 2), party(B, 1)), clusters);
         let node = |meant, answering| Refusal::Node { meant, answering };
         assert_eq!(refusal(party(A, 1), party(A, 2), party(A, 3)), node(2, 3));

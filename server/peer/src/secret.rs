@@ -1,4 +1,4 @@
-//! The peer secret, and proofs that one knows it.
+//! The peer secret and the HMAC proofs derived from it.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -7,16 +7,15 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use ticketing_inputs::{BadSecrets, Invisible, MIN_SECRET_BYTES, invisible, secrets};
 
-/// While one replaces another.
-const MOST_SECRETS: usize = 2;
+/// Two secrets are valid during a rotation.
+const MAX_SECRETS: usize = 2;
 
-/// Bytes of a proof.
+/// The size of a proof in bytes.
 pub(crate) const PROOF: usize = 32;
 
-/// What the nodes of a cluster know and nobody else does. Never shown. Clones share it.
+/// The secret shared by the nodes of a cluster. It is never printed. Clones share the same state.
 ///
-/// While one secret replaces another, a node knows both: either proves that a peer
-/// belongs to it.
+/// During a rotation, a node has two secrets and accepts either.
 ///
 /// ```
 /// use ticketing_peer::{Secret, SecretTooShort};
@@ -29,20 +28,19 @@ pub struct Secret {
     invisible: Option<Invisible>,
 }
 
-/// All that are good, at least one; the first is tried first.
+/// The valid secrets, at least one, in the order in which a dialler tries them.
 pub(crate) type Keys = Arc<[Key]>;
 
-/// One secret, as proofs need it.
+/// One secret as an HMAC key.
 #[derive(Clone)]
 pub(crate) struct Key(Hmac<Sha256>);
 
-/// Why a secret is refused: how many bytes it has.
+/// The error for a secret that is too short, with its length in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES}, from a random source")]
+#[error("the peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes")]
 pub struct SecretTooShort(pub usize);
 
-/// The end of a connection that gives a proof. Each has a label of its own, so
-/// that a proof sent back to its maker proves nothing.
+/// The side that produces a proof. Each side has its own label, which prevents reflection attacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Dialler,
@@ -59,22 +57,22 @@ impl Role {
 }
 
 impl Secret {
-    /// Takes a secret as it is written: one line, or two while one replaces the other.
-    /// [`ticketing_inputs::secrets`] says what is no part of them.
+    /// Parses a secret: one line, or two during a rotation. [`ticketing_inputs::secrets`] describes
+    /// which parts of the text are ignored.
     ///
     /// # Errors
     /// [`SecretTooShort`] below 16 bytes.
     pub fn new(written: &[u8]) -> Result<Self, SecretTooShort> {
         let lines = match secrets(written) {
-            Ok(lines) if lines.len() <= MOST_SECRETS => lines,
+            Ok(lines) if lines.len() <= MAX_SECRETS => lines,
             Err(BadSecrets::None) => return Err(SecretTooShort(0)),
             Ok(_) | Err(BadSecrets::Doubtful(_) | BadSecrets::NotText(_)) => Vec::new(),
         };
         let invisible = lines.iter().find_map(|line| invisible(line));
         let lines = lines.iter().filter(|line| line.len() >= MIN_SECRET_BYTES).map(Vec::as_slice);
         let mut keys = Vec::<Key>::new();
-        // Version 0.1.0 takes all that is written for one secret, whatever lines it has: nodes of
-        // both versions talk, and a secret that was wrapped stays what it is.
+        // Version 0.1.0 uses the entire text as one secret, regardless of line breaks. Accept that
+        // too, so that both versions interoperate and a line-wrapped secret stays valid.
         for secret in lines.chain([written]) {
             let key = Key::new(secret)?;
             if !keys.iter().any(|known| known.is(&key)) {
@@ -84,26 +82,25 @@ impl Secret {
         Ok(Self { keys: Arc::new(RwLock::new(keys.into())), invisible })
     }
 
-    /// A character in it that whoever copies it may not know of.
+    /// An invisible character in the secret, which is easily lost when the secret is copied.
     #[must_use]
     pub const fn invisible(&self) -> Option<Invisible> {
         self.invisible
     }
 
-    /// Whether it is, or includes, these bytes.
+    /// Whether `bytes` is one of the valid secrets.
     #[must_use]
     pub fn is(&self, bytes: &[u8]) -> bool {
         Key::new(bytes).is_ok_and(|other| self.keys().iter().any(|key| key.is(&other)))
     }
 
-    /// Whether a node that knows only the one and a node that knows only the other could
-    /// talk to each other.
+    /// Whether the two have a secret in common, so that nodes using them can authenticate each other.
     #[must_use]
     pub fn fits(&self, other: &Self) -> bool {
         other.keys().iter().any(|other| self.keys().iter().any(|key| key.is(other)))
     }
 
-    /// Becomes what `newer` is, with all its clones, for the connections that come.
+    /// Replaces the secrets with those of `newer`, in all clones. Only new connections are affected.
     pub(crate) fn renew(&self, newer: &Self) {
         let keys = newer.keys();
         *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
@@ -119,7 +116,7 @@ impl Key {
         if bytes.len() < MIN_SECRET_BYTES {
             return Err(SecretTooShort(bytes.len()));
         }
-        // HMAC takes keys of every length.
+        // HMAC accepts keys of any length.
         Hmac::new_from_slice(bytes).map(Self).map_err(|_| SecretTooShort(bytes.len()))
     }
 
@@ -127,19 +124,18 @@ impl Key {
         self.verifies(Role::Dialler, &[], &other.prove(Role::Dialler, &[]))
     }
 
-    /// HMAC-SHA-256 over the label of the role and everything that was said.
-    pub(crate) fn prove(&self, role: Role, said: &[u8]) -> [u8; PROOF] {
-        self.over(role, said).finalize().into_bytes().into()
+    /// HMAC-SHA-256 over the role's label and the transcript.
+    pub(crate) fn prove(&self, role: Role, transcript: &[u8]) -> [u8; PROOF] {
+        self.over(role, transcript).finalize().into_bytes().into()
     }
 
-    /// Whether the other end proves this secret, in a time that does not depend
-    /// on how near the proof is.
-    pub(crate) fn verifies(&self, role: Role, said: &[u8], proof: &[u8; PROOF]) -> bool {
-        self.over(role, said).verify(&(*proof).into()).is_ok()
+    /// Verifies a proof in constant time.
+    pub(crate) fn verifies(&self, role: Role, transcript: &[u8], proof: &[u8; PROOF]) -> bool {
+        self.over(role, transcript).verify(&(*proof).into()).is_ok()
     }
 
-    fn over(&self, role: Role, said: &[u8]) -> Hmac<Sha256> {
-        self.0.clone().chain_update(role.label()).chain_update(said)
+    fn over(&self, role: Role, transcript: &[u8]) -> Hmac<Sha256> {
+        self.0.clone().chain_update(role.label()).chain_update(transcript)
     }
 }
 
@@ -154,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_holds_for_its_secret_role_and_words_alone() {
+    fn a_proof_is_bound_to_its_secret_role_and_transcript() {
         let secret = Key::new(b"a secret of many bytes").unwrap();
         let other = Key::new(b"another secret of many bytes").unwrap();
         let proof = secret.prove(Role::Dialler, b"said");
@@ -170,14 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_known_again() {
+    fn a_secret_matches_only_its_own_bytes() {
         let secret = Secret::new(b"a secret of many bytes").unwrap();
         assert!(secret.is(b"a secret of many bytes"));
         assert!(!secret.is(b"another secret of many bytes") && !secret.is(b""));
     }
 
     #[test]
-    fn one_secret_replaces_another_in_all_clones() {
+    fn rotation_updates_all_clones() {
         let [old, new] = ["the old secret of many bytes", "the new secret of many bytes"];
         let read = |text: &str| Secret::new(text.as_bytes()).unwrap();
         let (secret, both, last) = (read(old), read(&format!("{old}\r\n{new}")), read(new));
@@ -189,9 +185,9 @@ mod tests {
         assert!(!clone.is(old.as_bytes()) && clone.is(new.as_bytes()));
     }
 
-    /// To a node of version 0.1.0 all that is written is the secret.
+    /// Version 0.1.0 uses the entire text as the secret.
     #[test]
-    fn what_is_written_is_good_as_a_whole_too() {
+    fn the_entire_text_is_also_a_valid_secret() {
         let commented = "# of the cluster in Bern\n8f3a9c01d2e4b567";
         let wrapped = "k3Jt9xQ2mZ7wP4vLk3Jt9xQ2mZ7wP4vL\nk3Jt9xQ2";
         let long = "8f3a9c01d2e4b567\n8f3a9c01d2e4b568\n8f3a9c01d2e4b569";
@@ -204,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_that_nobody_sees_is_known_and_belongs_to_it() {
+    fn an_invisible_character_is_reported_and_kept() {
         let pasted = "8f3a9c01\u{200b}d2e4b567";
         let secret = Secret::new(pasted.as_bytes()).unwrap();
         assert!(secret.is(pasted.as_bytes()) && !secret.is(b"8f3a9c01d2e4b567"));
@@ -213,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_never_shown() {
+    fn a_secret_is_never_printed() {
         let shown = format!("{:?}", Secret::new(b"0123456789abcdef").unwrap());
         assert_eq!(shown, "Secret(hidden)");
         assert_eq!(Secret::new(&[7; 15]).unwrap_err(), SecretTooShort(15));

@@ -1,4 +1,4 @@
-//! The listener: accepts connections, has them prove the secret, serves them.
+//! The listener: accepts, authenticates and serves peer connections.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,30 +15,30 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, error, info, warn};
 
-use crate::answering::answer_calls;
 use crate::config::Config;
-use crate::handshake::answer::{Unfit, Welcomed, answer, part};
+use crate::handshake::accept::{AcceptError, AuthenticatedPeer, accept, close_gracefully};
 use crate::handshake::incoming::Incoming;
 use crate::handshake::messages::{Binding, HELLO};
 use crate::identity::Link;
-use crate::quiet::Quiet;
+use crate::inbound::serve_calls;
+use crate::log_limiter::LogLimiter;
 use crate::refusal::Refusal;
 use crate::service::Service;
 use crate::socket::{self, Accepted, Stream};
 
-/// Pause after an accept that failed: as a rule descriptors have run out, and
-/// the connection is still there to be accepted when one is free.
+/// Delay after a failed accept. The usual cause is descriptor exhaustion, and the connection stays
+/// in the backlog until one is free.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Told to whoever connects and waits for a greeting, as clients do. It is a
-/// frame of the client protocol, with a reason that only this port gives.
-const TO_A_CLIENT: &[u8] = b"Epeer_port\n";
+/// Sent to a connection that waits for a greeting, as clients do. It is an error frame of the
+/// client protocol, with a reason that only the peer port uses.
+const PEER_PORT_ERROR: &[u8] = b"Epeer_port\n";
 
-/// Serves peers until `shutdown` completes, or the future is dropped; then every
-/// connection is closed at once.
+/// Serves peers until `shutdown` completes or the future is dropped, and then closes all
+/// connections immediately.
 ///
-/// Connections that do not prove the secret in time are closed. Refusals are
-/// logged with their reasons, one line of a kind in ten seconds.
+/// Connections that do not authenticate in time are closed. Rejections are logged with their
+/// reason, at most once every ten seconds per kind.
 pub async fn serve(
     listener: TcpListener,
     service: Arc<dyn Service>,
@@ -46,9 +46,9 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) {
     let slots = Arc::new(Semaphore::new(config.limits.connections.min(Semaphore::MAX_PERMITS)));
-    let door = Arc::new(Door { service, config, slots, log: Mutex::default() });
+    let state = Arc::new(ListenerState { service, config, slots, log: Mutex::default() });
     let mut connections = JoinSet::new();
-    let mut half_open = HalfOpen::new(door.config.limits.half_open);
+    let mut half_open = HalfOpen::new(state.config.limits.half_open);
     let mut failing = false;
     let mut shutdown = pin!(shutdown);
     loop {
@@ -57,7 +57,7 @@ pub async fn serve(
             () = &mut shutdown => break,
             Some(ended) = connections.join_next() => {
                 if let Err(error) = ended {
-                    error!(%error, "the task of a peer connection ended");
+                    error!(%error, "peer connection task failed");
                 }
                 continue;
             }
@@ -66,19 +66,19 @@ pub async fn serve(
         match accepted {
             Ok((tcp, peer)) => {
                 if failing {
-                    info!("peers can connect again");
+                    info!("accepting peer connections again");
                     failing = false;
                 }
-                let Some((permit, evicted)) = half_open.admit(&door).await else { continue };
+                let Some((permit, evicted)) = half_open.admit(&state).await else { continue };
                 let accepted = Instant::now();
-                let newcomer = Newcomer { door: Arc::clone(&door), peer, accepted };
-                connections.spawn(newcomer.live(tcp, permit, evicted));
+                let connection = PendingConnection { state: Arc::clone(&state), peer, accepted };
+                connections.spawn(connection.run(tcp, permit, evicted));
             }
-            // The dialler gave up before its turn came.
+            // The dialler disconnected before it was accepted.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 if !failing {
-                    warn!(%error, "no peer can connect; those that are connected go on (is the limit of open files too low?)");
+                    warn!(%error, "cannot accept peer connections; existing ones are unaffected (check the limit on open files)");
                     failing = true;
                 }
                 sleep(RETRY).await;
@@ -88,25 +88,25 @@ pub async fn serve(
     connections.shutdown().await;
 }
 
-/// What all connections of a listener have in common.
-struct Door {
+/// The state shared by all connections of a listener.
+struct ListenerState {
     service: Arc<dyn Service>,
     config: Config,
-    /// One for each connection that is served.
+    /// One permit per authenticated connection.
     slots: Arc<Semaphore>,
-    log: Mutex<Quiet>,
+    log: Mutex<LogLimiter>,
 }
 
-impl Door {
-    fn may_say(&self, kind: &'static str) -> Option<u64> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).may_say(kind, Instant::now())
+impl ListenerState {
+    fn allow(&self, kind: &'static str) -> Option<u64> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner).allow(kind, Instant::now())
     }
 }
 
-/// The connections that have not proved the secret yet, the oldest first.
+/// The unauthenticated connections, oldest first.
 struct HalfOpen {
     evictions: VecDeque<oneshot::Sender<()>>,
-    /// One for each socket. An evicted connection keeps its descriptor until its task runs.
+    /// One permit per socket. An evicted connection keeps its descriptor until its task runs.
     permits: Arc<Semaphore>,
 }
 
@@ -116,137 +116,143 @@ impl HalfOpen {
         Self { evictions: VecDeque::new(), permits }
     }
 
-    /// Makes place for one more. What is returned completes when it must make
-    /// place itself.
-    async fn admit(&mut self, door: &Door) -> Option<(OwnedSemaphorePermit, oneshot::Receiver<()>)> {
+    /// Admits a connection, evicting the oldest if necessary. The returned receiver completes when
+    /// this connection is evicted.
+    async fn admit(
+        &mut self,
+        state: &ListenerState,
+    ) -> Option<(OwnedSemaphorePermit, oneshot::Receiver<()>)> {
         self.evictions.retain(|waiting| !waiting.is_closed());
-        while self.evictions.len() >= door.config.limits.half_open.max(1) {
+        while self.evictions.len() >= state.config.limits.half_open.max(1) {
             self.evictions.pop_front();
-            if let Some(left_out) = door.may_say("half-open") {
-                warn!(left_out, "too many connections have not authenticated yet: the oldest makes place");
+            if let Some(left_out) = state.allow("half-open") {
+                warn!(left_out, "too many unauthenticated peer connections; closing the oldest");
             }
         }
         // The semaphore is never closed.
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
-        let (place, evicted) = oneshot::channel();
-        self.evictions.push_back(place);
+        let (eviction, evicted) = oneshot::channel();
+        self.evictions.push_back(eviction);
         Some((permit, evicted))
     }
 }
 
-/// A connection that was accepted and has proved nothing yet.
-struct Newcomer {
-    door: Arc<Door>,
+/// An accepted connection that has not authenticated yet.
+struct PendingConnection {
+    state: Arc<ListenerState>,
     peer: SocketAddr,
     accepted: Instant,
 }
 
-impl Newcomer {
-    async fn live(self, tcp: TcpStream, half_open: OwnedSemaphorePermit, evicted: oneshot::Receiver<()>) {
+impl PendingConnection {
+    async fn run(self, tcp: TcpStream, half_open: OwnedSemaphorePermit, evicted: oneshot::Receiver<()>) {
         let admitted = tokio::select! {
             admitted = self.admit(tcp) => admitted,
             _ = evicted => None,
         };
         drop(half_open);
-        let Some((stream, Welcomed { link, place })) = admitted else { return };
-        let Self { door, peer, .. } = self;
-        debug!(%peer, from = %link.from, "a peer is connected");
-        let handler = door.service.connected(link);
-        let ended = answer_calls(stream, handler, &door.config.limits).await;
-        drop(place);
-        match ended.warning().map(|kind| door.may_say(kind)) {
+        let Some((stream, AuthenticatedPeer { link, permit })) = admitted else { return };
+        let Self { state, peer, .. } = self;
+        debug!(%peer, from = %link.from, "peer connected");
+        let handler = state.service.connected(link);
+        let ended = serve_calls(stream, handler, &state.config.limits).await;
+        drop(permit);
+        match ended.warning().map(|kind| state.allow(kind)) {
             Some(Some(left_out)) => {
-                warn!(%peer, from = %link.from, reason = %ended, left_out, "the connection of a peer was closed");
+                warn!(%peer, from = %link.from, reason = %ended, left_out, "closed an inbound peer connection");
             }
-            Some(None) | None => debug!(%peer, from = %link.from, reason = %ended, "a peer is gone"),
+            Some(None) | None => debug!(%peer, from = %link.from, reason = %ended, "peer disconnected"),
         }
     }
 
-    /// TLS and handshake, until the deadline.
-    async fn admit(&self, tcp: TcpStream) -> Option<(Box<dyn Stream>, Welcomed<OwnedSemaphorePermit>)> {
+    /// Runs the TLS and peer handshakes under one deadline.
+    async fn admit(
+        &self,
+        tcp: TcpStream,
+    ) -> Option<(Box<dyn Stream>, AuthenticatedPeer<OwnedSemaphorePermit>)> {
         if let Err(error) = socket::tune(&tcp) {
-            debug!(peer = %self.peer, %error, "a connection ended before it began");
+            debug!(peer = %self.peer, %error, "cannot configure the accepted socket");
             return None;
         }
         let tcp = Accepted(tcp);
-        let deadline = self.accepted + self.door.config.limits.handshake_timeout;
-        let Some(tls) = &self.door.config.tls else {
-            return self.welcome(Box::new(tcp), Binding::default(), deadline).await;
+        let deadline = self.accepted + self.state.config.limits.handshake_timeout;
+        let Some(tls) = &self.state.config.tls else {
+            return self.handshake(Box::new(tcp), Binding::default(), deadline).await;
         };
         let acceptor = TlsAcceptor::from(tls.current().listener);
         let problem = match timeout_at(deadline, acceptor.accept(tcp)).await {
             Ok(Ok(stream)) => match socket::binding(stream.get_ref().1) {
-                Ok(binding) => return self.welcome(Box::new(stream), binding, deadline).await,
+                Ok(binding) => return self.handshake(Box::new(stream), binding, deadline).await,
                 Err(error) => error.to_string(),
             },
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "it took too long".to_owned(),
+            Err(_) => "timed out".to_owned(),
         };
-        if let Some(left_out) = self.door.may_say("TLS failed") {
-            warn!(peer = %self.peer, problem, left_out, "the TLS handshake of a peer failed (a peer without TLS, or one whose CA or certificate does not fit?)");
+        if let Some(left_out) = self.state.allow("TLS failed") {
+            warn!(peer = %self.peer, problem, left_out, "peer TLS handshake failed (check the peer's TLS settings, certificate and CA)");
         }
         None
     }
 
-    async fn welcome(
+    async fn handshake(
         &self,
         mut stream: Box<dyn Stream>,
         binding: Binding,
         deadline: Instant,
-    ) -> Option<(Box<dyn Stream>, Welcomed<OwnedSemaphorePermit>)> {
+    ) -> Option<(Box<dyn Stream>, AuthenticatedPeer<OwnedSemaphorePermit>)> {
         let mut hello = Incoming::<HELLO>::new();
-        let secret = &self.door.config.secret;
-        let answered = answer(&mut stream, &mut hello, secret, &binding, |from, meant| {
-            let answering = self.door.service.me();
-            (answering, self.judge(&Link { from, meant, answering }))
+        let secret = &self.state.config.secret;
+        let answered = accept(&mut stream, &mut hello, secret, &binding, |from, meant| {
+            let answering = self.state.service.me();
+            (answering, self.authorize(&Link { from, meant, answering }))
         });
         match timeout_at(deadline, answered).await {
-            Ok(Ok(welcomed)) => return Some((stream, welcomed)),
-            Ok(Err(unfit)) => {
-                self.tell(&unfit);
-                if matches!(unfit, Unfit::Refused { .. }) {
-                    let _ = timeout_at(deadline, part(&mut stream)).await;
+            Ok(Ok(authenticated)) => return Some((stream, authenticated)),
+            Ok(Err(failure)) => {
+                self.log_failure(&failure);
+                if matches!(failure, AcceptError::Refused { .. }) {
+                    let _ = timeout_at(deadline, close_gracefully(&mut stream)).await;
                 }
             }
             Err(_) if hello.is_empty() => {
-                if let Some(left_out) = self.door.may_say("silent") {
-                    warn!(peer = %self.peer, left_out, "a connection to the peer port said nothing (a client? it is served on another port)");
+                if let Some(left_out) = self.state.allow("silent") {
+                    warn!(peer = %self.peer, left_out, "connection to the peer port sent no data (clients must use the client port)");
                 }
-                // There is room in the buffer of a socket that was never written to.
-                let _ = timeout_at(deadline + RETRY, stream.write_all(TO_A_CLIENT)).await;
+                // This does not block: the socket's send buffer is still empty.
+                let _ = timeout_at(deadline + RETRY, stream.write_all(PEER_PORT_ERROR)).await;
                 let _ = timeout_at(deadline + RETRY, stream.shutdown()).await;
             }
             Err(_) => {
-                if let Some(left_out) = self.door.may_say("late") {
-                    warn!(peer = %self.peer, left_out, "the handshake of a peer took too long");
+                if let Some(left_out) = self.state.allow("late") {
+                    warn!(peer = %self.peer, left_out, "peer handshake timed out");
                 }
             }
         }
         None
     }
 
-    fn judge(&self, link: &Link) -> Result<OwnedSemaphorePermit, Refusal> {
+    fn authorize(&self, link: &Link) -> Result<OwnedSemaphorePermit, Refusal> {
         link.check()?;
-        self.door.service.admit(link.from, link.meant)?;
-        Arc::clone(&self.door.slots).try_acquire_owned().map_err(|_| Refusal::Full)
+        self.state.service.admit(link.from, link.meant)?;
+        Arc::clone(&self.state.slots).try_acquire_owned().map_err(|_| Refusal::Full)
     }
 
-    fn tell(&self, unfit: &Unfit) {
+    fn log_failure(&self, failure: &AcceptError) {
         let peer = self.peer;
-        match unfit {
-            Unfit::Refused { refusal, from, meant } => {
-                if let Some(left_out) = self.door.may_say(refusal.kind()) {
-                    warn!(%peer, says_it_is = %from, means = %meant, reason = %refusal, left_out, "a peer was refused");
+        match failure {
+            AcceptError::Refused { refusal, from, meant } => {
+                if let Some(left_out) = self.state.allow(refusal.kind()) {
+                    warn!(%peer, says_it_is = %from, means = %meant, reason = %refusal, left_out, "rejected a peer");
                 }
             }
-            Unfit::Stranger(stranger) => {
-                if let Some(left_out) = self.door.may_say(stranger.kind()) {
-                    warn!(%peer, reason = %stranger, left_out, "a connection to the peer port was refused");
+            AcceptError::ForeignProtocol(protocol) => {
+                if let Some(left_out) = self.state.allow(protocol.kind()) {
+                    warn!(%peer, reason = %protocol, left_out, "rejected a non-peer connection on the peer port");
                 }
             }
-            Unfit::Gone(error) => debug!(%peer, %error, "a connection ended in the middle of the handshake"),
-            Unfit::Random(error) => {
-                error!(%error, "no random bytes for a challenge: no peer can authenticate");
+            AcceptError::Gone(error) => debug!(%peer, %error, "connection closed during the handshake"),
+            AcceptError::Random(error) => {
+                error!(%error, "cannot generate a random challenge: peers cannot authenticate");
             }
         }
     }

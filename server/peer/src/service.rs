@@ -1,4 +1,4 @@
-//! What a node does with the calls of its peers.
+//! The interface through which a node handles calls from its peers.
 
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
@@ -6,99 +6,96 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::identity::{Link, Party};
 use crate::refusal::Refusal;
 
-/// What a node answers with. It is asked at every handshake, as a process gets
-/// its identity and its node id while it runs.
+/// The server side of a node. It is queried on every handshake, because a process acquires its
+/// cluster ID and node ID at run time.
 pub trait Service: Send + Sync + 'static {
-    /// Who this process is now.
+    /// The current identity of this process.
     fn me(&self) -> Party;
 
-    /// Whether this peer may talk to us at all. It has proved the secret, and
-    /// the ids of both sides do not contradict each other.
+    /// Decides whether to admit a peer. The peer has authenticated, and the identities of both
+    /// sides are consistent.
     ///
     /// # Errors
-    /// Why not: [`Refusal::Retired`] or [`Refusal::NotNow`], say. The dialler is
-    /// told.
+    /// The reason to send to the dialler, such as [`Refusal::Retired`] or [`Refusal::NotNow`].
     fn admit(&self, from: Party, meant: Party) -> Result<(), Refusal>;
 
-    /// A peer is connected. What [`Link::answering`] says of this process was
-    /// true at the handshake, and this is whom the dialler believes to talk to.
+    /// Returns the handler for a new connection. [`Link::answering`] is the identity that this
+    /// process had at the handshake, and that the dialler assumes.
     fn connected(&self, link: Link) -> Box<dyn Handler>;
 }
 
-/// What takes the calls of one connection. Dropped at its end.
+/// Handles the calls on one connection. It is dropped when the connection closes.
 pub trait Handler: Send + 'static {
-    /// Takes a call, in the order in which they were made. Must not block; the
-    /// answer may be given later and from elsewhere, in any order.
+    /// Receives the calls in the order in which they were made. Must not block. Responses may be
+    /// sent later, from any task and in any order.
     fn call(&mut self, call: Call);
 }
 
-/// What a peer asks.
+/// An inbound call.
 #[derive(Debug)]
 pub struct Call {
-    /// What is asked for. The transport does not care.
+    /// The operation, which is opaque to the transport.
     pub kind: u8,
-    /// With what.
+    /// The request body.
     pub body: Bytes,
-    /// Takes the answer.
+    /// The handle for the response.
     pub reply: Reply,
 }
 
-/// Takes the answer to one call. Dropped without a word, it tells the caller
-/// that the call failed.
+/// Sends the response to one call. Dropping it without a response fails the call.
 #[derive(Debug)]
 pub struct Reply {
-    answer: Answer,
+    response: Response,
     max_body: u32,
-    to: Option<UnboundedSender<Answer>>,
+    to: Option<UnboundedSender<Response>>,
 }
 
-/// An answer on its way.
+/// A response that has not been sent yet.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) kind: u8,
     pub(crate) id: u64,
     pub(crate) body: Bytes,
 }
 
-/// The kinds of an answer's frame.
-pub(crate) const ANSWERED: u8 = 0;
+/// The frame kinds of a response.
+pub(crate) const SUCCEEDED: u8 = 0;
 pub(crate) const FAILED: u8 = 1;
 
-/// The longest text of a failure, in bytes.
+/// The maximum length of an error message, in bytes.
 const MAX_TEXT: usize = 1024;
 
 impl Reply {
-    /// `to` gets exactly one answer, and there are no more of them than calls in
-    /// flight.
-    pub(crate) fn new(id: u64, max_body: u32, to: UnboundedSender<Answer>) -> Self {
-        let body = Bytes::from_static(b"the node dropped the call without an answer");
-        Self { answer: Answer { kind: FAILED, id, body }, max_body, to: Some(to) }
+    /// `to` receives exactly one response, so its queue is bounded by the calls in flight.
+    pub(crate) fn new(id: u64, max_body: u32, to: UnboundedSender<Response>) -> Self {
+        let body = Bytes::from_static(b"the node dropped the call without a response");
+        Self { response: Response { kind: FAILED, id, body }, max_body, to: Some(to) }
     }
 
-    /// Answers.
+    /// Sends a successful response.
     pub fn send(mut self, body: impl Into<Bytes>) {
         let (body, max) = (body.into(), self.max_body);
         if u32::try_from(body.len()).is_ok_and(|bytes| bytes <= max) {
-            self.answer.kind = ANSWERED;
-            self.answer.body = body;
+            self.response.kind = SUCCEEDED;
+            self.response.body = body;
         } else {
-            self.fail(&format!("the answer has {} bytes; the most is {max}", body.len()));
+            self.fail(&format!("the response has {} bytes; the limit is {max}", body.len()));
         }
     }
 
-    /// Tells the caller that the call failed, and why, in at most 1,024 bytes.
+    /// Sends an error response. The message is truncated to 1,024 bytes.
     pub fn fail(mut self, why: &str) {
         let why = why.get(..why.floor_char_boundary(MAX_TEXT)).unwrap_or(why);
-        self.answer.body = Bytes::copy_from_slice(why.as_bytes());
+        self.response.body = Bytes::copy_from_slice(why.as_bytes());
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        let Self { answer: Answer { kind, id, body }, to, .. } = self;
+        let Self { response: Response { kind, id, body }, to, .. } = self;
         if let Some(to) = to.take() {
-            // If the connection is gone, nobody waits for the answer.
-            let _ = to.send(Answer { kind: *kind, id: *id, body: std::mem::take(body) });
+            // The connection may have closed.
+            let _ = to.send(Response { kind: *kind, id: *id, body: std::mem::take(body) });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What both ends do with a TCP connection.
+//! TCP socket options and wrappers.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,12 +12,12 @@ use tokio::net::TcpStream;
 
 use crate::handshake::messages::Binding;
 
-/// A connection, under TLS or not.
+/// A plain or TLS connection.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Frames leave at once, and a machine that vanished is noticed in about 5 seconds.
+/// Disables Nagle's algorithm, and configures keepalives to detect a dead host in about 5 seconds.
 pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(tcp);
     socket.set_tcp_nodelay(true)?;
@@ -31,17 +31,15 @@ pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the end of a connection be a reset: what was not sent by then never is.
+/// Makes closing the socket send a reset, which discards unsent data.
 ///
-/// A dialler that gives a connection up has given up what it said there. Were it to
-/// arrive nevertheless, when a cable is mended or a process wakes, it would be older
-/// than it seems.
-pub(crate) fn end_at_once(tcp: &TcpStream) -> io::Result<()> {
+/// A dialler that abandons a connection also abandons its calls. If they still arrived after a
+/// partition heals or a process resumes, they would be older than they appear.
+pub(crate) fn reset_on_close(tcp: &TcpStream) -> io::Result<()> {
     SockRef::from(tcp).set_linger(Some(Duration::ZERO))
 }
 
-/// The listener's end: of what has come, nothing is taken once the dialler has given
-/// the connection up.
+/// The listener's socket. It discards received data once the dialler has reset the connection.
 #[derive(Debug)]
 pub(crate) struct Accepted(pub(crate) TcpStream);
 
@@ -52,7 +50,7 @@ impl AsyncRead for Accepted {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.0).poll_read(cx, buf))?;
-        // The system hands out what came before a reset, and tells of the reset afterwards.
+        // The OS delivers data that arrived before a reset first, so check for the reset explicitly.
         Poll::Ready(self.0.take_error()?.map_or(Ok(()), Err))
     }
 }
@@ -83,7 +81,7 @@ impl AsyncWrite for Accepted {
     }
 }
 
-/// What only the two ends of this TLS connection know: RFC 9266, `tls-exporter`.
+/// The `tls-exporter` channel binding (RFC 9266), which only the two ends of this TLS connection know.
 pub(crate) fn binding<Side>(tls: &ConnectionCommon<Side>) -> io::Result<Binding> {
     tls.export_keying_material(Binding::default(), b"EXPORTER-Channel-Binding", Some(b""))
         .map_err(io::Error::other)

@@ -1,4 +1,4 @@
-//! TLS between nodes: certificates, and who verifies whom.
+//! TLS between nodes: certificate loading and verification.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,87 +15,85 @@ use rustls_platform_verifier::BuilderVerifierExt as _;
 use crate::files::{FileError, read_certificates};
 use crate::pair::{CertifiedPair, PairError};
 
-/// The files that a node's TLS is made of, all of them PEM.
+/// The PEM files of a node's TLS configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTlsFiles {
-    /// The node's certificate and those between it and the CA.
+    /// The node's certificate, followed by any intermediates.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The CA of all nodes. With it TLS is mutual.
+    /// The cluster's CA. Setting it enables mutual TLS.
     pub ca: Option<PathBuf>,
 }
 
-/// TLS of a node, as a listener and as a dialler. Clones share one state.
+/// A node's TLS configuration for both directions. Clones share the same state.
 ///
-/// - With a CA, both ends show a certificate of that CA and verify the other's;
-///   the certificate of a node must be good for servers and for clients. Take a
-///   CA of the cluster's own.
-/// - Without one, the dialler verifies the listener's certificate against the
-///   CAs that the system trusts, and the listener knows the dialler by the
-///   secret alone.
+/// - With a CA, both sides present a certificate signed by it and verify the other's. Node
+///   certificates must be valid for both server and client authentication. Use a CA dedicated to
+///   the cluster.
+/// - Without a CA, the dialler verifies the listener against the system's trust store, and the
+///   listener authenticates the dialler by the secret only.
 ///
-/// Either way the dialler asks for a certificate for the host that it dials, as
-/// it stands in the peer's address. The proofs of the handshake cover the keys
-/// of the TLS connection (RFC 9266), so that whoever stands between two nodes,
-/// even with a good certificate, is found out. A proxy that ends TLS between
-/// two nodes is thus not possible.
+/// In both cases, the listener's certificate must be valid for the host in its peer address. The
+/// handshake proofs are bound to the TLS session (RFC 9266), so a man in the middle is detected
+/// even if it has a valid certificate. A proxy that terminates TLS between nodes is therefore not
+/// supported.
 #[derive(Clone, Debug)]
 pub struct PeerTls(Arc<RwLock<Ends>>);
 
-/// What a new connection takes.
+/// The configuration used for new connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Ends {
     pub(crate) listener: Arc<ServerConfig>,
     pub(crate) dialler: Arc<ClientConfig>,
     files: Arc<PeerTlsFiles>,
     certificates: Arc<PeerCertificates>,
-    /// Goes by the CA of all nodes, where one is given.
+    /// Verifies certificates against the cluster's CA, if one is configured.
     verifier: Option<Arc<dyn ClientCertVerifier>>,
 }
 
-/// The certificates that are in force between nodes.
+/// The peer certificates currently in use.
 #[derive(Clone, Debug, Default)]
 pub struct PeerCertificates {
-    /// The node's own, with those between it and the CA.
+    /// The node's certificate, followed by any intermediates.
     pub own: Vec<CertificateDer<'static>>,
-    /// Those of the CA of all nodes; none where the system's own CAs decide.
+    /// The cluster's CA certificates. Empty if the system's trust store is used.
     pub ca: Vec<CertificateDer<'static>>,
 }
 
-/// Why the files cannot be used.
+/// The reason why the TLS files are unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerTlsError {
-    /// Certificate or key.
+    /// The certificate or key is unusable.
     #[error(transparent)]
     Pair(#[from] PairError),
-    /// The file of the CA cannot be read as what it should be.
+    /// The CA file cannot be read or parsed.
     #[error(transparent)]
     CaFile(#[from] FileError),
-    /// A CA certificate that cannot be used.
-    #[error("{}: it cannot be used as a CA: {problem}", path.display())]
+    /// A CA certificate is invalid.
+    #[error("{}: invalid CA certificate: {problem}", path.display())]
     Ca {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         problem: String,
     },
-    /// The other nodes would refuse the node's certificate, as it does itself.
+    /// The node's certificate fails verification against its own CA file, so its peers would reject it.
     #[error(
-        "{}: {} does not vouch for it ({problem}), and the other nodes would shut this one out: add the new CA to \
+        "{}: verification against {} failed ({problem}), so the other nodes would reject this one: add the new CA to \
          that file on every node first, then replace certificates and keys, and remove the old CA last",
         cert.display(), ca.display()
     )]
     Foreign {
-        /// The file of the certificate.
+        /// The certificate file.
         cert: PathBuf,
-        /// That of the CA.
+        /// The CA file.
         ca: PathBuf,
-        /// What the verifier says.
+        /// The verification error.
         problem: rustls::Error,
     },
-    /// The CAs of the system cannot be used.
-    #[error("the system's own CAs cannot be used, and no peer CA is given: {0}")]
+    /// The system's trust store is unusable.
+    #[error("cannot load the system's trust store, and no peer CA is given: {0}")]
     System(rustls::Error),
 }
 
@@ -103,30 +101,30 @@ impl PeerTls {
     /// Reads the files.
     ///
     /// # Errors
-    /// [`PeerTlsError`] names the file and says what is wrong with it.
+    /// [`PeerTlsError`] with the path and the cause.
     pub fn load(files: PeerTlsFiles) -> Result<Self, PeerTlsError> {
         Ok(Self(Arc::new(RwLock::new(read(files)?))))
     }
 
-    /// Reads the files again, for the connections that come. If one of them is bad, all stay as they are.
+    /// Reloads the files for new connections. If any file is invalid, the current configuration is kept.
     ///
     /// # Errors
-    /// As of [`PeerTls::load`].
+    /// As for [`PeerTls::load`].
     pub fn reload(&self) -> Result<(), PeerTlsError> {
         self.renew(&Self::load(PeerTlsFiles::clone(&self.current().files))?);
         Ok(())
     }
 
-    /// Which certificates are in force.
+    /// The certificates currently in use.
     #[must_use]
     pub fn certificates(&self) -> Arc<PeerCertificates> {
         self.current().certificates
     }
 
-    /// Whether a node with these files would let itself in. Without a CA in them nothing tells.
+    /// Verifies the node's certificate against its own CA file. Always succeeds if there is no CA file.
     ///
     /// # Errors
-    /// What the verifier says.
+    /// The verification error.
     pub fn verify_own(&self) -> Result<(), rustls::Error> {
         let Ends { certificates, verifier, .. } = self.current();
         match (verifier, certificates.own.as_slice()) {
@@ -137,7 +135,7 @@ impl PeerTls {
         }
     }
 
-    /// Becomes what `newer` is, with all its clones, for the connections that come.
+    /// Replaces the configuration with that of `newer`, in all clones. Only new connections are affected.
     pub(crate) fn renew(&self, newer: &Self) {
         let ends = newer.current();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = ends;
@@ -148,7 +146,7 @@ impl PeerTls {
     }
 }
 
-/// The name in the certificate of the peer with this address, `host:port`.
+/// The name to verify in the certificate of the peer at `address` (`host:port`).
 pub(crate) fn server_name(address: &str) -> Option<ServerName<'static>> {
     let (host, _) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -177,7 +175,7 @@ fn read(files: PeerTlsFiles) -> Result<Ends, PeerTlsError> {
         None => listener.with_no_client_auth(),
     };
     let mut listener = listener.with_single_cert(chain.clone(), private.clone_key()).map_err(unfit)?;
-    // Every connection shows its certificates anew; they last long anyway.
+    // No session resumption: connections are long-lived, and each must present its certificates.
     listener.send_tls13_tickets = 0;
 
     let dialler =

@@ -1,82 +1,82 @@
-//! The dialler's side.
+//! The dialler's side of the handshake.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
-use super::incoming::{Broken, Incoming, Stranger};
-use super::messages::{self, Binding, CHALLENGE, JUDGEMENT, VERDICT, nonce, said};
+use super::incoming::{ForeignProtocol, Incoming, ReadError};
+use super::messages::{self, Binding, CHALLENGE, DECISION, VERDICT, nonce, transcript};
 use crate::identity::{Link, Party};
-use crate::refusal::{Refusal, VERSION, WELCOME};
+use crate::refusal::{ACCEPTED, Refusal, VERSION};
 use crate::secret::{Key, Role};
 
-/// Why there is no connection.
+/// The reason why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoLink {
+pub(crate) enum ConnectError {
     #[error("{0:?} is not an address of the form host:port")]
     Address(String),
     #[error("cannot connect: {0}")]
     Connect(io::Error),
     #[error(
-        "TLS failed: {0} (is TLS on at both ends, and each certificate good for its host and signed by a CA that the other end trusts?)"
+        "TLS failed: {0} (check that both nodes use TLS, and that each certificate is valid for its host and signed by a CA that the other node trusts)"
     )]
     Tls(io::Error),
-    #[error("no connection within {0:?}")]
-    Late(Duration),
+    #[error("connection timed out after {0:?}")]
+    Timeout(Duration),
     #[error("{0}")]
-    Stranger(Stranger),
-    #[error("the connection ended in the middle of the handshake: {0}")]
-    Ended(io::Error),
+    ForeignProtocol(ForeignProtocol),
+    #[error("connection closed during the handshake: {0}")]
+    Closed(io::Error),
     #[error(transparent)]
     Refused(#[from] Refusal),
-    #[error("whoever answers there does not prove that it knows the peer secret")]
-    Unproven,
-    #[error("the system gives no random bytes: {0}")]
+    #[error("the remote side failed to prove that it knows the peer secret")]
+    Unauthenticated,
+    #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
 }
 
-impl NoLink {
-    /// A listener that verifies certificates says no when TLS is open already.
+impl ConnectError {
+    /// In TLS 1.3, the rejection of a client certificate surfaces on a read after the TLS handshake.
     fn ended(error: io::Error) -> Self {
         let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()).is_some();
-        if of_tls { Self::Tls(error) } else { Self::Ended(error) }
+        if of_tls { Self::Tls(error) } else { Self::Closed(error) }
     }
 
-    /// In a word, by which log lines are counted.
+    /// The key for rate-limiting log lines.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Address(_) => "address",
             Self::Connect(_) => "connect",
             Self::Tls(_) => "TLS failed",
-            Self::Late(_) => "late",
-            Self::Stranger(stranger) => stranger.kind(),
-            Self::Ended(_) => "ended",
+            Self::Timeout(_) => "late",
+            Self::ForeignProtocol(protocol) => protocol.kind(),
+            Self::Closed(_) => "ended",
             Self::Refused(refusal) => refusal.kind(),
-            Self::Unproven => "unproven",
+            Self::Unauthenticated => "unproven",
             Self::Random(_) => "random",
         }
     }
 }
 
-impl From<Broken> for NoLink {
-    fn from(broken: Broken) -> Self {
+impl From<ReadError> for ConnectError {
+    fn from(broken: ReadError) -> Self {
         match broken {
-            Broken::Stranger(stranger) => Self::Stranger(stranger),
-            Broken::Io(error) => Self::ended(error),
+            ReadError::ForeignProtocol(protocol) => Self::ForeignProtocol(protocol),
+            ReadError::Io(error) => Self::ended(error),
         }
     }
 }
 
-/// Proves the secret to a listener and has it proved. Returns who answers.
+/// Performs mutual authentication and returns the listener's identity.
 pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     from: Party,
     meant: Party,
     secret: &Key,
     binding: &Binding,
-) -> Result<Party, NoLink> {
-    let hello = messages::hello(from, meant, &nonce().map_err(NoLink::Random)?);
+) -> Result<Party, ConnectError> {
+    let hello = messages::hello(from, meant, &nonce().map_err(ConnectError::Random)?);
     send(stream, &hello).await?;
 
     let mut challenge = Incoming::<CHALLENGE>::new();
@@ -84,29 +84,29 @@ pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     if version != VERSION {
         return Err(Refusal::Version { other: version }.into());
     }
-    let challenge = challenge.whole(stream).await.map_err(NoLink::ended)?;
-    let mut said = said(&hello, challenge, binding);
-    send(stream, &secret.prove(Role::Dialler, &said)).await?;
+    let challenge = challenge.read_all(stream).await.map_err(ConnectError::ended)?;
+    let mut transcript = transcript(&hello, challenge, binding);
+    send(stream, &secret.prove(Role::Dialler, &transcript)).await?;
 
     let mut verdict = Incoming::<VERDICT>::new();
-    let verdict = verdict.whole(stream).await.map_err(NoLink::ended)?;
+    let verdict = verdict.read_all(stream).await.map_err(ConnectError::ended)?;
     let (code, answering, proof) = messages::read_verdict(verdict);
     if code == Refusal::Secret.code() {
         return Err(Refusal::Secret.into());
     }
-    said.extend_from_slice(verdict.get(..JUDGEMENT).unwrap_or_default());
-    if !secret.verifies(Role::Listener, &said, &proof) {
-        return Err(NoLink::Unproven);
+    transcript.extend_from_slice(verdict.get(..DECISION).unwrap_or_default());
+    if !secret.verifies(Role::Listener, &transcript, &proof) {
+        return Err(ConnectError::Unauthenticated);
     }
     let link = Link { from, meant, answering };
-    if code != WELCOME {
+    if code != ACCEPTED {
         return Err(Refusal::from_code(code, &link).into());
     }
     link.check()?;
     Ok(answering)
 }
 
-async fn send<S: AsyncWrite + Unpin>(stream: &mut S, message: &[u8]) -> Result<(), NoLink> {
-    stream.write_all(message).await.map_err(NoLink::ended)?;
-    stream.flush().await.map_err(NoLink::ended)
+async fn send<S: AsyncWrite + Unpin>(stream: &mut S, message: &[u8]) -> Result<(), ConnectError> {
+    stream.write_all(message).await.map_err(ConnectError::ended)?;
+    stream.flush().await.map_err(ConnectError::ended)
 }

@@ -1,4 +1,4 @@
-//! A message of fixed size that is being read.
+//! Reads a fixed-size handshake message.
 
 use std::fmt;
 use std::io;
@@ -7,19 +7,19 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::messages::{MAGIC, PREFIX};
 
-/// As many bytes of a message as have come.
+/// A partially received message of `N` bytes.
 #[derive(Debug)]
 pub(crate) struct Incoming<const N: usize> {
     bytes: [u8; N],
     len: usize,
 }
 
-/// Why a message does not arrive.
+/// The reason why a message could not be read.
 #[derive(Debug)]
-pub(super) enum Broken {
-    /// What came is not of this protocol.
-    Stranger(Stranger),
-    /// The connection ended.
+pub(super) enum ReadError {
+    /// The bytes belong to another protocol.
+    ForeignProtocol(ForeignProtocol),
+    /// The connection closed.
     Io(io::Error),
 }
 
@@ -28,29 +28,29 @@ impl<const N: usize> Incoming<N> {
         Self { bytes: [0; N], len: 0 }
     }
 
-    /// Whether not one byte has come.
+    /// Whether no bytes have been received.
     pub(crate) const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Reads magic and version, and returns the version.
-    pub(super) async fn version<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> Result<u16, Broken> {
+    pub(super) async fn version<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> Result<u16, ReadError> {
         let mut ended = false;
         while self.len < PREFIX && !ended {
-            ended = self.read(stream, PREFIX).await.map_err(Broken::Io)? == 0;
+            ended = self.read(stream, PREFIX).await.map_err(ReadError::Io)? == 0;
         }
-        let come = self.come();
-        if !come.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected) {
-            return Err(Broken::Stranger(Stranger::of(come)));
+        let received = self.received();
+        if !received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected) {
+            return Err(ReadError::ForeignProtocol(ForeignProtocol::of(received)));
         }
-        match come.split_last_chunk() {
+        match received.split_last_chunk() {
             Some((_, version)) if !ended => Ok(u16::from_le_bytes(*version)),
-            Some(_) | None => Err(Broken::Io(io::ErrorKind::UnexpectedEof.into())),
+            Some(_) | None => Err(ReadError::Io(io::ErrorKind::UnexpectedEof.into())),
         }
     }
 
     /// Reads the whole message.
-    pub(super) async fn whole<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> io::Result<&[u8; N]> {
+    pub(super) async fn read_all<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> io::Result<&[u8; N]> {
         while self.len < N {
             if self.read(stream, N).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
@@ -65,29 +65,29 @@ impl<const N: usize> Incoming<N> {
         Ok(read)
     }
 
-    fn come(&self) -> &[u8] {
+    fn received(&self) -> &[u8] {
         self.bytes.get(..self.len).unwrap_or_default()
     }
 }
 
-/// What speaks another protocol, as far as its first bytes tell.
+/// Another protocol, identified by its first bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stranger {
-    /// The port that serves clients.
+pub(crate) enum ForeignProtocol {
+    /// Ticketing's client protocol.
     ClientPort,
-    /// TLS, where this end has none.
+    /// TLS, while this side is not configured for it.
     Tls,
-    /// Something else, and its first bytes.
+    /// An unknown protocol, with its first bytes.
     Unknown(Box<[u8]>),
 }
 
-impl Stranger {
+impl ForeignProtocol {
     fn of(first: &[u8]) -> Self {
         match first {
-            // A handshake or an alert of any version.
+            // A TLS handshake or alert record of any version.
             [0x16 | 0x15, 0x03, ..] => Self::Tls,
             _ if first.starts_with(b"TICKETING/") => Self::ClientPort,
-            // It says why there is no greeting, as when it has too many connections.
+            // An error frame instead of a greeting, as sent at the connection limit.
             [b'E', b'a'..=b'z', ..] => Self::ClientPort,
             _ => Self::Unknown(first.into()),
         }
@@ -97,20 +97,20 @@ impl Stranger {
         match self {
             Self::ClientPort => "client port",
             Self::Tls => "TLS",
-            Self::Unknown(_) => "stranger",
+            Self::Unknown(_) => "unknown protocol",
         }
     }
 }
 
-impl fmt::Display for Stranger {
+impl fmt::Display for ForeignProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ClientPort => f.write_str("this is a port for clients; the peer port is another one"),
-            Self::Tls => f.write_str("the other side speaks TLS, and this one has no peer certificate"),
+            Self::ClientPort => f.write_str("this is a client port, not a peer port"),
+            Self::Tls => f.write_str("the remote side uses TLS, but this node has no peer certificate"),
             Self::Unknown(first) => {
                 write!(
                     f,
-                    "the other side speaks another protocol; it began with \"{}\"",
+                    "the remote side uses an unknown protocol, starting with \"{}\"",
                     first.escape_ascii()
                 )
             }

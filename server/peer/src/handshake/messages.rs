@@ -1,4 +1,4 @@
-//! The messages as bytes.
+//! The encoding of the handshake messages.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 
@@ -6,7 +6,7 @@ use crate::identity::{ClusterId, Party};
 use crate::refusal::VERSION;
 use crate::secret::PROOF;
 
-/// The first bytes of either end. No text begins like this, and no TLS record.
+/// The first bytes that each side sends. Neither text nor a TLS record starts this way.
 pub(crate) const MAGIC: [u8; 8] = *b"\xfeTICKPR\n";
 
 /// Magic and version.
@@ -18,8 +18,8 @@ const PARTY: usize = 16 + 8;
 pub(crate) const HELLO: usize = PREFIX + 2 * PARTY + NONCE;
 pub(super) const CHALLENGE: usize = PREFIX + NONCE;
 pub(super) const VERDICT: usize = 1 + PARTY + PROOF;
-/// The part of a verdict that its proof is over.
-pub(super) const JUDGEMENT: usize = 1 + PARTY;
+/// The size of the part of a verdict that its proof covers.
+pub(super) const DECISION: usize = 1 + PARTY;
 
 pub(super) fn prefix() -> [u8; PREFIX] {
     let mut bytes = [0; PREFIX];
@@ -39,7 +39,7 @@ pub(super) fn hello(from: Party, meant: Party, nonce: &[u8; NONCE]) -> [u8; HELL
     bytes
 }
 
-/// Who dials, and whom it means.
+/// Returns the dialler's identity and the identity that it expects of the listener.
 pub(super) fn read_hello(bytes: &[u8; HELLO]) -> (Party, Party) {
     let mut bytes = bytes.get(PREFIX..).unwrap_or_default();
     (take_party(&mut bytes), take_party(&mut bytes))
@@ -53,21 +53,21 @@ pub(super) fn challenge(nonce: &[u8; NONCE]) -> [u8; CHALLENGE] {
     bytes
 }
 
-pub(super) fn judgement(code: u8, answering: Party) -> [u8; JUDGEMENT] {
-    let mut bytes = [0; JUDGEMENT];
+pub(super) fn decision(code: u8, answering: Party) -> [u8; DECISION] {
+    let mut bytes = [0; DECISION];
     let mut out = &mut bytes[..];
     out.put_u8(code);
     put_party(answering, &mut out);
     bytes
 }
 
-/// The code, who answers, and the proof.
+/// Returns the code, the listener's identity and the proof.
 pub(super) fn read_verdict(bytes: &[u8; VERDICT]) -> (u8, Party, [u8; PROOF]) {
     let mut bytes = &bytes[..];
     let code = bytes.try_get_u8().unwrap_or_default();
     let answering = take_party(&mut bytes);
     let mut proof = [0; PROOF];
-    // The sizes fit, so that nothing here can fall short.
+    // The sizes are fixed, so this cannot fail.
     let _ = bytes.try_copy_to_slice(&mut proof);
     (code, answering, proof)
 }
@@ -83,16 +83,16 @@ fn take_party(bytes: &mut &[u8]) -> Party {
     Party { cluster: ClusterId(cluster), node: bytes.try_get_u64_le().unwrap_or_default() }
 }
 
-/// What the proofs know of the TLS connection; zeros without TLS.
+/// The TLS channel binding, or zeros without TLS.
 pub(crate) type Binding = [u8; 32];
 
-/// Everything that both ends have seen before they prove anything.
-pub(super) fn said(hello: &[u8; HELLO], challenge: &[u8; CHALLENGE], binding: &Binding) -> BytesMut {
-    let mut said = BytesMut::with_capacity(hello.len() + challenge.len() + binding.len());
-    said.extend_from_slice(hello);
-    said.extend_from_slice(challenge);
-    said.extend_from_slice(binding);
-    said
+/// The handshake transcript, which both proofs cover.
+pub(super) fn transcript(hello: &[u8; HELLO], challenge: &[u8; CHALLENGE], binding: &Binding) -> BytesMut {
+    let mut transcript = BytesMut::with_capacity(hello.len() + challenge.len() + binding.len());
+    transcript.extend_from_slice(hello);
+    transcript.extend_from_slice(challenge);
+    transcript.extend_from_slice(binding);
+    transcript
 }
 
 pub(super) fn nonce() -> Result<[u8; NONCE], getrandom::Error> {

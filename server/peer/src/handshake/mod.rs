@@ -1,33 +1,28 @@
-//! The handshake: both ends prove the secret, before anything else is read.
+//! The handshake: mutual challenge-response authentication with the shared secret, before any frame is read.
 //!
 //! ```text
-//! dialler   hello      magic, version, its cluster and node, the cluster and node meant, nonce
+//! dialler   hello      magic, version, own cluster and node ID, expected cluster and node ID, nonce
 //! listener  challenge  magic, version, nonce
-//! dialler   proof      over "dialler" and everything said so far
-//! listener  verdict    welcome or a refusal, its cluster and node,
-//!                      and a proof over "listener", all of that and everything said so far
+//! dialler   proof      HMAC over "dialler" and the transcript
+//! listener  verdict    accept or reject code, own cluster and node ID,
+//!                      HMAC over "listener", the transcript and those fields
 //! ```
 //!
-//! Every message has a fixed size, integers are little-endian. What was said
-//! is the bytes of hello and challenge and 32 bytes of the TLS connection (RFC
-//! 9266; zeros without TLS): versions, ids and nonces of both sides cannot be
-//! replaced, and neither a recording nor a proof that comes back to its maker
-//! proves anything.
+//! Every message has a fixed size, and integers are little-endian. The transcript consists of the
+//! hello, the challenge and a 32-byte TLS channel binding (RFC 9266; zeros without TLS). Versions,
+//! IDs and nonces therefore cannot be altered, and replayed or reflected proofs are invalid.
 //!
-//! The dialler proves first: whoever can reach a listener sees a nonce, and
-//! learns neither who listens nor anything that guesses at the secret could be
-//! tried on. A dialler believes a refusal that has consequences ("your node id
-//! is retired") from a listener that has proved the secret, and from nobody
-//! else.
+//! The dialler authenticates first. An unauthenticated party sees only a nonce: it learns neither
+//! the listener's identity nor a proof against which to guess the secret. A dialler trusts a
+//! consequential rejection, such as "node ID is retired", only from an authenticated listener.
 //!
-//! While one secret replaces another, a listener knows both, and proves the one
-//! that the dialler has proved. A dialler whose proof is refused dials again with
-//! the next one that it knows.
+//! During secret rotation, a listener accepts both secrets and authenticates with the one that the
+//! dialler used. A dialler whose proof is rejected reconnects with its next secret.
 //!
-//! Magic and version stand first in every version of the protocol, and the
-//! listener answers with its own, so that peers of different versions find out.
+//! Magic and version come first in every protocol version, and the listener always replies with its
+//! own, so both sides detect a version mismatch.
 
-pub(crate) mod answer;
+pub(crate) mod accept;
 pub(crate) mod dial;
 pub(crate) mod incoming;
 pub(crate) mod messages;

@@ -6,12 +6,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, W
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::answer::{Unfit, Welcomed, answer, part};
-use super::dial::{NoLink, dial};
-use super::incoming::{Incoming, Stranger};
-use super::messages::{self, Binding, CHALLENGE, HELLO, JUDGEMENT, MAGIC, PREFIX, VERDICT, said};
+use super::accept::{AcceptError, AuthenticatedPeer, accept, close_gracefully};
+use super::dial::{ConnectError, dial};
+use super::incoming::{ForeignProtocol, Incoming};
+use super::messages::{self, Binding, CHALLENGE, DECISION, HELLO, MAGIC, PREFIX, VERDICT, transcript};
 use crate::identity::{ClusterId, Link, Party};
-use crate::refusal::{Refusal, VERSION, WELCOME};
+use crate::refusal::{ACCEPTED, Refusal, VERSION};
 use crate::secret::{PROOF, Role, Secret};
 
 const CLUSTER: ClusterId = ClusterId([0x11; 16]);
@@ -28,70 +28,89 @@ fn another_secret() -> Secret {
     Secret::new(b"another secret of many bytes").unwrap()
 }
 
-type Dialled = Result<Party, NoLink>;
-type Answered = Result<Welcomed<()>, Unfit>;
+type DialResult = Result<Party, ConnectError>;
+type AcceptResult = Result<AuthenticatedPeer<()>, AcceptError>;
 
-/// Node 1 dials.
-fn dials(mut stream: DuplexStream, meant: Party, secret: Secret, binding: Binding) -> JoinHandle<Dialled> {
+/// Node 1 spawn_dialler.
+fn spawn_dialler(
+    mut stream: DuplexStream,
+    meant: Party,
+    secret: Secret,
+    binding: Binding,
+) -> JoinHandle<DialResult> {
     tokio::spawn(async move { dial(&mut stream, ONE, meant, &secret.keys()[0], &binding).await })
 }
 
-/// `me` listens, and takes whom the ids do not speak against.
-fn listens(mut stream: DuplexStream, me: Party, secret: Secret, binding: Binding) -> JoinHandle<Answered> {
+/// Listens as `me`, and admits any dialler whose IDs are consistent.
+fn spawn_listener(
+    mut stream: DuplexStream,
+    me: Party,
+    secret: Secret,
+    binding: Binding,
+) -> JoinHandle<AcceptResult> {
     tokio::spawn(async move {
         let mut hello = Incoming::new();
-        let answered = answer(&mut stream, &mut hello, &secret, &binding, |from, meant| {
+        let answered = accept(&mut stream, &mut hello, &secret, &binding, |from, meant| {
             (me, Link { from, meant, answering: me }.check())
         })
         .await;
         if answered.is_err() {
-            part(&mut stream).await;
+            close_gracefully(&mut stream).await;
         }
         answered
     })
 }
 
-/// Both sides are done, in a time that is virtual and yet no excuse.
-async fn both(dialled: JoinHandle<Dialled>, answered: JoinHandle<Answered>) -> (Dialled, Answered) {
+/// Waits for both sides. The timeout, in virtual time, detects a deadlock.
+async fn both(
+    dialled: JoinHandle<DialResult>,
+    answered: JoinHandle<AcceptResult>,
+) -> (DialResult, AcceptResult) {
     let both = async { (dialled.await.unwrap(), answered.await.unwrap()) };
-    timeout(Duration::from_secs(60), both).await.expect("an end that does not come")
+    timeout(Duration::from_secs(60), both).await.expect("the handshake completes")
 }
 
 #[track_caller]
-fn refused(dialled: &Dialled, expected: Refusal) {
-    assert!(matches!(dialled, Err(NoLink::Refused(refusal)) if *refusal == expected), "{dialled:?}");
+fn assert_dial_rejected(dialled: &DialResult, expected: Refusal) {
+    assert!(matches!(dialled, Err(ConnectError::Refused(refusal)) if *refusal == expected), "{dialled:?}");
 }
 
 #[track_caller]
-fn turned_away(answered: &Answered, expected: Refusal) {
-    assert!(matches!(answered, Err(Unfit::Refused { refusal, .. }) if *refusal == expected), "{answered:?}");
+fn assert_accept_rejected(answered: &AcceptResult, expected: Refusal) {
+    assert!(
+        matches!(answered, Err(AcceptError::Refused { refusal, .. }) if *refusal == expected),
+        "{answered:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_nodes_meet_and_agree_on_who_they_are() {
+async fn both_sides_agree_on_their_identities() {
     for pipe in [1, 2, 7, 1024] {
         for meant in [TWO, Party { node: 0, ..TWO }, Party::NOBODY] {
             let (left, right) = duplex(pipe);
-            let (dialled, answered) =
-                both(dials(left, meant, secret(), PLAIN), listens(right, TWO, secret(), PLAIN)).await;
+            let (dialled, answered) = both(
+                spawn_dialler(left, meant, secret(), PLAIN),
+                spawn_listener(right, TWO, secret(), PLAIN),
+            )
+            .await;
             assert_eq!(dialled.unwrap(), TWO);
             assert_eq!(answered.unwrap().link, Link { from: ONE, meant, answering: TWO });
         }
     }
 }
 
-/// And the judge, who knows who belongs to the cluster, does not even hear of it.
+/// The authorization callback is not invoked either.
 #[tokio::test(start_paused = true)]
-async fn who_does_not_know_the_secret_learns_nothing() {
+async fn a_dialler_without_the_secret_learns_nothing() {
     let (mut left, mut right) = duplex(1024);
     let answered = tokio::spawn(async move {
-        let mut judged = false;
-        let judge = |_, _| {
-            judged = true;
+        let mut authorized = false;
+        let authorize = |_, _| {
+            authorized = true;
             (TWO, Ok(()))
         };
-        let answered = answer(&mut right, &mut Incoming::new(), &secret(), &PLAIN, judge).await;
-        assert!(!judged);
+        let answered = accept(&mut right, &mut Incoming::new(), &secret(), &PLAIN, authorize).await;
+        assert!(!authorized);
         answered
     });
     let hello = messages::hello(ONE, TWO, &[1; 32]);
@@ -99,90 +118,92 @@ async fn who_does_not_know_the_secret_learns_nothing() {
     let mut challenge = [0; CHALLENGE];
     left.read_exact(&mut challenge).await.unwrap();
     assert_eq!(challenge[..PREFIX], messages::prefix());
-    left.write_all(&another_secret().keys()[0].prove(Role::Dialler, &said(&hello, &challenge, &PLAIN)))
+    left.write_all(&another_secret().keys()[0].prove(Role::Dialler, &transcript(&hello, &challenge, &PLAIN)))
         .await
         .unwrap();
     let mut rest = Vec::new();
-    turned_away(&answered.await.unwrap(), Refusal::Secret);
+    assert_accept_rejected(&answered.await.unwrap(), Refusal::Secret);
     left.read_to_end(&mut rest).await.unwrap();
     let mut nothing = [0; VERDICT];
     nothing[0] = Refusal::Secret.code();
     assert_eq!(rest, nothing);
 }
 
-/// As while one secret replaces another. The listener proves the one that was shown to it.
+/// As during a rotation. The listener authenticates with the secret that the dialler used.
 #[tokio::test(start_paused = true)]
-async fn any_secret_that_the_listener_knows_is_good() {
+async fn the_listener_accepts_either_of_its_secrets() {
     let two = || Secret::new(b"a golden secret of many bytes\nanother secret of many bytes").unwrap();
     for known in [secret(), another_secret()] {
         let (left, right) = duplex(1024);
         let (dialled, answered) =
-            both(dials(left, TWO, known, PLAIN), listens(right, TWO, two(), PLAIN)).await;
+            both(spawn_dialler(left, TWO, known, PLAIN), spawn_listener(right, TWO, two(), PLAIN)).await;
         assert_eq!(dialled.unwrap(), TWO);
         assert!(answered.is_ok());
     }
 }
 
-/// Someone between the two, with a TLS connection to each.
+/// A man in the middle has a separate TLS session with each side.
 #[tokio::test(start_paused = true)]
-async fn the_proofs_hold_for_one_tls_connection() {
+async fn proofs_are_bound_to_the_tls_session() {
     for (mine, theirs) in [([1; 32], [2; 32]), ([1; 32], PLAIN), (PLAIN, [2; 32])] {
         let (left, right) = duplex(1024);
         let (dialled, answered) =
-            both(dials(left, TWO, secret(), mine), listens(right, TWO, secret(), theirs)).await;
-        refused(&dialled, Refusal::Secret);
-        turned_away(&answered, Refusal::Secret);
+            both(spawn_dialler(left, TWO, secret(), mine), spawn_listener(right, TWO, secret(), theirs))
+                .await;
+        assert_dial_rejected(&dialled, Refusal::Secret);
+        assert_accept_rejected(&answered, Refusal::Secret);
     }
 }
 
-/// A listener that does not know the secret can say what it likes.
+/// No verdict code is trusted from a listener that does not know the secret.
 #[tokio::test(start_paused = true)]
-async fn nothing_is_believed_from_a_listener_without_proof() {
+async fn a_verdict_without_a_valid_proof_is_ignored() {
     for code in (0..=u8::MAX).filter(|code| *code != Refusal::Secret.code()) {
         let (left, mut right) = duplex(1024);
-        let dialled = dials(left, TWO, secret(), PLAIN);
+        let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
         let mut hello = [0; HELLO];
         right.read_exact(&mut hello).await.unwrap();
         let challenge = messages::challenge(&[2; 32]);
         right.write_all(&challenge).await.unwrap();
         right.read_exact(&mut [0; PROOF]).await.unwrap();
-        let judgement = messages::judgement(code, TWO);
-        let words = [&said(&hello, &challenge, &PLAIN)[..], &judgement].concat();
-        let proof = another_secret().keys()[0].prove(Role::Listener, &words);
-        right.write_all(&[&judgement[..], &proof].concat()).await.unwrap();
+        let decision = messages::decision(code, TWO);
+        let bytes = [&transcript(&hello, &challenge, &PLAIN)[..], &decision].concat();
+        let proof = another_secret().keys()[0].prove(Role::Listener, &bytes);
+        right.write_all(&[&decision[..], &proof].concat()).await.unwrap();
         let dialled = dialled.await.unwrap();
-        assert!(matches!(dialled, Err(NoLink::Unproven)), "{code}: {dialled:?}");
+        assert!(matches!(dialled, Err(ConnectError::Unauthenticated)), "{code}: {dialled:?}");
     }
 }
 
-/// A listener with the secret that welcomes whoever comes, as no listener of ours does.
+/// An authenticated listener that skips the ID check, which ours never does.
 #[tokio::test(start_paused = true)]
 async fn the_dialler_checks_the_ids_itself() {
     let (left, mut right) = duplex(1024);
-    let dialled = dials(left, TWO, secret(), PLAIN);
-    let welcomed = answer(&mut right, &mut Incoming::new(), &secret(), &PLAIN, |_, _| (THREE, Ok(()))).await;
-    assert!(welcomed.is_ok());
-    refused(&dialled.await.unwrap(), Refusal::Node { meant: 2, answering: 3 });
+    let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
+    let authenticated =
+        accept(&mut right, &mut Incoming::new(), &secret(), &PLAIN, |_, _| (THREE, Ok(()))).await;
+    assert!(authenticated.is_ok());
+    assert_dial_rejected(&dialled.await.unwrap(), Refusal::Node { meant: 2, answering: 3 });
 }
 
 #[tokio::test(start_paused = true)]
-async fn strangers_are_named() {
+async fn other_protocols_are_identified() {
     let tls = b"\x16\x03\x01\x00\xf0\x01\x00\x00\xec\x03\x03";
     for (first, expected) in [
-        (&b"TICKETING/1;domain=00;ext=1 aB3dEf_g\n"[..], Stranger::ClientPort),
-        (b"Etoo_many_connections\n", Stranger::ClientPort),
-        (b"Ebusy\n", Stranger::ClientPort),
-        (tls, Stranger::Tls),
-        (b"\x15\x03\x03\x00\x02\x02\x0a", Stranger::Tls),
-        (b"GET / HTTP/1.1\r\n", Stranger::Unknown(Box::from(&b"GET / HTTP"[..]))),
-        (b"\xff", Stranger::Unknown(Box::from(&b"\xff"[..]))),
-        (b"\xfeTICKPS\n\x01\x00", Stranger::Unknown(Box::from(&b"\xfeTICKPS\n\x01\x00"[..]))),
+        (&b"TICKETING/1;domain=00;ext=1 aB3dEf_g\n"[..], ForeignProtocol::ClientPort),
+        (b"Etoo_many_connections\n", ForeignProtocol::ClientPort),
+        (b"Ebusy\n", ForeignProtocol::ClientPort),
+        (tls, ForeignProtocol::Tls),
+        (b"\x15\x03\x03\x00\x02\x02\x0a", ForeignProtocol::Tls),
+        (b"GET / HTTP/1.1\r\n", ForeignProtocol::Unknown(Box::from(&b"GET / HTTP"[..]))),
+        (b"\xff", ForeignProtocol::Unknown(Box::from(&b"\xff"[..]))),
+        (b"\xfeTICKPS\n\x01\x00", ForeignProtocol::Unknown(Box::from(&b"\xfeTICKPS\n\x01\x00"[..]))),
     ] {
         for pipe in [1, 1024] {
             let (left, mut right) = duplex(pipe);
-            let dialled = dials(left, TWO, secret(), PLAIN);
+            let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
             let (mut read, mut write) = tokio::io::split(&mut right);
-            // The dialler's hello is read, as the system's buffers would take it.
+            // Drain the dialler's hello, as the socket buffers would.
             let drain = async { drop(tokio::io::copy(&mut read, &mut tokio::io::sink()).await) };
             let talk = async {
                 let _ = write.write_all(first).await;
@@ -190,32 +211,38 @@ async fn strangers_are_named() {
             };
             tokio::join!(drain, talk);
             let dialled = dialled.await.unwrap();
-            assert!(matches!(&dialled, Err(NoLink::Stranger(s)) if *s == expected), "{dialled:?}");
+            assert!(
+                matches!(&dialled, Err(ConnectError::ForeignProtocol(s)) if *s == expected),
+                "{dialled:?}"
+            );
 
             let (mut left, right) = duplex(1024);
-            let answered = listens(right, TWO, secret(), PLAIN);
+            let answered = spawn_listener(right, TWO, secret(), PLAIN);
             left.write_all(first).await.unwrap();
             drop(left);
             let answered = answered.await.unwrap();
-            assert!(matches!(&answered, Err(Unfit::Stranger(s)) if *s == expected), "{answered:?}");
+            assert!(
+                matches!(&answered, Err(AcceptError::ForeignProtocol(s)) if *s == expected),
+                "{answered:?}"
+            );
         }
     }
-    let shown = Stranger::Unknown(Box::from(&b"\x00\xffab"[..])).to_string();
-    assert!(shown.ends_with(r#"it began with "\x00\xffab""#), "{shown}");
+    let shown = ForeignProtocol::Unknown(Box::from(&b"\x00\xffab"[..])).to_string();
+    assert!(shown.ends_with(r#"starting with "\x00\xffab""#), "{shown}");
 }
 
-/// What happens to the bytes between the two ends.
+/// A modification of the bytes in transit.
 #[derive(Clone, Copy)]
 enum Tamper {
-    /// The connection is cut after so many bytes.
+    /// Closes the connection after this many bytes.
     Cut(usize),
-    /// This byte gets another value.
+    /// Flips a bit in the byte at this offset.
     Flip(usize),
     None,
 }
 
 impl Tamper {
-    /// Carries bytes until their sender ends, and keeps a record of those that arrived.
+    /// Forwards bytes until EOF, and records them in `carried`.
     async fn carry(
         self,
         mut from: ReadHalf<DuplexStream>,
@@ -235,51 +262,50 @@ impl Tamper {
     }
 }
 
-/// Nodes 1 and 2 meet through someone between them; also returns the bytes of both directions.
-async fn through(there: Tamper, back: Tamper) -> (Dialled, Answered, [Vec<u8>; 2]) {
+/// Runs a handshake between nodes 1 and 2 through a proxy. Also returns the bytes of both directions.
+async fn through(there: Tamper, back: Tamper) -> (DialResult, AcceptResult, [Vec<u8>; 2]) {
     let (left, near) = duplex(1024);
     let (far, right) = duplex(1024);
-    let dialled = dials(left, TWO, secret(), PLAIN);
-    let answered = listens(right, TWO, secret(), PLAIN);
+    let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
+    let answered = spawn_listener(right, TWO, secret(), PLAIN);
     let carrier = tokio::spawn(async move {
         let (near_read, near_write) = tokio::io::split(near);
         let (far_read, far_write) = tokio::io::split(far);
-        // Whichever direction ends first ends the connection, once the other had its time.
-        let mut words = [Vec::new(), Vec::new()];
+        // When one direction ends, give the other time to finish and then close the connection.
+        let mut bytes = [Vec::new(), Vec::new()];
         {
-            let [said, answered] = &mut words;
-            let mut there = pin!(there.carry(near_read, far_write, said));
+            let [transcript, answered] = &mut bytes;
+            let mut there = pin!(there.carry(near_read, far_write, transcript));
             let mut back = pin!(back.carry(far_read, near_write, answered));
             tokio::select! {
                 () = &mut there => drop(timeout(Duration::from_secs(1), back).await),
                 () = &mut back => drop(timeout(Duration::from_secs(1), there).await),
             }
         }
-        words
+        bytes
     });
     let (dialled, answered) = both(dialled, answered).await;
     (dialled, answered, carrier.await.unwrap())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handshake_that_is_cut_anywhere_ends_both_sides() {
+async fn a_disconnect_at_any_byte_terminates_both_sides() {
     for bytes in 0..HELLO + PROOF {
         let (dialled, answered, _) = through(Tamper::Cut(bytes), Tamper::None).await;
-        assert!(matches!(dialled, Err(NoLink::Ended(_))), "{bytes}: {dialled:?}");
-        assert!(matches!(answered, Err(Unfit::Gone(_))), "{bytes}: {answered:?}");
+        assert!(matches!(dialled, Err(ConnectError::Closed(_))), "{bytes}: {dialled:?}");
+        assert!(matches!(answered, Err(AcceptError::Gone(_))), "{bytes}: {answered:?}");
     }
     for bytes in 0..CHALLENGE + VERDICT {
         let (dialled, answered, _) = through(Tamper::None, Tamper::Cut(bytes)).await;
-        assert!(matches!(dialled, Err(NoLink::Ended(_))), "{bytes}: {dialled:?}");
-        // The listener can be sure of the dialler as soon as it has its proof.
+        assert!(matches!(dialled, Err(ConnectError::Closed(_))), "{bytes}: {dialled:?}");
+        // The listener has authenticated the dialler as soon as it has received the proof.
         assert_eq!(answered.is_ok(), bytes >= CHALLENGE, "{bytes}: {answered:?}");
     }
 }
 
-/// Versions, ids, nonces, proofs and verdict: whichever is changed on the way,
-/// there is no connection.
+/// Modifying any version, ID, nonce, proof or verdict in transit fails the handshake.
 #[tokio::test(start_paused = true)]
-async fn a_handshake_that_is_changed_anywhere_fails() {
+async fn a_modification_of_any_byte_fails_the_handshake() {
     for at in 0..HELLO + PROOF {
         let (dialled, answered, _) = through(Tamper::Flip(at), Tamper::None).await;
         assert!(dialled.is_err() && answered.is_err(), "{at}: {dialled:?} {answered:?}");
@@ -292,43 +318,43 @@ async fn a_handshake_that_is_changed_anywhere_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recorded_handshake_proves_nothing() {
-    let (dialled, answered, [said, answers]) = through(Tamper::None, Tamper::None).await;
+async fn a_replayed_handshake_is_rejected() {
+    let (dialled, answered, [transcript, answers]) = through(Tamper::None, Tamper::None).await;
     assert!(dialled.is_ok() && answered.is_ok());
-    assert_eq!((said.len(), answers.len()), (HELLO + PROOF, CHALLENGE + VERDICT));
+    assert_eq!((transcript.len(), answers.len()), (HELLO + PROOF, CHALLENGE + VERDICT));
 
     let (mut left, right) = duplex(1024);
-    let answered = listens(right, TWO, secret(), PLAIN);
-    left.write_all(&said).await.unwrap();
+    let answered = spawn_listener(right, TWO, secret(), PLAIN);
+    left.write_all(&transcript).await.unwrap();
     left.shutdown().await.unwrap();
-    turned_away(&answered.await.unwrap(), Refusal::Secret);
+    assert_accept_rejected(&answered.await.unwrap(), Refusal::Secret);
 
     let (left, mut right) = duplex(1024);
-    let dialled = dials(left, TWO, secret(), PLAIN);
+    let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
     right.write_all(&answers).await.unwrap();
     let dialled = dialled.await.unwrap();
-    assert!(matches!(dialled, Err(NoLink::Unproven)), "{dialled:?}");
+    assert!(matches!(dialled, Err(ConnectError::Unauthenticated)), "{dialled:?}");
 }
 
-/// The dialler's own words come back to it as if they were a listener's.
+/// The dialler's own nonce and proof are sent back to it.
 #[tokio::test(start_paused = true)]
-async fn a_proof_that_comes_back_proves_nothing() {
-    for code in [WELCOME, Refusal::Retired.code()] {
+async fn a_reflected_proof_is_rejected() {
+    for code in [ACCEPTED, Refusal::Retired.code()] {
         let (left, mut right) = duplex(1024);
-        let dialled = dials(left, TWO, secret(), PLAIN);
+        let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
         let mut hello = [0; HELLO];
         right.read_exact(&mut hello).await.unwrap();
         let (_, nonce) = hello.split_last_chunk().unwrap();
         right.write_all(&messages::challenge(nonce)).await.unwrap();
         let mut proof = [0; PROOF];
         right.read_exact(&mut proof).await.unwrap();
-        right.write_all(&[&messages::judgement(code, TWO)[..], &proof].concat()).await.unwrap();
+        right.write_all(&[&messages::decision(code, TWO)[..], &proof].concat()).await.unwrap();
         let dialled = dialled.await.unwrap();
-        assert!(matches!(dialled, Err(NoLink::Unproven)), "{dialled:?}");
+        assert!(matches!(dialled, Err(ConnectError::Unauthenticated)), "{dialled:?}");
     }
 }
 
-/// Computed by another implementation of HMAC.
+/// The expected values come from an independent HMAC implementation.
 #[test]
 fn the_bytes_of_a_handshake_are_fixed() {
     let two = Party { node: 0x1_0000_0002, ..TWO };
@@ -339,18 +365,18 @@ fn the_bytes_of_a_handshake_are_fixed() {
     assert_eq!(hex(&hello), text);
     assert_eq!(messages::read_hello(&hello), (ONE, two));
     assert_eq!((&hello[..8], VERSION), (&MAGIC[..], 1));
-    let mut words = said(&hello, &messages::challenge(&[0xbb; 32]), &[0xcc; 32]);
+    let mut bytes = transcript(&hello, &messages::challenge(&[0xbb; 32]), &[0xcc; 32]);
     assert_eq!(
-        hex(&secret().keys()[0].prove(Role::Dialler, &words)),
+        hex(&secret().keys()[0].prove(Role::Dialler, &bytes)),
         "3375e3b20d2087a01d1f8b0476c71596072155daeb4dbd0f1367dd7b9e3415a8"
     );
-    let judgement = messages::judgement(WELCOME, two);
-    words.extend_from_slice(&judgement);
-    let proof = secret().keys()[0].prove(Role::Listener, &words);
+    let decision = messages::decision(ACCEPTED, two);
+    bytes.extend_from_slice(&decision);
+    let proof = secret().keys()[0].prove(Role::Listener, &bytes);
     assert_eq!(hex(&proof), "940b1bde147cd18e8a9869b7a434d86a13704a2decc85bafb233a72908e8766f");
-    let verdict: [u8; VERDICT] = [&judgement[..], &proof].concat().try_into().unwrap();
-    assert_eq!(verdict[..JUDGEMENT], judgement);
-    assert_eq!(messages::read_verdict(&verdict), (WELCOME, two, proof));
+    let verdict: [u8; VERDICT] = [&decision[..], &proof].concat().try_into().unwrap();
+    assert_eq!(verdict[..DECISION], decision);
+    assert_eq!(messages::read_verdict(&verdict), (ACCEPTED, two, proof));
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -360,21 +386,21 @@ fn hex(bytes: &[u8]) -> String {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// However it goes on, whoever does not know the secret never gets in.
+    /// No byte sequence authenticates without the secret, with or without a valid prefix.
     #[test]
-    fn garbage_never_opens(words in prop::collection::vec(any::<u8>(), 0..400), polite in any::<bool>()) {
+    fn random_bytes_never_authenticate(bytes in prop::collection::vec(any::<u8>(), 0..400), has_prefix in any::<bool>()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
         runtime.block_on(async {
-            let words = if polite { [&messages::prefix()[..], &words].concat() } else { words };
+            let bytes = if has_prefix { [&messages::prefix()[..], &bytes].concat() } else { bytes };
             let (mut left, right) = duplex(1024);
-            let answered = listens(right, TWO, secret(), PLAIN);
-            let _ = left.write_all(&words).await;
+            let answered = spawn_listener(right, TWO, secret(), PLAIN);
+            let _ = left.write_all(&bytes).await;
             drop(left);
             assert!(timeout(Duration::from_secs(60), answered).await.unwrap().unwrap().is_err());
 
             let (left, mut right) = duplex(1024);
-            let dialled = dials(left, TWO, secret(), PLAIN);
-            let _ = right.write_all(&words).await;
+            let dialled = spawn_dialler(left, TWO, secret(), PLAIN);
+            let _ = right.write_all(&bytes).await;
             drop(right);
             assert!(timeout(Duration::from_secs(60), dialled).await.unwrap().unwrap().is_err());
         });

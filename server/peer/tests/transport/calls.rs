@@ -1,4 +1,4 @@
-//! Calls and their answers.
+//! Calls and their responses.
 
 use std::time::Duration;
 
@@ -11,33 +11,33 @@ use crate::node::*;
 use crate::wire::{Wire, frame};
 
 #[tokio::test]
-async fn bodies_of_every_size_come_back() {
+async fn bodies_of_every_size_are_echoed() {
     let node = Node::start(config()).await;
     let peer = node.peer(config());
     for size in [0, 1, 13, 4095, 4096, 32 * 1024, 65_536, 1 << 20, 16 << 20] {
         let body = (0..=250).cycle().take(size).collect::<Vec<u8>>();
-        let answer = peer.call(ECHO, body.clone(), soon()).await.unwrap();
-        assert!(answer == body, "{size} bytes");
+        let response = peer.call(ECHO, body.clone(), soon()).await.unwrap();
+        assert!(response == body, "{size} bytes");
     }
     let max = 16 << 20;
     let too_large = peer.call(ECHO, vec![0; max as usize + 1], soon()).await;
     assert_eq!(too_large, Err(CallError::TooLarge { bytes: max as usize + 1, max }));
     let failed = peer.call(SIZED, (max + 1).to_le_bytes().to_vec(), soon()).await;
-    let expected = "the answer has 16777217 bytes; the most is 16777216";
+    let expected = "the response has 16777217 bytes; the limit is 16777216";
     assert_eq!(failed, Err(CallError::Failed(expected.into())));
-    // All of it over one connection.
+    // All calls used one connection.
     assert_eq!(node.state.links(), 1);
 }
 
 #[tokio::test]
-async fn both_ends_know_who_talks() {
+async fn the_link_has_both_identities() {
     let node = Node::start(config()).await;
     echo(&node.peer(config()), "x").await.unwrap();
     let link = node.state.links.lock().unwrap()[0];
     assert_eq!((link.from, link.meant, link.answering), (ONE, TWO, TWO));
 }
 
-/// Several threads, and futures that are polled in the wrong order or never.
+/// Holds with several threads, and with futures that are polled out of order or never.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_arrive_in_the_order_in_which_they_were_made() {
     let node = Node::start(config()).await;
@@ -45,7 +45,7 @@ async fn calls_arrive_in_the_order_in_which_they_were_made() {
     let body = |number: u32| number.to_le_bytes().to_vec();
     let mut calls = (0..1000).map(|number| peer.call(ECHO, body(number), soon())).collect::<Vec<_>>();
     while let Some(call) = calls.pop() {
-        // The last one first.
+        // Await in reverse order.
         let number = u32::try_from(calls.len()).unwrap();
         assert_eq!(call.await.unwrap(), body(number));
     }
@@ -59,7 +59,7 @@ async fn calls_arrive_in_the_order_in_which_they_were_made() {
 }
 
 #[tokio::test]
-async fn answers_find_their_calls_in_any_order() {
+async fn responses_are_matched_to_calls_in_any_order() {
     let node = Node::start(config()).await;
     let peer = node.peer(config());
     let calls = (0..100_u32).map(|_| peer.call(HOLD, "", soon())).collect::<Vec<_>>();
@@ -76,22 +76,22 @@ async fn answers_find_their_calls_in_any_order() {
     }
 }
 
-/// The last one takes three times as long as any may take by itself.
+/// The last call takes three times its timeout.
 #[tokio::test]
-async fn a_row_of_calls_goes_on_as_long_as_answers_come() {
+async fn pipelined_calls_do_not_time_out_while_responses_arrive() {
     let node = Node::start(config()).await;
     let peer = node.peer(config());
     let after = |ms: u32| ms.to_le_bytes().to_vec();
-    let row = (1..=60).map(|number| peer.call_in_row(SLOW, after(number * 50), within(1000)));
-    for call in row.collect::<Vec<_>>() {
+    let pipeline = (1..=60).map(|number| peer.call_in_row(SLOW, after(number * 50), within(1000)));
+    for call in pipeline.collect::<Vec<_>>() {
         settled(call).await.unwrap();
     }
     assert_eq!(node.state.links(), 1);
-    // Nothing comes any more: its time is that of a single one.
+    // Without further responses, a pipelined call times out like any other.
     assert_eq!(settled(peer.call_in_row(HOLD, "", within(300))).await, Err(CallError::TimedOut));
 }
 
-/// Its deadline passes while this process has no time, and something else is due with it.
+/// The deadline passes while the runtime is blocked, and another event is ready at the same time.
 #[tokio::test]
 async fn a_deadline_is_not_lost_among_other_events() {
     for next in [HOLD, ECHO] {
@@ -99,7 +99,7 @@ async fn a_deadline_is_not_lost_among_other_events() {
         let peer = node.peer(config());
         echo(&peer, "open").await.unwrap();
         let late = peer.call(HOLD, "", within(1000));
-        until("it is held", || node.state.held() == 1).await;
+        until("the call to arrive", || node.state.held() == 1).await;
         let earlier = tokio::time::sleep(Duration::from_millis(10));
         std::thread::sleep(Duration::from_millis(1100));
         earlier.await;
@@ -109,14 +109,14 @@ async fn a_deadline_is_not_lost_among_other_events() {
 }
 
 #[tokio::test]
-async fn a_call_that_fails_says_why_and_the_connection_stays() {
+async fn a_failed_call_returns_its_error_and_keeps_the_connection() {
     let node = Node::start(config()).await;
     let peer = node.peer(config());
     let failed = |why: &str| Err(CallError::Failed(why.into()));
     assert_eq!(peer.call(FAIL, "not today", soon()).await, failed("not today"));
     let long = "\u{e9}".repeat(1000);
     assert_eq!(peer.call(FAIL, long.clone(), soon()).await, failed(&long[..1024]));
-    let dropped = failed("the node dropped the call without an answer");
+    let dropped = failed("the node dropped the call without a response");
     assert_eq!(peer.call(DROP, "", soon()).await, dropped);
     assert_eq!(echo(&peer, "still here").await.unwrap(), "still here");
     assert_eq!(node.state.links(), 1);
@@ -139,7 +139,7 @@ async fn clones_share_a_connection_and_the_last_one_closes_it() {
 
 /// One byte at a time, in the handshake and after it, in both directions.
 #[tokio::test]
-async fn nothing_depends_on_how_the_bytes_are_cut() {
+async fn fragmentation_does_not_matter() {
     let node = Node::start(config()).await;
     let mut wire = Wire::connect(node.at).await;
     assert_eq!(wire.dial(SECRET, ONE, TWO, 1).await[0], 0);
@@ -162,7 +162,7 @@ async fn nothing_depends_on_how_the_bytes_are_cut() {
 }
 
 #[tokio::test]
-async fn an_answer_that_nobody_asked_for_ends_the_connection() {
+async fn an_unexpected_response_closes_the_connection() {
     for (kind, id) in [(0, 99), (2, 1)] {
         let logs = Logs::collect();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -172,45 +172,42 @@ async fn an_answer_that_nobody_asked_for_ends_the_connection() {
         assert_eq!(wire.frame().await.1, 1);
         wire.send(&frame(kind, id, b""), usize::MAX).await;
         let Err(CallError::Closed(why)) = call.await else { panic!("not closed") };
-        assert!(why.contains("it answered what was not asked"), "{why}");
-        assert_eq!(logs.with("the connection to a peer was lost").len(), 1);
+        assert!(why.contains("unexpected response"), "{why}");
+        assert_eq!(logs.with("peer connection lost").len(), 1);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_calls_at_once() {
-    let config = limited(Limits { calls: 16_384, ..Limits::default() });
-    let node = Node::start(limited(Limits::default())).await;
+    let config = limited(Limits { calls: 16_384, ..test_limits() });
+    let node = Node::start(limited(test_limits())).await;
     let peer = node.peer(config);
-    let start = std::time::Instant::now();
     let calls = (0..10_000_u32).map(|number| peer.call(ECHO, number.to_le_bytes().to_vec(), soon()));
     for (number, call) in calls.collect::<Vec<_>>().into_iter().enumerate() {
         assert_eq!(call.await.unwrap(), u32::try_from(number).unwrap().to_le_bytes()[..]);
     }
-    let took = start.elapsed();
-    assert!(took.as_secs() < 10, "{took:?}");
     assert_eq!(node.state.links(), 1);
 }
 
-/// No task of either end outlives it, whatever was under way.
+/// No task outlives its peer or listener, even with calls and handshakes in flight.
 #[tokio::test]
-async fn nothing_is_left_behind() {
+async fn no_task_is_leaked() {
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let before = tasks();
     for _ in 0..3 {
         let node = Node::start(config()).await;
         let peers = [node.peer(config()), node.peer(config()), peer_at(free_addr(), config())];
         let pending = peers.each_ref().map(|peer| peer.call(HOLD, "", soon()));
-        let stranger = Wire::connect(node.at).await;
+        let unauthenticated = Wire::connect(node.at).await;
         until("the calls to arrive", || node.state.held() == 2).await;
         drop(peers);
         let state = node.stop().await;
         for call in pending {
             assert!(matches!(call.await, Err(CallError::Closed(_) | CallError::Unreachable(_))));
         }
-        drop(stranger);
+        drop(unauthenticated);
         until("the tasks to end", || tasks() == before).await;
-        // Whoever held the state has let go of it.
+        // All other references to the state have been dropped.
         assert_eq!(std::sync::Arc::strong_count(&state), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! What is logged on the thread of a test, which runs all of its tasks.
+//! Captures the log output of a test's thread, which runs all of its tasks.
 
 use std::cell::RefCell;
 use std::io;
@@ -12,26 +12,26 @@ thread_local! {
 pub(crate) struct Logs(());
 
 impl Logs {
-    /// Begins anew.
+    /// Discards earlier output and starts capturing.
     pub(crate) fn collect() -> Self {
         listen();
         LINES.with_borrow_mut(Vec::clear);
         Self(())
     }
 
-    /// The lines with this text in them.
+    /// The lines that contain `text`.
     pub(crate) fn with(&self, text: &str) -> Vec<String> {
         self.text().lines().filter(|line| line.contains(text)).map(Into::into).collect()
     }
 
-    #[allow(clippy::unused_self)] // There is no text without having begun.
+    #[allow(clippy::unused_self)] // `self` proves that capturing has started.
     pub(crate) fn text(&self) -> String {
         String::from_utf8(LINES.with_borrow(Clone::clone)).unwrap()
     }
 }
 
-/// One subscriber for all tests, before anything is logged: a place in the code
-/// that logs remembers whether anybody listens.
+/// Installs one global subscriber before anything is logged, because tracing caches per call site
+/// whether it is enabled.
 pub(crate) fn listen() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

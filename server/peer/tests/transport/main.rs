@@ -1,11 +1,11 @@
-//! The transport from outside: real sockets, real time, and ends that are
-//! written here anew, from the description of the bytes.
+//! Black-box tests of the transport, with real sockets, real time and an independent implementation
+//! of the wire protocol.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod bounds;
+mod admission;
 mod calls;
 mod descriptors;
-mod door;
+mod limits;
 mod logs;
 mod node;
 mod reconnect;

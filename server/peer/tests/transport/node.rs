@@ -1,4 +1,4 @@
-//! Nodes that do what the tests ask them to.
+//! A scriptable test node.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,28 +23,34 @@ pub(crate) const ONE: Party = Party { cluster: CLUSTER, node: 1 };
 pub(crate) const TWO: Party = Party { cluster: CLUSTER, node: 2 };
 pub(crate) const THREE: Party = Party { cluster: CLUSTER, node: 3 };
 
-/// The answer is the body.
+/// Responds with the request body.
 pub(crate) const ECHO: u8 = 1;
-/// No answer, until the test gives one.
+/// Holds the call until the test responds.
 pub(crate) const HOLD: u8 = 2;
-/// It fails, and says the body.
+/// Fails with the request body as the message.
 pub(crate) const FAIL: u8 = 3;
-/// It is dropped.
+/// Drops the call without a response.
 pub(crate) const DROP: u8 = 4;
-/// The answer has as many bytes as the body says (u32 LE).
+/// Responds with the number of bytes given in the body (u32 LE).
 pub(crate) const SIZED: u8 = 5;
-/// The answer comes after as many milliseconds as the body says (u32 LE).
+/// Responds after the number of milliseconds given in the body (u32 LE).
 pub(crate) const SLOW: u8 = 6;
 
+/// The default limits, with connection timeouts that a busy machine cannot trigger.
+pub(crate) fn test_limits() -> Limits {
+    let timeout = Duration::from_secs(120);
+    Limits { handshake_timeout: timeout, connect_timeout: timeout, ..Default::default() }
+}
+
 pub(crate) fn config() -> Config {
-    Config { secret: Secret::new(SECRET).unwrap(), tls: None, limits: Limits::default() }
+    Config { secret: Secret::new(SECRET).unwrap(), tls: None, limits: test_limits() }
 }
 
 pub(crate) fn limited(limits: Limits) -> Config {
     Config { limits, ..config() }
 }
 
-/// Far enough away on any machine.
+/// A deadline that is generous on any machine.
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(30)
 }
@@ -53,21 +59,21 @@ pub(crate) fn within(ms: u64) -> Instant {
     Instant::now() + Duration::from_millis(ms)
 }
 
-/// What must come to an end by itself, long before this gives up.
+/// Awaits a future that must complete, and fails the test instead of hanging.
 pub(crate) async fn settled<T>(what: impl Future<Output = T>) -> T {
-    timeout(Duration::from_secs(60), what).await.expect("an end that does not come")
+    timeout(Duration::from_secs(60), what).await.expect("timed out")
 }
 
-/// Waits for a condition; the limit is for a test that would hang.
+/// Waits for a condition, and fails the test instead of hanging.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let limit = soon();
     while !condition() {
-        assert!(Instant::now() < limit, "waited in vain: {what}");
+        assert!(Instant::now() < limit, "timed out waiting for {what}");
         sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// What a node knows of itself and of those who talk to it.
+/// The node's identity, and a record of its connections and calls.
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) me: Mutex<Party>,
@@ -96,9 +102,9 @@ impl State {
     }
 }
 
-struct Answers(Arc<State>);
+struct TestService(Arc<State>);
 
-impl Service for Answers {
+impl Service for TestService {
     fn me(&self) -> Party {
         *self.0.me.lock().unwrap()
     }
@@ -132,7 +138,7 @@ impl Handler for Connection {
                     reply.send(body);
                 });
             }
-            kind => reply.fail(&format!("what is {kind}?")),
+            kind => reply.fail(&format!("unknown kind {kind}")),
         }
     }
 }
@@ -143,7 +149,7 @@ impl Drop for Connection {
     }
 }
 
-/// A node that listens.
+/// A listening node.
 pub(crate) struct Node {
     pub(crate) at: SocketAddr,
     pub(crate) state: Arc<State>,
@@ -152,7 +158,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Node 2, at a port that no other test gets when it has stopped.
+    /// Starts node 2 on a port that no other test reuses after it has stopped.
     pub(crate) async fn start(config: Config) -> Self {
         Self::listen(TWO, config, TcpListener::bind(free_addr()).await.unwrap())
     }
@@ -162,19 +168,19 @@ impl Node {
         let state = Arc::new(State { me: Mutex::new(me), ..State::default() });
         let at = listener.local_addr().unwrap();
         let (stop, stopped) = oneshot::channel();
-        let service = Arc::new(Answers(Arc::clone(&state)));
+        let service = Arc::new(TestService(Arc::clone(&state)));
         let serving = ticketing_peer::serve(listener, service, config, async {
             let _ = stopped.await;
         });
         Self { at, state, stop, serving: tokio::spawn(serving) }
     }
 
-    /// Node 1 calls node 2 there.
+    /// A peer handle through which node 1 calls this node.
     pub(crate) fn peer(&self, config: Config) -> Peer {
         peer_at(self.at, config)
     }
 
-    /// Stops, and returns once nothing is left of it but its state.
+    /// Stops the node, waits for its tasks, and returns its state.
     pub(crate) async fn stop(self) -> Arc<State> {
         self.stop.send(()).unwrap();
         self.serving.await.unwrap();

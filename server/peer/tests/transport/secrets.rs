@@ -1,4 +1,4 @@
-//! One secret replaces another while nodes talk.
+//! Secret rotation while nodes are connected.
 
 use ticketing_peer::{CallError, Config, Refusal, Secret};
 
@@ -11,10 +11,10 @@ fn knowing(secrets: &[&str]) -> Config {
     Config { secret: Secret::new(secrets.join("\n").as_bytes()).unwrap(), ..config() }
 }
 
-/// Two nodes take the steps one after the other. After each, either reaches the other anew,
-/// whichever secret stands first.
+/// Two nodes perform each rotation step in turn. After every step, each can open a new connection
+/// to the other, in either order of the secrets.
 #[tokio::test]
-async fn nobody_is_shut_out_while_a_secret_is_replaced() {
+async fn nodes_can_connect_throughout_a_secret_rotation() {
     for both in [[OLD, NEW], [NEW, OLD]] {
         let configs = [knowing(&[OLD]), knowing(&[OLD])];
         let nodes = [Node::start(configs[0].clone()).await, Node::start(configs[1].clone()).await];

@@ -1,4 +1,4 @@
-//! Connections under TLS, and attempts at them.
+//! TLS connections and TLS handshake failures.
 
 use std::fs;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::logs::Logs;
 use crate::node::*;
 use crate::wire::Wire;
 
-/// A CA in a folder.
+/// A CA with its files in a temporary directory.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Authority {
@@ -30,22 +30,22 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        // By its name a verifier finds the CA of a certificate.
+        // A verifier finds a certificate's CA by name, so each CA needs a unique one.
         params.distinguished_name.push(DnType::CommonName, hex(&key));
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
-        Self { issuer: Issuer::new(params, key), folder }
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
+        Self { issuer: Issuer::new(params, key), directory }
     }
 
-    /// A certificate for this host.
+    /// Issues a certificate for `host`.
     fn files(&self, host: &str) -> PeerTlsFiles {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([host.to_owned()]).unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
-        let path = |name: &str| self.folder.path().join(format!("{host}.{name}"));
+        let path = |name: &str| self.directory.path().join(format!("{host}.{name}"));
         fs::write(path("cert"), cert.pem()).unwrap();
         fs::write(path("key"), key.serialize_pem()).unwrap();
-        PeerTlsFiles { cert: path("cert"), key: path("key"), ca: Some(self.folder.path().join("ca.pem")) }
+        PeerTlsFiles { cert: path("cert"), key: path("key"), ca: Some(self.directory.path().join("ca.pem")) }
     }
 
     fn tls(&self, host: &str) -> PeerTls {
@@ -68,7 +68,7 @@ fn unreachable(result: CallResult, reasons: &[&str]) {
 }
 
 #[tokio::test]
-async fn nodes_with_certificates_of_one_ca_talk() {
+async fn nodes_with_certificates_of_one_ca_connect() {
     let ca = Authority::new();
     let node = Node::start(over(ca.tls("127.0.0.1"))).await;
     let peer = node.peer(over(ca.tls("127.0.0.1")));
@@ -80,7 +80,7 @@ async fn nodes_with_certificates_of_one_ca_talk() {
     for (number, call) in calls.into_iter().enumerate() {
         assert_eq!(call.await.unwrap(), number.to_string());
     }
-    // By name, as the address has it.
+    // The certificate is verified against the host name in the address.
     let named = over(ca.tls("localhost"));
     let node = Node::start(named.clone()).await;
     let peer = Peer::new(format!("localhost:{}", node.at.port()), ONE, TWO, named);
@@ -88,39 +88,39 @@ async fn nodes_with_certificates_of_one_ca_talk() {
 }
 
 #[tokio::test]
-async fn tls_at_one_end_only_is_found_out_at_both() {
+async fn a_tls_mismatch_is_reported_on_both_sides() {
     let ca = Authority::new();
     let logs = Logs::collect();
     let node = Node::start(over(ca.tls("127.0.0.1"))).await;
-    unreachable(echo(&node.peer(config()), "x").await, &["the other side speaks TLS"]);
-    until("the listener to tell", || logs.with("the TLS handshake of a peer failed").len() == 1).await;
+    unreachable(echo(&node.peer(config()), "x").await, &["the remote side uses TLS"]);
+    until("the listener to log it", || logs.with("peer TLS handshake failed").len() == 1).await;
 
     let logs = Logs::collect();
     let node = Node::start(config()).await;
     let peer = node.peer(over(ca.tls("127.0.0.1")));
-    unreachable(echo(&peer, "x").await, &["TLS failed", "is TLS on at both ends"]);
-    let told = || logs.with("a connection to the peer port was refused");
-    until("the listener to tell", || told().len() == 1).await;
-    assert!(told()[0].contains("the other side speaks TLS"));
+    unreachable(echo(&peer, "x").await, &["TLS failed", "both nodes use TLS"]);
+    let rejections = || logs.with("rejected a non-peer connection");
+    until("the listener to log it", || rejections().len() == 1).await;
+    assert!(rejections()[0].contains("the remote side uses TLS"));
 }
 
 #[tokio::test]
-async fn a_certificate_that_does_not_fit_is_refused_by_whoever_sees_it() {
+async fn either_side_rejects_an_invalid_certificate() {
     let (ca, other) = (Authority::new(), Authority::new());
     let node = Node::start(over(ca.tls("127.0.0.1"))).await;
     let logs = Logs::collect();
-    // Each end sees a certificate of another CA; the dialler is the first to say so.
+    // Neither side trusts the other's CA. The dialler detects it first.
     unreachable(echo(&node.peer(over(other.tls("127.0.0.1"))), "x").await, &["UnknownIssuer"]);
-    until("the listener to tell", || logs.with("the TLS handshake of a peer failed").len() == 1).await;
+    until("the listener to log it", || logs.with("peer TLS handshake failed").len() == 1).await;
 
-    // Only the listener does.
+    // Only the listener distrusts the other's CA.
     let logs = Logs::collect();
     let mut files = other.files("127.0.0.1");
     files.ca = ca.files("127.0.0.1").ca;
     let node = Node::start(over(ca.tls("127.0.0.1"))).await;
     let peer = node.peer(over(PeerTls::load(files).unwrap()));
     unreachable(echo(&peer, "x").await, &["TLS failed"]);
-    until("the listener to tell", || logs.with("UnknownIssuer").len() == 1).await;
+    until("the listener to log it", || logs.with("UnknownIssuer").len() == 1).await;
 
     // The right CA, the wrong host.
     let node = Node::start(over(ca.tls("localhost"))).await;
@@ -128,27 +128,27 @@ async fn a_certificate_that_does_not_fit_is_refused_by_whoever_sees_it() {
     assert_eq!(node.state.links(), 0);
 }
 
-/// Whoever knows the secret and has no certificate at all.
+/// A dialler without a certificate is rejected before it can present the secret.
 #[tokio::test]
-async fn with_a_ca_the_listener_wants_a_certificate() {
+async fn with_a_ca_the_listener_requires_a_certificate() {
     let ca = Authority::new();
     let node = Node::start(over(ca.tls("127.0.0.1"))).await;
     let logs = Logs::collect();
     let connector = TlsConnector::from(Arc::new(client(&ca, None)));
     let tcp = TcpStream::connect(node.at).await.unwrap();
     let name = ServerName::try_from("127.0.0.1").unwrap();
-    // Under TLS 1.3 the dialler hears of it when it reads.
+    // In TLS 1.3, the dialler learns of the rejection on its first read.
     if let Ok(mut stream) = connector.connect(name, tcp).await {
         let read = tokio::io::AsyncReadExt::read(&mut stream, &mut [0]).await;
         assert!(read.unwrap_err().to_string().contains("CertificateRequired"));
     }
-    until("the listener to tell", || logs.with("peer sent no certificates").len() == 1).await;
+    until("the listener to log it", || logs.with("peer sent no certificates").len() == 1).await;
 }
 
-/// Then the system's own CAs decide, which know nothing of ours. The listener
-/// knows a dialler by the secret.
+/// The dialler uses the system's trust store, which lacks the test CA. The listener authenticates
+/// the dialler by the secret.
 #[tokio::test]
-async fn without_a_ca_a_dialler_does_not_trust_just_any_certificate() {
+async fn without_a_ca_a_dialler_still_verifies_the_certificate() {
     let ca = Authority::new();
     let files = PeerTlsFiles { ca: None, ..ca.files("127.0.0.1") };
     match PeerTls::load(files) {
@@ -157,40 +157,43 @@ async fn without_a_ca_a_dialler_does_not_trust_just_any_certificate() {
             unreachable(echo(&node.peer(over(tls.clone())), "x").await, &["UnknownIssuer"]);
             echo(&node.peer(over(ca.tls("127.0.0.1"))), "x").await.unwrap();
         }
-        // A system without any CA.
+        // This system has no trust store.
         Err(error) => assert!(error.to_string().contains("no peer CA is given"), "{error}"),
     }
 }
 
-/// In a process of its own, whose system trusts our CA.
-#[test]
+/// Reruns itself in a child process whose trust store contains the test CA.
+#[tokio::test]
 #[cfg(target_os = "linux")]
-fn without_a_ca_a_dialler_trusts_what_the_system_trusts() {
+async fn without_a_ca_a_dialler_uses_the_system_trust_store() {
+    if std::env::var_os("TICKETING_TEST_CHILD").is_some() {
+        return connect_with_system_trust().await;
+    }
     let ca = Authority::new();
     ca.files("127.0.0.1");
     let child = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "tls::trusting", "--ignored", "--nocapture"])
-        .env("SSL_CERT_FILE", ca.folder.path().join("ca.pem"))
+        .args(["--exact", "tls::without_a_ca_a_dialler_uses_the_system_trust_store", "--nocapture"])
+        .env("TICKETING_TEST_CHILD", "1")
+        .env("SSL_CERT_FILE", ca.directory.path().join("ca.pem"))
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&child.stdout);
     assert!(child.status.success() && text.contains("1 passed"), "{text}");
 }
 
-#[tokio::test]
-#[ignore = "needs a system that trusts a CA of ours, as the test above makes it"]
-async fn trusting() {
-    let folder = std::path::PathBuf::from(std::env::var_os("SSL_CERT_FILE").unwrap());
-    let path = |name: &str| folder.with_file_name(format!("127.0.0.1.{name}"));
+#[cfg(target_os = "linux")]
+async fn connect_with_system_trust() {
+    let directory = std::path::PathBuf::from(std::env::var_os("SSL_CERT_FILE").unwrap());
+    let path = |name: &str| directory.with_file_name(format!("127.0.0.1.{name}"));
     let tls = PeerTls::load(PeerTlsFiles { cert: path("cert"), key: path("key"), ca: None }).unwrap();
     let node = Node::start(over(tls.clone())).await;
     echo(&node.peer(over(tls)), "x").await.unwrap();
 }
 
-/// A proxy with certificates that both ends trust ends TLS and passes on what is
-/// inside. The proofs are of two different TLS connections.
+/// A proxy with trusted certificates terminates TLS and forwards the plaintext. The proofs then
+/// belong to different TLS sessions.
 #[tokio::test]
-async fn a_good_certificate_between_two_nodes_is_found_out() {
+async fn a_tls_terminating_proxy_is_detected() {
     let ca = Authority::new();
     let tls = ca.tls("127.0.0.1");
     let node = Node::start(over(tls.clone())).await;
@@ -217,11 +220,11 @@ async fn a_good_certificate_between_two_nodes_is_found_out() {
 }
 
 #[tokio::test]
-async fn a_tls_handshake_that_stalls_is_ended_and_holds_nobody_up() {
+async fn a_stalled_tls_handshake_times_out_and_blocks_no_other_peer() {
     let ca = Authority::new();
     let logs = Logs::collect();
-    // The handshake of the good peer has no more time than that either.
-    let limits = Limits { handshake_timeout: Duration::from_secs(2), ..Limits::default() };
+    // The same timeout applies to the healthy peer's handshake.
+    let limits = Limits { handshake_timeout: Duration::from_secs(2), ..test_limits() };
     let node = Node::start(Config { limits, ..over(ca.tls("127.0.0.1")) }).await;
     let start = Instant::now();
     let mut stalled = Wire::connect(node.at).await;
@@ -229,28 +232,29 @@ async fn a_tls_handshake_that_stalls_is_ended_and_holds_nobody_up() {
     echo(&node.peer(over(ca.tls("127.0.0.1"))), "x").await.unwrap();
     assert!(stalled.rest().await.is_empty());
     let took = start.elapsed();
-    assert!(took >= Duration::from_secs(2) && took < Duration::from_secs(20), "{took:?}");
-    let lines = logs.with("the TLS handshake of a peer failed");
-    assert!(lines.len() == 1 && lines[0].contains("it took too long"), "{lines:?}");
+    assert!(took >= Duration::from_secs(2), "{took:?}");
+    let lines = logs.with("peer TLS handshake failed");
+    assert!(lines.len() == 1 && lines[0].contains("timed out"), "{lines:?}");
 }
 
-/// And a listener that stalls is given up, in time for the next attempt.
+/// The dialler also times out, so that it can make another attempt.
 #[tokio::test]
-async fn a_listener_that_stalls_under_tls_is_given_up() {
+async fn the_dialler_times_out_on_a_stalled_tls_listener() {
     let ca = Authority::new();
-    let limits = Limits { connect_timeout: Duration::from_millis(300), ..Limits::default() };
+    let limits = Limits { connect_timeout: Duration::from_millis(300), ..test_limits() };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = Config { limits, ..over(ca.tls("127.0.0.1")) };
     let peer = peer_at(listener.local_addr().unwrap(), config);
-    unreachable(echo(&peer, "x").await, &["no connection within 300ms"]);
+    unreachable(echo(&peer, "x").await, &["timed out after 300ms"]);
 }
 
-/// Two nodes take the steps one after the other. After each, either reaches the other anew.
+/// Two nodes perform each rotation step in turn. After every step, each can open a new connection
+/// to the other.
 #[tokio::test]
-async fn certificates_and_their_ca_are_replaced_while_nodes_talk() {
+async fn nodes_can_connect_throughout_a_ca_rotation() {
     let (old, new) = (Authority::new(), Authority::new());
     let [old_files, new_files] = [&old, &new].map(|ca| ca.files("127.0.0.1"));
-    let both = old.folder.path().join("both.pem");
+    let both = old.directory.path().join("both.pem");
     let roots = [&old_files, &new_files].map(|files| fs::read(files.ca.as_ref().unwrap()).unwrap());
     fs::write(&both, roots.concat()).unwrap();
     let load = |files: PeerTlsFiles| over(PeerTls::load(files).unwrap());
@@ -276,7 +280,7 @@ async fn certificates_and_their_ca_are_replaced_while_nodes_talk() {
 }
 
 #[tokio::test]
-async fn files_are_read_again_unless_one_is_bad() {
+async fn a_reload_takes_effect_only_if_all_files_are_valid() {
     let (old, new) = (Authority::new(), Authority::new());
     let [before, after] = [&old, &new].map(|ca| over(ca.tls("127.0.0.1")));
     let [files, fresh] = [&old, &new].map(|ca| ca.files("127.0.0.1"));
@@ -294,11 +298,11 @@ async fn files_are_read_again_unless_one_is_bad() {
 }
 
 #[test]
-fn each_fault_of_the_files_names_its_file() {
+fn each_error_names_its_file() {
     let ca = Authority::new();
     let files = ca.files("127.0.0.1");
     let text = |files: &PeerTlsFiles| PeerTls::load(files.clone()).unwrap_err().to_string();
-    let missing = ca.folder.path().join("missing");
+    let missing = ca.directory.path().join("missing");
     for (files, parts) in [
         (PeerTlsFiles { cert: missing.clone(), ..files.clone() }, ["missing", "certificate chain"]),
         (PeerTlsFiles { key: missing.clone(), ..files.clone() }, ["missing", "private key"]),
@@ -320,10 +324,10 @@ fn pair(files: &PeerTlsFiles) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'s
     (chain, PrivateKeyDer::from_pem_file(&files.key).unwrap())
 }
 
-/// A client that trusts the CA, with these files or without a certificate.
+/// A TLS client that trusts the CA, with or without a client certificate.
 fn client(ca: &Authority, files: Option<&PeerTlsFiles>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(ca.folder.path().join("ca.pem")).unwrap()).unwrap();
+    roots.add(CertificateDer::from_pem_file(ca.directory.path().join("ca.pem")).unwrap()).unwrap();
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -1,5 +1,4 @@
-//! Either end of a connection byte by byte, as the protocol is described and
-//! not as the crate does it.
+//! An independent byte-level implementation of both sides of the protocol, written from its description.
 
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -28,11 +27,11 @@ pub(crate) fn challenge() -> Vec<u8> {
     [PREFIX, &[0x15; 32]].concat()
 }
 
-pub(crate) fn proof(secret: &[u8], label: &str, said: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn proof(secret: &[u8], label: &str, transcript: &[&[u8]]) -> Vec<u8> {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret).unwrap();
     mac.update(label.as_bytes());
     mac.update(&[0]);
-    said.iter().for_each(|said| mac.update(said));
+    transcript.iter().for_each(|transcript| mac.update(transcript));
     mac.finalize().into_bytes().to_vec()
 }
 
@@ -40,13 +39,13 @@ pub(crate) const DIALLER: &str = "ticketing peer proof: dialler";
 pub(crate) const LISTENER: &str = "ticketing peer proof: listener";
 const NO_TLS: [u8; 32] = [0; 32];
 
-/// Bytes of a frame.
+/// Encodes a frame.
 pub(crate) fn frame(kind: u8, id: u64, body: &[u8]) -> Vec<u8> {
     let len = u32::try_from(body.len()).unwrap();
     [&len.to_le_bytes()[..], &[kind], &id.to_le_bytes(), body].concat()
 }
 
-/// One end of a connection.
+/// One side of a connection.
 pub(crate) struct Wire(pub(crate) TcpStream);
 
 impl Wire {
@@ -56,7 +55,7 @@ impl Wire {
         Self(tcp)
     }
 
-    /// Dials until the verdict, which it returns; `cut` bytes are sent at a time.
+    /// Performs the dialler's handshake and returns the verdict. Sends `cut` bytes at a time.
     pub(crate) async fn dial(&mut self, secret: &[u8], from: Party, meant: Party, cut: usize) -> Vec<u8> {
         let hello = hello(from, meant);
         self.send(&hello, cut).await;
@@ -71,15 +70,15 @@ impl Wire {
         verdict
     }
 
-    /// A dialler that is let in.
+    /// Connects as a dialler that must be admitted.
     pub(crate) async fn admitted(at: std::net::SocketAddr, secret: &[u8], from: Party, meant: Party) -> Self {
         let mut wire = Self::connect(at).await;
         let verdict = wire.dial(secret, from, meant, usize::MAX).await;
-        assert_eq!(verdict[0], 0, "refused");
+        assert_eq!(verdict[0], 0, "rejected");
         wire
     }
 
-    /// A listener that lets the next dialler in, as `me`; `cut` bytes are sent at a time.
+    /// Accepts and admits the next dialler as `me`. Sends `cut` bytes at a time.
     pub(crate) async fn accept(listener: &TcpListener, secret: &[u8], me: Party, cut: usize) -> Self {
         let (tcp, _) = listener.accept().await.unwrap();
         tcp.set_nodelay(true).unwrap();
@@ -87,18 +86,18 @@ impl Wire {
         let hello = wire.take(HELLO).await;
         let challenge = challenge();
         wire.send(&challenge, cut).await;
-        let said: [&[u8]; 3] = [&hello, &challenge, &NO_TLS];
-        assert_eq!(wire.take(PROOF).await, proof(secret, DIALLER, &said));
-        let judgement = [&[0][..], &party(me)].concat();
-        let verdict = proof(secret, LISTENER, &[&hello, &challenge, &NO_TLS, &judgement]);
-        wire.send(&[judgement, verdict].concat(), cut).await;
+        let transcript: [&[u8]; 3] = [&hello, &challenge, &NO_TLS];
+        assert_eq!(wire.take(PROOF).await, proof(secret, DIALLER, &transcript));
+        let decision = [&[0][..], &party(me)].concat();
+        let verdict = proof(secret, LISTENER, &[&hello, &challenge, &NO_TLS, &decision]);
+        wire.send(&[decision, verdict].concat(), cut).await;
         wire
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8], cut: usize) {
         for piece in bytes.chunks(cut.min(bytes.len()).max(1)) {
             self.0.write_all(piece).await.unwrap();
-            // The other end gets to see the piece before the next one comes.
+            // Let the other side read this chunk before the next one is sent.
             tokio::task::yield_now().await;
         }
     }
@@ -109,7 +108,7 @@ impl Wire {
         taken
     }
 
-    /// Kind, id and body of the next frame.
+    /// Reads the next frame's kind, ID and body.
     pub(crate) async fn frame(&mut self) -> (u8, u64, Bytes) {
         let len = settled(self.0.read_u32_le()).await.unwrap();
         let kind = self.0.read_u8().await.unwrap();
@@ -117,7 +116,7 @@ impl Wire {
         (kind, id, self.take(len as usize).await.into())
     }
 
-    /// All that still comes until the other end closes; a reset is an end too.
+    /// Reads until the other side closes or resets the connection.
     pub(crate) async fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         let _ = settled(self.0.read_to_end(&mut rest)).await;

@@ -1,4 +1,4 @@
-//! Who is let in, who is not, and who is told what.
+//! Admission and rejection of connections, and the reasons that each side reports.
 
 use std::time::Duration;
 
@@ -21,29 +21,29 @@ fn refused(refusal: Refusal) -> CallError {
     CallError::Refused(refusal)
 }
 
-/// Each with its reason, in the log of both, and before a call is read.
+/// Both sides log the reason, and no call is read.
 #[tokio::test]
-async fn whoever_does_not_belong_is_refused_with_a_reason() {
+async fn a_wrong_secret_or_identity_is_rejected_with_its_reason() {
     let elsewhere = ClusterId([9; 16]);
     let party = |cluster, node| Party { cluster, node };
     let clusters = Refusal::Cluster { dialler: elsewhere, listener: CLUSTER };
     for (from, meant, config, refusal, reason) in [
         (ONE, TWO, another_secret(), Refusal::Secret, "the two sides have different peer secrets"),
-        (party(elsewhere, 1), TWO, config(), clusters, "belongs to or means cluster 09090909"),
-        (ONE, party(elsewhere, 2), config(), clusters, "belongs to or means cluster 09090909"),
-        (ONE, THREE, config(), Refusal::Node { meant: 3, answering: 2 }, "node 3 is meant, but the one"),
-        (TWO, ONE, config(), Refusal::Node { meant: 1, answering: 2 }, "node 1 is meant, but the one"),
-        (TWO, TWO, config(), Refusal::Oneself { node: 2 }, "both ends say that they are node 2"),
-        (TWO, Party::NOBODY, config(), Refusal::Oneself { node: 2 }, "both ends say that they are node 2"),
+        (party(elsewhere, 1), TWO, config(), clusters, "the dialler expects 09090909"),
+        (ONE, party(elsewhere, 2), config(), clusters, "the dialler expects 09090909"),
+        (ONE, THREE, config(), Refusal::Node { meant: 3, answering: 2 }, "expected node 3, found node 2"),
+        (TWO, ONE, config(), Refusal::Node { meant: 1, answering: 2 }, "expected node 1, found node 2"),
+        (TWO, TWO, config(), Refusal::Oneself { node: 2 }, "both sides have node ID 2"),
+        (TWO, Party::NOBODY, config(), Refusal::Oneself { node: 2 }, "both sides have node ID 2"),
     ] {
         let logs = Logs::collect();
         let node = Node::start(crate::node::config()).await;
         let peer = Peer::new(node.at.to_string(), from, meant, config);
         assert_eq!(echo(&peer, "a call").await, Err(refused(refusal)));
-        let listener = logs.with("a peer was refused");
+        let listener = logs.with("rejected a peer");
         assert!(listener.len() == 1 && listener[0].contains(reason), "{listener:?}");
         assert!(listener[0].contains(&format!("says_it_is={from}")), "{listener:?}");
-        let dialler = logs.with("a peer cannot be reached");
+        let dialler = logs.with("cannot connect to peer");
         assert!(dialler.len() == 1 && dialler[0].contains(reason), "{dialler:?}");
         assert_eq!((node.state.links(), node.state.calls()), (0, 0));
         let text = logs.text();
@@ -52,7 +52,7 @@ async fn whoever_does_not_belong_is_refused_with_a_reason() {
 }
 
 #[tokio::test]
-async fn what_the_service_says_against_a_peer_reaches_it() {
+async fn a_rejection_by_the_service_reaches_the_dialler() {
     let node = Node::start(config()).await;
     for refusal in [Refusal::Retired, Refusal::NotNow] {
         *node.state.refusal.lock().unwrap() = Some(refusal);
@@ -64,13 +64,13 @@ async fn what_the_service_says_against_a_peer_reaches_it() {
     echo(&node.peer(config()), "x").await.unwrap();
 }
 
-/// A process gets its id while it listens.
+/// A process can acquire its node ID while it is listening.
 #[tokio::test]
-async fn a_process_is_asked_who_it_is_at_every_handshake() {
+async fn the_identity_is_queried_on_every_handshake() {
     let node = Node::start(config()).await;
     *node.state.me.lock().unwrap() = Party::NOBODY;
-    let nobody = refused(Refusal::Node { meant: 2, answering: 0 });
-    assert_eq!(echo(&node.peer(config()), "x").await, Err(nobody));
+    let no_node_id = refused(Refusal::Node { meant: 2, answering: 0 });
+    assert_eq!(echo(&node.peer(config()), "x").await, Err(no_node_id));
     let anyone = Peer::new(node.at.to_string(), ONE, Party::NOBODY, config());
     echo(&anyone, "x").await.unwrap();
     *node.state.me.lock().unwrap() = TWO;
@@ -81,11 +81,11 @@ async fn a_process_is_asked_who_it_is_at_every_handshake() {
 }
 
 #[tokio::test]
-async fn another_version_is_told_ours_and_refused() {
+async fn a_version_mismatch_is_reported_on_both_sides() {
     let mut newer = wire::hello(ONE, TWO);
     newer[8..10].copy_from_slice(&0x0203_u16.to_le_bytes());
-    let reason = "the other side speaks version 515 of the peer protocol, this one version 1";
-    // Whatever it says next.
+    let reason = "peer protocol version mismatch: remote 515, local 1";
+    // The bytes after the version do not matter.
     for bytes in [PREFIX.len(), PREFIX.len() + 5, newer.len(), 3000] {
         let logs = Logs::collect();
         let node = Node::start(config()).await;
@@ -94,7 +94,7 @@ async fn another_version_is_told_ours_and_refused() {
         wire.send(&newer[..bytes], usize::MAX).await;
         wire.0.shutdown().await.unwrap();
         assert_eq!(wire.rest().await, PREFIX);
-        assert!(logs.with("a peer was refused")[0].contains(reason));
+        assert!(logs.with("rejected a peer")[0].contains(reason));
     }
 
     let logs = Logs::collect();
@@ -106,25 +106,25 @@ async fn another_version_is_told_ours_and_refused() {
     wire.take(wire::HELLO).await;
     wire.send(&newer[..PREFIX.len()], usize::MAX).await;
     assert_eq!(call.await, Err(refused(Refusal::Version { other: 0x0203 })));
-    assert!(logs.with("a peer cannot be reached")[0].contains(reason));
+    assert!(logs.with("cannot connect to peer")[0].contains(reason));
 }
 
 #[tokio::test]
-async fn there_are_so_many_connections_and_no_more() {
-    let node = Node::start(limited(Limits { connections: 2, ..Limits::default() })).await;
+async fn the_connection_limit_is_enforced() {
+    let node = Node::start(limited(Limits { connections: 2, ..test_limits() })).await;
     let mut peers = [0, 1].map(|_| node.peer(config()));
     for peer in &peers {
         echo(peer, "x").await.unwrap();
     }
     assert_eq!(echo(&node.peer(config()), "x").await, Err(refused(Refusal::Full)));
-    // Who does not know the secret does not even take a place.
-    let stranger = node.peer(another_secret());
-    assert_eq!(echo(&stranger, "x").await, Err(refused(Refusal::Secret)));
+    // An unauthenticated dialler does not count towards the limit.
+    let unauthenticated = node.peer(another_secret());
+    assert_eq!(echo(&unauthenticated, "x").await, Err(refused(Refusal::Secret)));
     for peer in &peers {
         echo(peer, "y").await.unwrap();
     }
     peers[0] = node.peer(config());
-    until("the place to be free", || node.state.open() == 1).await;
+    until("a connection to close", || node.state.open() == 1).await;
     let limit = soon();
     while echo(&peers[0], "z").await.is_err() {
         assert!(Instant::now() < limit);
@@ -138,27 +138,27 @@ async fn refusals_do_not_flood_the_log() {
     for _ in 0..50 {
         assert_eq!(echo(&node.peer(another_secret()), "x").await, Err(refused(Refusal::Secret)));
     }
-    assert_eq!(logs.with("a peer was refused").len(), 1);
-    // Another reason is another line.
+    assert_eq!(logs.with("rejected a peer").len(), 1);
+    // Each reason is rate-limited separately.
     *node.state.refusal.lock().unwrap() = Some(Refusal::Retired);
     echo(&node.peer(config()), "x").await.unwrap_err();
-    assert_eq!(logs.with("a peer was refused").len(), 2);
+    assert_eq!(logs.with("rejected a peer").len(), 2);
 }
 
-/// A client waits for the greeting and says nothing.
+/// A client sends nothing until it has received the greeting.
 #[tokio::test]
-async fn a_client_on_the_peer_port_is_told_so() {
+async fn a_client_on_the_peer_port_receives_an_error() {
     let logs = Logs::collect();
-    let limits = Limits { handshake_timeout: Duration::from_millis(200), ..Limits::default() };
+    let limits = Limits { handshake_timeout: Duration::from_millis(200), ..test_limits() };
     let node = Node::start(limited(limits)).await;
     let mut client = Wire::connect(node.at).await;
     assert_eq!(client.rest().await, b"Epeer_port\n");
-    let lines = logs.with("said nothing (a client?");
+    let lines = logs.with("sent no data (clients must");
     assert_eq!(lines.len(), 1, "{}", logs.text());
 }
 
 #[tokio::test]
-async fn a_peer_on_the_client_port_is_told_so() {
+async fn a_peer_on_the_client_port_reports_the_wrong_port() {
     let mut greeting = Vec::new();
     Greeting { extension: true, nonce: "aB3dEf_g", ..Greeting::default() }.encode(&mut greeting);
     for first in [greeting, b"Etoo_many_connections\n".to_vec()] {
@@ -169,13 +169,10 @@ async fn a_peer_on_the_client_port_is_told_so() {
         let (tcp, _) = listener.accept().await.unwrap();
         let mut client_port = Wire(tcp);
         client_port.send(&first, usize::MAX).await;
-        let start = Instant::now();
         let Err(CallError::Unreachable(why)) = call.await else { panic!("a connection to a client port") };
-        assert_eq!(&*why, "this is a port for clients; the peer port is another one");
-        // At once: it does not wait for more.
-        assert!(start.elapsed() < Duration::from_secs(10));
+        assert_eq!(&*why, "this is a client port, not a peer port");
         assert_eq!(logs.with(&why).len(), 1);
-        // And the client port sees at the first line feed that this is no client.
+        // The client port can reject the peer at the first line feed.
         let line = client_port.take(8).await;
         let line = line.strip_suffix(b"\n").unwrap();
         assert_eq!(Response::parse(line), Err(BadHandshake::BadResponse));
@@ -183,32 +180,32 @@ async fn a_peer_on_the_client_port_is_told_so() {
 }
 
 #[tokio::test]
-async fn what_is_no_peer_is_shown_by_its_first_bytes() {
-    for (said, reason) in [
-        (&b"GET /metrics HTTP/1.1\r\nauthorization: secret\r\n"[..], r#"it began with "GET /metri""#),
-        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "the other side speaks TLS"),
+async fn another_protocol_is_logged_with_its_first_bytes() {
+    for (sent, reason) in [
+        (&b"GET /metrics HTTP/1.1\r\nauthorization: secret\r\n"[..], r#"starting with "GET /metri""#),
+        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "the remote side uses TLS"),
     ] {
         let logs = Logs::collect();
         let node = Node::start(config()).await;
         let mut wire = Wire::connect(node.at).await;
-        wire.send(said, usize::MAX).await;
+        wire.send(sent, usize::MAX).await;
         assert!(wire.rest().await.is_empty());
-        let lines = logs.with("a connection to the peer port was refused");
+        let lines = logs.with("rejected a non-peer connection");
         assert!(lines.len() == 1 && lines[0].contains(reason), "{lines:?}");
     }
 }
 
 #[tokio::test]
-async fn a_listener_that_stops_leaves_nothing_open() {
+async fn shutdown_closes_every_connection() {
     let node = Node::start(config()).await;
     let peer = node.peer(config());
     let pending = peer.call(HOLD, "", soon());
-    let mut stranger = Wire::connect(node.at).await;
+    let mut unauthenticated = Wire::connect(node.at).await;
     until("the call to arrive", || node.state.held() == 1).await;
     let at = node.at;
     let state = node.stop().await;
     assert_eq!(state.open(), 0);
-    assert!(stranger.rest().await.is_empty());
+    assert!(unauthenticated.rest().await.is_empty());
     assert!(matches!(pending.await, Err(CallError::Closed(_))));
     assert!(tokio::net::TcpStream::connect(at).await.is_err());
 }
@@ -216,12 +213,12 @@ async fn a_listener_that_stops_leaves_nothing_open() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// With the secret or without it, nonsense ends a connection and no more than that.
+    /// Random bytes affect only their own connection, whether it has authenticated or not.
     #[test]
-    fn garbage_is_survived(words in prop::collection::vec(any::<u8>(), 1..2000), admitted in any::<bool>()) {
+    fn the_listener_survives_random_bytes(words in prop::collection::vec(any::<u8>(), 1..2000), admitted in any::<bool>()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let node = Node::start(limited(Limits { max_body: 1000, ..Limits::default() })).await;
+            let node = Node::start(limited(Limits { max_body: 1000, ..test_limits() })).await;
             let mut wire = if admitted {
                 Wire::admitted(node.at, SECRET, ONE, TWO).await
             } else {

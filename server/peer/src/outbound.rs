@@ -1,4 +1,4 @@
-//! The dialler's end of a connection: writes calls, takes answers.
+//! The dialler's side of a connection: writes calls and reads responses.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -8,179 +8,179 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-use crate::call::{Asked, CallError, CallResult, End};
+use crate::call::{CallError, CallResult, Completion, QueuedCall};
 use crate::config::Limits;
 use crate::frame::{Frame, FrameReader, TooLong};
 use crate::outbox::Outbox;
-use crate::service::{ANSWERED, FAILED};
+use crate::service::{FAILED, SUCCEEDED};
 use crate::socket::Stream;
 
-/// Calls that are taken at a time.
+/// Maximum calls taken from the queue at once.
 const BATCH: usize = 256;
 
-/// Why a connection ended that had been open.
+/// The reason why an established outbound connection closed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Lost {
-    #[error("nobody needs it any more")]
+pub(crate) enum CloseReason {
+    #[error("the peer handle was dropped")]
     Dropped,
-    #[error("the other side closed it")]
+    #[error("closed by the peer")]
     Closed,
     #[error("{0}")]
     Io(io::Error),
-    #[error("a call was not answered in time")]
-    Overdue,
-    #[error("{0}; is that a peer of this version?")]
+    #[error("a call timed out")]
+    CallTimeout,
+    #[error("{0}; check that the peer runs a compatible release")]
     TooLong(TooLong),
-    #[error("it answered what was not asked (call {id}, kind {kind}); is that a peer of this version?")]
-    Unasked { id: u64, kind: u8 },
+    #[error("unexpected response (call {id}, kind {kind}); check that the peer runs a compatible release")]
+    UnexpectedResponse { id: u64, kind: u8 },
 }
 
-impl Lost {
-    /// In a word, by which log lines are counted.
+impl CloseReason {
+    /// The key for rate-limiting log lines.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Dropped => "dropped",
             Self::Closed => "closed",
             Self::Io(_) => "io",
-            Self::Overdue => "overdue",
+            Self::CallTimeout => "overdue",
             Self::TooLong(_) => "too long",
-            Self::Unasked { .. } => "unasked",
+            Self::UnexpectedResponse { .. } => "unasked",
         }
     }
 }
 
-impl From<&Lost> for CallError {
-    fn from(lost: &Lost) -> Self {
+impl From<&CloseReason> for CallError {
+    fn from(lost: &CloseReason) -> Self {
         Self::Closed(lost.to_string().into())
     }
 }
 
-/// A connection that has ended.
+/// The result of a closed connection.
 #[derive(Debug)]
 pub(crate) struct Disconnected {
-    pub(crate) lost: Lost,
-    /// Whether the peer has answered at least one call.
-    pub(crate) useful: bool,
+    pub(crate) lost: CloseReason,
+    /// Whether the peer responded to at least one call.
+    pub(crate) has_responded: bool,
 }
 
-/// Makes the calls that wait, and those that come, until the connection ends;
-/// then all of them have ended.
-pub(crate) async fn ask(
+/// Sends the waiting calls and all later ones until the connection closes. Every call that was sent
+/// has completed when this returns.
+pub(crate) async fn send_calls(
     stream: Box<dyn Stream>,
-    waiting: &mut Vec<Asked>,
-    calls: &mut UnboundedReceiver<Asked>,
+    waiting: &mut Vec<QueuedCall>,
+    calls: &mut UnboundedReceiver<QueuedCall>,
     limits: &Limits,
 ) -> Disconnected {
-    let mut asking = Asking::default();
+    let mut outbound = Connection::default();
     let now = Instant::now();
-    for mut asked in waiting.drain(..) {
-        asked.deadline = now + asked.patience();
-        asking.send(asked);
+    for mut call in waiting.drain(..) {
+        call.deadline = now + call.timeout();
+        outbound.send(call);
     }
-    let lost = asking.converse(stream, calls, limits).await;
-    let Asking { mut pending, useful, .. } = asking;
+    let lost = outbound.exchange(stream, calls, limits).await;
+    let Connection { mut pending, has_responded, .. } = outbound;
     pending.end_overdue(Instant::now());
     pending.end_all(&CallError::from(&lost));
-    Disconnected { lost, useful }
+    Disconnected { lost, has_responded }
 }
 
 #[derive(Default)]
-struct Asking {
+struct Connection {
     pending: Pending,
     outbox: Outbox,
     last_id: u64,
-    useful: bool,
+    has_responded: bool,
 }
 
-impl Asking {
-    async fn converse(
+impl Connection {
+    async fn exchange(
         &mut self,
         stream: Box<dyn Stream>,
-        calls: &mut UnboundedReceiver<Asked>,
+        calls: &mut UnboundedReceiver<QueuedCall>,
         limits: &Limits,
-    ) -> Lost {
+    ) -> CloseReason {
         let (read, mut write) = tokio::io::split(stream);
         let mut reader = FrameReader::new(read, limits.max_body);
         let mut batch = Vec::new();
         let mut timer = pin!(sleep_until(Instant::now()));
         loop {
-            // A timer that is early is set right when it fires.
+            // A timer that is too early is corrected when it fires.
             if let Some(first) = self.pending.first_deadline()
                 && (timer.is_elapsed() || first < timer.deadline())
             {
                 timer.as_mut().reset(first);
             }
-            // Answers come before deadlines: what has arrived while this process
-            // had no time is not late.
+            // Read responses before checking deadlines: a response that arrived while this process
+            // was descheduled is not late.
             tokio::select! {
                 biased;
                 filled = reader.fill() => {
                     match filled {
                         Ok(true) => {}
-                        Ok(false) => return Lost::Closed,
-                        Err(error) => return Lost::Io(error),
+                        Ok(false) => return CloseReason::Closed,
+                        Err(error) => return CloseReason::Io(error),
                     }
                     loop {
                         match reader.frame() {
                             Ok(Some(frame)) => {
-                                if let Err(unasked) = self.pending.answered(&frame) {
-                                    return unasked;
+                                if let Err(unexpected) = self.pending.complete(&frame) {
+                                    return unexpected;
                                 }
-                                self.useful = true;
+                                self.has_responded = true;
                             }
                             Ok(None) => break,
-                            Err(too_long) => return Lost::TooLong(too_long),
+                            Err(too_long) => return CloseReason::TooLong(too_long),
                         }
                     }
                 }
                 taken = calls.recv_many(&mut batch, BATCH) => {
                     if taken == 0 {
-                        return Lost::Dropped;
+                        return CloseReason::Dropped;
                     }
-                    for asked in batch.drain(..) {
-                        self.send(asked);
+                    for call in batch.drain(..) {
+                        self.send(call);
                     }
                 }
                 wrote = self.outbox.write_to(&mut write), if self.outbox.pending() => {
                     if let Err(error) = wrote {
-                        return Lost::Io(error);
+                        return CloseReason::Io(error);
                     }
                 }
                 () = &mut timer, if self.pending.first_deadline().is_some() => {
                     if self.pending.overdue(Instant::now()).is_some() {
-                        return Lost::Overdue;
+                        return CloseReason::CallTimeout;
                     }
                 }
             }
         }
     }
 
-    fn send(&mut self, asked: Asked) {
-        // A call that comes too late says nothing about the connection.
-        if asked.deadline <= Instant::now() {
-            return asked.end.with(Err(CallError::TimedOut));
+    fn send(&mut self, call: QueuedCall) {
+        // A call that expired before it was sent must not close the connection.
+        if call.deadline <= Instant::now() {
+            return call.end.with(Err(CallError::TimedOut));
         }
         self.last_id += 1;
-        let row = asked.in_row.then(|| asked.patience());
-        self.outbox.push(asked.kind, self.last_id, asked.body);
-        self.pending.add(self.last_id, Waiting { deadline: asked.deadline, row, end: asked.end });
+        let pipeline_timeout = call.pipelined.then(|| call.timeout());
+        self.outbox.push(call.kind, self.last_id, call.body);
+        self.pending.add(self.last_id, Waiting { deadline: call.deadline, pipeline_timeout, end: call.end });
     }
 }
 
-/// The calls that have not been answered, and when each must be.
+/// The calls in flight and their deadlines.
 #[derive(Default)]
 struct Pending {
     calls: HashMap<u64, Waiting>,
     due: BTreeSet<(Instant, u64)>,
-    last_answer: Option<Instant>,
+    last_response: Option<Instant>,
 }
 
-/// A call that has not been answered.
+/// A call in flight.
 struct Waiting {
     deadline: Instant,
-    /// In a row, how long after the answer to another one.
-    row: Option<Duration>,
-    end: End,
+    /// For a pipelined call, the timeout that restarts with every response.
+    pipeline_timeout: Option<Duration>,
+    end: Completion,
 }
 
 impl Pending {
@@ -193,28 +193,30 @@ impl Pending {
         self.due.first().map(|(deadline, _)| *deadline)
     }
 
-    fn answered(&mut self, frame: &Frame) -> Result<(), Lost> {
+    fn complete(&mut self, frame: &Frame) -> Result<(), CloseReason> {
         let Frame { kind, id, ref body } = *frame;
         let result: CallResult = match kind {
-            ANSWERED => Ok(body.clone()),
+            SUCCEEDED => Ok(body.clone()),
             FAILED => Err(CallError::Failed(String::from_utf8_lossy(body).into())),
-            kind => return Err(Lost::Unasked { id, kind }),
+            kind => return Err(CloseReason::UnexpectedResponse { id, kind }),
         };
-        let Waiting { deadline, end, .. } = self.calls.remove(&id).ok_or(Lost::Unasked { id, kind })?;
+        let Waiting { deadline, end, .. } =
+            self.calls.remove(&id).ok_or(CloseReason::UnexpectedResponse { id, kind })?;
         self.due.remove(&(deadline, id));
-        self.last_answer = Some(Instant::now());
+        self.last_response = Some(Instant::now());
         end.with(result);
         Ok(())
     }
 
-    /// A call that should have been answered by now.
+    /// The ID of a call that has timed out, if any.
     fn overdue(&mut self, now: Instant) -> Option<u64> {
         while let Some((deadline, id)) = self.due.first().copied()
             && deadline <= now
         {
             let waiting = self.calls.get_mut(&id);
-            let after_the_last = waiting.as_ref().and_then(|waiting| Some(self.last_answer? + waiting.row?));
-            let Some((waiting, later)) = waiting.zip(after_the_last.filter(|later| *later > now)) else {
+            let extended =
+                waiting.as_ref().and_then(|waiting| Some(self.last_response? + waiting.pipeline_timeout?));
+            let Some((waiting, later)) = waiting.zip(extended.filter(|later| *later > now)) else {
                 return Some(id);
             };
             waiting.deadline = later;
