@@ -1,17 +1,17 @@
-//! Mistakes that a test can put into a node, to see that whoever judges what clients
-//! saw finds them. There are none in a build for anybody else.
+//! Bugs that a test can inject into a node, to verify that the history checker detects them. They
+//! are compiled only with the `seeded-faults` feature.
 
 ticketing_engine::faults! {
-    /// A batch counts as applied as soon as it is proposed.
-    TellsBeforeTheMajority,
-    /// A node comes back from its disk without the last entries that it had acknowledged.
-    ComesBackWithoutItsLastEntries,
-    /// Every third batch does nothing.
-    AppliesNothingOfSomeBatches,
-    /// A node tells the others that entries are older than they are.
-    TellsThatEntriesAreOlder,
-    /// A snapshot tells of no lock.
-    SnapshotsHoldNothing,
-    /// A new identity gives out tokens that an earlier one has given out.
-    NewIdentityBeginsAtOne,
+    /// A batch is reported as applied as soon as it is proposed.
+    AcknowledgesBeforeCommit,
+    /// A node recovers from disk without the last entries that it acknowledged.
+    LosesLogTailOnRecovery,
+    /// Every third batch has no effect.
+    SkipsSomeBatches,
+    /// A node overstates the age of the entries that it replicates.
+    OverstatesEntryAges,
+    /// Snapshots contain no locks.
+    EmptySnapshots,
+    /// A new cluster reissues the fencing tokens of its predecessor.
+    NewClusterReusesTokens,
 }

@@ -1,24 +1,28 @@
-//! Replication of the lock state over Raft: 3 or 5 nodes that hold the same
-//! [`Replica`](ticketing_engine::Replica), of which one decides.
+//! Raft replication of the lock state. Each of 3 or 5 nodes holds the same
+//! [`Replica`](ticketing_engine::Replica), and the leader decides on requests.
 //!
-//! This crate alone names a type of openraft. Its folders are floors, and each imports only from
-//! those below:
+//! **This crate is internal to Ticketing and has no semver guarantee.** Use `ticketing-server` instead.
+//!
+//! A *member* ([`Slot`]) is an entry in the cluster configuration. A *node* is the Raft participant
+//! that currently runs as that member. A member that loses its state rejoins under a new node ID.
+//!
+//! No other crate uses openraft types. The modules are layered, and each imports only from those below it:
 //!
 //! ```text
-//! lifecycle/   from a blank process to the end of a node; how a cluster is initialised
-//! tasks/       what a node does meanwhile, one file for each thing
-//! node.rs      what its tasks share
-//! transport/   the way to the other nodes
-//! storage/     the log and the applied state, in memory and on disk
-//! state/       what the log adds up to
-//! types/       plain values
+//! lifecycle/   startup, cluster initialization, rejoining and shutdown
+//! tasks/       background tasks and operations of a running node, one per file
+//! node.rs      state shared by those tasks
+//! transport/   RPCs to other nodes
+//! storage/     the Raft log and state machine, in memory and on disk
+//! state/       the replicated state and its snapshot format
+//! types/       plain data types
 //! ```
 //!
-//! Without the feature `raft` there is the lowest floor alone.
+//! Without the `raft` feature, only `types/` is compiled.
 
-#![cfg_attr(not(feature = "raft"), allow(dead_code, unused_macros, reason = "what the floors above use"))]
+#![cfg_attr(not(feature = "raft"), allow(dead_code, unused_macros, reason = "used by the upper layers"))]
 
-/// Whether a test has put this mistake in.
+/// Whether a test has injected this fault.
 #[cfg(feature = "seeded-faults")]
 macro_rules! fault {
     ($name:ident) => {
@@ -58,9 +62,9 @@ pub use types::timing::{BadRoundTrip, RESTART_GRACE_SECS, Timing};
 pub use types::tokens::wall_clock_token;
 #[cfg(feature = "raft")]
 pub use {
-    lifecycle::alone::Alone,
     lifecycle::init::Init,
     lifecycle::init::error::InitError,
+    lifecycle::standalone::StandaloneConfig,
     lifecycle::start::StartError,
     node::Cluster,
     storage::error::DataDirError,
@@ -68,6 +72,9 @@ pub use {
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
 };
 
-// Older names, for programs that use them.
+// Former names, kept for compatibility.
+#[doc(hidden)]
+#[cfg(feature = "raft")]
+pub use lifecycle::standalone::StandaloneConfig as Alone;
 #[doc(hidden)]
 pub use types::cluster_state::ClusterState as Standing;

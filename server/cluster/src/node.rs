@@ -1,4 +1,4 @@
-//! A process in a cluster: what all its tasks share, and how the rest of the
+//! The state that a cluster process shares between its tasks, and the handle through which the
 //! server uses it.
 
 use std::collections::BTreeSet;
@@ -32,31 +32,31 @@ use crate::types::handover::Handover;
 use crate::types::raft::{LogId, Member, NodeId};
 use crate::types::slots::Slot;
 
-/// Said of a process whose slot is not among those that it was given.
-pub(crate) const NO_SLOT: &str = "the configuration has no slot for this node";
+/// The error for a member index that is outside the member list.
+pub(crate) const NO_SLOT: &str = "this node is not in the member list";
 
-/// A process of a cluster. Clones are the same one.
+/// A handle to this process's cluster membership. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Cluster(pub(crate) Arc<Inner>);
 
-/// A new cluster that this process is to take part in, and who is told whether it does.
-pub(crate) type Formation = (Form, oneshot::Sender<Result<(), String>>);
+/// A request to found a new cluster, and the channel for its result.
+pub(crate) type FoundingRequest = (Form, oneshot::Sender<Result<(), String>>);
 
 pub(crate) struct Inner {
     pub(crate) config: Config,
-    /// No two processes have the same, but those that are the same node.
+    /// A random process identifier. A durable node keeps it across restarts.
     pub(crate) incarnation: Mutex<u128>,
     /// The node that this process was until its log regressed, as long as it has no new node ID.
     pub(crate) quarantined: Mutex<Option<Quarantined>>,
     pub(crate) marker: Option<Arc<Marker>>,
     pub(crate) state: watch::Sender<ClusterState>,
-    /// Connections to whoever answers, under no name.
+    /// Connections that specify neither a source nor a target node ID.
     pub(crate) anonymous_peers: Peers,
     pub(crate) running: Mutex<Option<Arc<Running>>>,
-    pub(crate) formations: mpsc::Sender<Formation>,
-    /// How many epochs this process has tried to begin.
+    pub(crate) founding_requests: mpsc::Sender<FoundingRequest>,
+    /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
-    /// Where operators reach this process, if they do.
+    /// The admin address of this process, if it has one.
     pub(crate) admin: OnceLock<SocketAddr>,
     /// Declared last, so that the directory stays locked until the log in `running` is closed.
     pub(crate) data_dir: Option<Arc<DataDir>>,
@@ -75,7 +75,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A node that takes part, or is about to.
+/// A node whose Raft instance has been started.
 pub(crate) struct Running {
     pub(crate) identity: ClusterId,
     pub(crate) node: NodeId,
@@ -83,25 +83,25 @@ pub(crate) struct Running {
     pub(crate) state_machine: StateMachine,
     pub(crate) log: Log,
     pub(crate) peers: Peers,
-    /// The cluster in which this node is a founder.
+    /// The initial cluster configuration, if this node is a founder.
     pub(crate) form: Option<Form>,
-    /// The epoch that was abandoned because a batch of it was refused.
+    /// The epoch that was abandoned because one of its batches was rejected.
     pub(crate) abandoned: watch::Sender<Option<Epoch>>,
     pub(crate) handover: Handover,
-    /// Until when which slot may go to a new process although the old one lives.
+    /// The member that may be replaced while its node is alive, and when that permission expires.
     pub(crate) takeover: Mutex<Option<(u8, Instant)>>,
-    /// Somebody asked for a slot.
+    /// Notified when a replacement has been admitted.
     pub(crate) replacement_admitted: Notify,
-    /// A peer has said that this node is none any more.
+    /// Notified when a peer reports that this node has been replaced.
     pub(crate) superseded: Arc<Notify>,
-    /// A connection of the leader has ended.
-    pub(crate) hung_up: Notify,
-    /// No node of the cluster goes back to an earlier release: it began with this one, or an operator
-    /// has said so.
+    /// Notified when a connection from the leader closes.
+    pub(crate) leader_disconnected: Notify,
+    /// Rollback to an earlier release is ruled out: this release created the cluster, or an
+    /// operator has finished the upgrade.
     pub(crate) is_upgraded: AtomicBool,
-    /// When a leader was last heard.
-    pub(crate) heard: Mutex<Instant>,
-    /// From when this process has been this node, on its clock.
+    /// The time of the last successful append from a leader.
+    pub(crate) last_leader_contact: Mutex<Instant>,
+    /// When this process started the node, on the process clock.
     pub(crate) since: Nanos,
     /// What the followers have acknowledged while this node was the leader.
     pub(crate) acknowledgements: Arc<Acknowledgements>,
@@ -119,7 +119,7 @@ impl fmt::Debug for Inner {
 }
 
 impl Cluster {
-    /// Where this process stands, now and whenever it changes.
+    /// Subscribes to the cluster state of this process.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<ClusterState> {
         self.0.state.subscribe()
@@ -131,31 +131,31 @@ impl Cluster {
         self.state()
     }
 
-    /// The applied state. In an epoch it is what its engine begins with, as long
-    /// as that has proposed nothing.
+    /// The applied state. The engine of a new epoch is restored from it, before that engine
+    /// proposes anything.
     #[must_use]
     pub fn replica(&self) -> Option<Replica> {
         Some(self.0.running()?.state_machine.latest().replica)
     }
 
-    /// How long it is since a majority was seen, by this node or through its leader.
+    /// The time since the last contact with a quorum, directly or through the leader.
     #[must_use]
     pub fn out_of_touch(&self) -> Duration {
         self.0.running().map_or(Duration::MAX, |running| running.out_of_touch())
     }
 
-    /// Completes when this process must end; [`ClusterState::stage`] and the log say why.
+    /// Completes when this process must exit. [`ClusterState::stage`] and the log give the reason.
     pub async fn ended(&self) {
         let mut state = self.state();
         let ended = |state: &ClusterState| matches!(state.stage, Stage::Superseded | Stage::Broken);
-        // It lives as long as this handle.
+        // The sender lives as long as this handle.
         let _ = state.wait_for(ended).await;
     }
 
-    /// Ends this node's part in its cluster.
+    /// Stops Raft and closes the log.
     pub async fn shutdown(&self) {
         if let Some(running) = self.0.running() {
-            // A node that has ended already is as good.
+            // This fails only if Raft has already stopped.
             let _ = running.raft.shutdown().await;
             running.log.close().await;
         }
@@ -171,7 +171,7 @@ impl Inner {
         *self.running.lock().unwrap_or_else(PoisonError::into_inner) = running;
     }
 
-    /// Changes what the rest of the server sees.
+    /// Updates the published state, and notifies subscribers if it changed.
     pub(crate) fn update_state(&self, change: impl FnOnce(&mut ClusterState)) {
         self.state.send_if_modified(|state| {
             let before = state.clone();
@@ -202,12 +202,12 @@ impl Inner {
         self.state.borrow().stage
     }
 
-    /// The slot that this process fills.
+    /// The configuration entry of this member.
     pub(crate) fn slot(&self) -> Option<&Slot> {
         self.config.slots.get(self.config.slot)
     }
 
-    /// The identity of the node that this process becomes.
+    /// Builds the identity of a new node in this process.
     pub(crate) fn identity(
         &self,
         cluster: u128,
@@ -219,20 +219,20 @@ impl Inner {
         Ok(Identity { cluster, node, incarnation, member, slots, form })
     }
 
-    /// This process as a member.
+    /// The Raft membership record of this process.
     pub(crate) fn member(&self) -> Option<Member> {
         self.config.member(self.config.slot)
     }
 
-    /// Everybody else's slot.
+    /// The other members, with their indices.
     pub(crate) fn others(&self) -> impl Iterator<Item = (u8, &Slot)> {
         self.config.slots.iter().filter(|(index, _)| *index != self.config.slot)
     }
 
-    /// Who answers at the other slots.
+    /// Queries the other members and returns the responses of those that are reachable.
     pub(crate) async fn hellos(&self) -> Vec<(u8, Hello)> {
         let asked = self.others().map(|(index, slot)| {
-            let peer = self.anonymous_peers.anybody_at(&slot.peer);
+            let peer = self.anonymous_peers.at_address(&slot.peer);
             async move { Some((index, hello(&peer).await.ok()?)) }
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -240,13 +240,13 @@ impl Inner {
 }
 
 impl Running {
-    /// Whether a node whose cluster does not begin may end and be forgotten: nobody
-    /// relies on what it has promised.
-    pub(crate) fn may_give_up(&self) -> bool {
+    /// Whether a founder may abort and discard its state if the cluster does not start. That is
+    /// safe if no other node relies on its vote or log.
+    pub(crate) fn may_abort(&self) -> bool {
         !self.log.is_durable() || self.log.is_pristine()
     }
 
-    /// Who votes: one configuration, or two while one replaces the other.
+    /// The voter sets: one, or two during joint consensus.
     pub(crate) fn voters(&self) -> Vec<BTreeSet<NodeId>> {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
@@ -257,26 +257,26 @@ impl Running {
         self.raft.server_metrics().borrow_watched().current_leader.is_some_and(|leader| leader != self.node)
     }
 
-    /// Which of the members this is.
+    /// The membership record of `node`.
     pub(crate) fn member(&self, node: NodeId) -> Option<Member> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_node(&node).cloned()
     }
 
-    /// How long it is since a majority was seen: by itself if this node leads, or
-    /// through its leader.
+    /// The time since the last contact with a quorum: directly on the leader, otherwise through the leader.
     pub(crate) fn out_of_touch(&self) -> Duration {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.membership_config.membership().voter_ids().eq([self.node]) {
-            // A server alone is its own majority.
+            // A standalone server is its own quorum.
             return Duration::ZERO;
         }
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+        let last_leader_contact =
+            self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
         match metrics.last_quorum_acked.as_ref().filter(|_| metrics.state == ServerState::Leader) {
             Some(acknowledged) => acknowledged.elapsed(),
-            None => heard,
+            None => last_leader_contact,
         }
     }
 }

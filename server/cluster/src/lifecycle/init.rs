@@ -1,11 +1,11 @@
-//! How a cluster is initialised: once, by an explicit command, when a process waits
-//! in every slot.
+//! Cluster initialization. It runs once, on an explicit command, and requires a running process for
+//! every member.
 //!
-//! Each process is asked who it is; all must be blank (or be nodes of a cluster that
-//! has ended, if that is what is to be replaced). Then each is told the identity and
-//! its fellow founders, by the incarnations that have just answered: a process that
-//! has ended and begun again since is not meant, and refuses. When all have agreed,
-//! the first one begins.
+//! 1. Each process is queried for its state. All must be uninitialized, or belong to the lost
+//!    cluster that is being replaced.
+//! 2. Each process receives the new cluster ID and the list of founders. Founders are identified by
+//!    incarnation, so a process that has restarted since step 1 rejects the request.
+//! 3. When all have accepted, the first founder initializes Raft.
 //!
 //! A forced initialization also accepts survivors: nodes of a cluster whose majority is unreachable. Each
 //! of them must confirm that it sees no quorum before any node is changed.
@@ -24,35 +24,35 @@ use tokio::time::{Instant, sleep};
 use crate::lifecycle::init::error::InitError;
 use crate::storage::identity::random;
 use crate::transport::hello::hello;
-use crate::types::calls::{Form, Founder, Hello, NOT_KNOWN, decode, encode, kind};
+use crate::types::calls::{Form, Founder, Hello, UNKNOWN_KIND_SUFFIX, decode, encode, kind};
 use crate::types::raft::Member;
 use crate::types::slots::{Slot, Slots};
 use crate::types::timing::Timing;
-use crate::types::tokens::{HIGHEST_FLOOR, wall_clock_token};
+use crate::types::tokens::{MAX_TOKEN_FLOOR, wall_clock_token};
 
-/// How long a process may take to do what it is told; it has an answer before that.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout of one initialization call. It exceeds the timeouts on the receiving side.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a cluster is to begin.
+/// Parameters of a cluster initialization.
 #[derive(Clone, Debug)]
 pub struct Init {
-    /// All slots.
+    /// All members.
     pub slots: Slots,
-    /// How to talk to them.
+    /// The peer transport configuration.
     pub peer: ticketing_peer::Config,
-    /// Tokens begin above this one, or at the wall clock, whichever is more.
+    /// Tokens start above this value or at the wall clock, whichever is higher.
     pub token_floor: u64,
-    /// Whether the nodes of a cluster that has ended are to begin a new one.
+    /// Whether to replace a cluster that is permanently lost.
     pub new_identity: bool,
-    /// How many seconds the new cluster grants nothing: as long as the longest lease that a client
-    /// of a former one may still have, and 0 if there is none.
-    /// [`RESTART_GRACE_SECS`](crate::RESTART_GRACE_SECS) is enough in any case.
+    /// Seconds for which the new cluster grants no locks. Use the longest lease that a client of
+    /// the previous cluster may still hold, or 0 if there is none.
+    /// [`RESTART_GRACE_SECS`](crate::RESTART_GRACE_SECS) is always sufficient.
     pub restart_grace_secs: u8,
-    /// How long to wait until a process answers in every slot.
+    /// How long to wait for every member to become reachable.
     pub wait: Duration,
 }
 
-/// A process that answered in a slot.
+/// The process that responded at a member's address.
 struct Candidate {
     name: String,
     peer: Peer,
@@ -63,10 +63,10 @@ struct Candidate {
 }
 
 impl Init {
-    /// Initialises the cluster and returns its identity.
+    /// Initializes the cluster and returns its ID.
     ///
     /// # Errors
-    /// [`InitError`]; processes that had agreed by then give up after half a minute.
+    /// [`InitError`]. Processes that had already accepted abort after 30 seconds.
     pub async fn run(&self) -> Result<ClusterId, InitError> {
         self.initialize(&self.find().await?).await
     }
@@ -88,14 +88,14 @@ impl Init {
     }
 
     async fn initialize(&self, candidates: &[Candidate]) -> Result<ClusterId, InitError> {
-        let identity = self.agree(candidates).await?;
+        let identity = self.prepare(candidates).await?;
         if let Some(first) = candidates.first() {
-            first.tell(kind::BEGIN, Vec::new()).await?;
+            first.call(kind::BEGIN, Vec::new()).await?;
         }
         Ok(identity)
     }
 
-    /// Asks the process in every slot who it is.
+    /// Queries the state of every member.
     async fn find(&self) -> Result<Vec<Candidate>, InitError> {
         let mut candidates = Vec::new();
         let config = Timing::widest().peer(self.peer.clone());
@@ -118,24 +118,24 @@ impl Init {
         Ok(candidates)
     }
 
-    /// Makes all of them founders of a new cluster, which does not yet begin.
-    async fn agree(&self, candidates: &[Candidate]) -> Result<ClusterId, InitError> {
-        let instead_of = self.judge(candidates)?;
-        let form = self.form(candidates, instead_of)?;
+    /// Makes the candidates founders of a new cluster, without starting it.
+    async fn prepare(&self, candidates: &[Candidate]) -> Result<ClusterId, InitError> {
+        let predecessor = self.validate(candidates)?;
+        let form = self.form(candidates, predecessor)?;
         let mut candidates = candidates.iter();
-        // Of several who initialise at the same time, one wins the first process, and with it the others.
+        // The first process arbitrates between concurrent initializations: only the winner continues.
         if let Some(first) = candidates.next() {
             first.found(&form, self.restart_grace_secs).await?;
         }
-        // All at once, as each has a disk to write to, and none waits for the others for ever.
+        // In parallel, because each must write to disk and founders wait for a limited time.
         try_join_all(candidates.map(|candidate| candidate.found(&form, self.restart_grace_secs))).await?;
         Ok(ClusterId(form.cluster.to_be_bytes()))
     }
 
-    /// Whether these processes can begin a cluster, and which one it follows.
-    fn judge(&self, candidates: &[Candidate]) -> Result<u128, InitError> {
+    /// Checks that the candidates can form a cluster. Returns the ID of the cluster that it replaces, or 0.
+    fn validate(&self, candidates: &[Candidate]) -> Result<u128, InitError> {
         let names = self.slots.names();
-        let mut instead_of = 0;
+        let mut predecessor = 0;
         for Candidate { name, hello, member, is_survivor, .. } in candidates {
             let name = name.clone();
             let identity = ClusterId(hello.cluster.to_be_bytes());
@@ -150,24 +150,27 @@ impl Init {
                 return Err(InitError::OtherAddresses { name, peer, client });
             }
             match (hello.cluster, hello.quorum_lost || *is_survivor) {
-                (0, _) if hello.former != 0 && !self.new_identity => {
-                    return Err(InitError::Used { name, identity: ClusterId(hello.former.to_be_bytes()) });
+                (0, _) if hello.previous_cluster != 0 && !self.new_identity => {
+                    return Err(InitError::Used {
+                        name,
+                        identity: ClusterId(hello.previous_cluster.to_be_bytes()),
+                    });
                 }
                 (0, _) => {}
                 (_, false) => return Err(InitError::Exists { name, identity }),
                 (_, true) if !self.new_identity => return Err(InitError::Ended { identity }),
-                (ended, true) if instead_of != 0 && instead_of != ended => {
+                (ended, true) if predecessor != 0 && predecessor != ended => {
                     let problem =
                         format!("it is in cluster {identity}, unlike the other nodes: check --cluster");
                     return Err(InitError::Refused { name, problem });
                 }
-                (ended, true) => instead_of = ended,
+                (ended, true) => predecessor = ended,
             }
         }
-        Ok(instead_of)
+        Ok(predecessor)
     }
 
-    fn form(&self, candidates: &[Candidate], instead_of: u128) -> Result<Form, InitError> {
+    fn form(&self, candidates: &[Candidate], predecessor: u128) -> Result<Form, InitError> {
         let cluster = random().map_err(InitError::Random)?.max(1);
         let founders = candidates.iter().map(|candidate| Founder {
             incarnation: candidate.hello.incarnation,
@@ -175,15 +178,15 @@ impl Init {
         });
         let floors = candidates.iter().map(|candidate| candidate.hello.token_floor);
         let floor = floors.chain([self.token_floor]).max().unwrap_or(0);
-        if floor > HIGHEST_FLOOR {
+        if floor > MAX_TOKEN_FLOOR {
             return Err(InitError::TokenFloor(floor));
         }
         let first_token = wall_clock_token().max(floor.saturating_add(1));
         Ok(Form {
             cluster,
-            first_token: if fault!(NewIdentityBeginsAtOne) { 1 } else { first_token },
+            first_token: if fault!(NewClusterReusesTokens) { 1 } else { first_token },
             founders: founders.collect(),
-            instead_of,
+            predecessor,
             new_identity: self.new_identity,
             restart_grace_secs: None,
             is_forced: false,
@@ -194,8 +197,8 @@ impl Init {
 impl Candidate {
     async fn confirm_force(&mut self) -> Result<(), InitError> {
         let refused = |problem| InitError::Refused { name: self.name.clone(), problem };
-        let token_floor: u64 = match self.tell(kind::CHECK_FORCE, Vec::new()).await {
-            Err(InitError::Refused { problem, .. }) if problem.ends_with(NOT_KNOWN) => {
+        let token_floor: u64 = match self.call(kind::CHECK_FORCE, Vec::new()).await {
+            Err(InitError::Refused { problem, .. }) if problem.ends_with(UNKNOWN_KIND_SUFFIX) => {
                 return Err(refused("it runs a release without --force: upgrade it first".to_owned()));
             }
             response => decode(&response?).map_err(refused)?,
@@ -205,22 +208,22 @@ impl Candidate {
         Ok(())
     }
 
-    /// Makes it a founder.
+    /// Makes this candidate a founder.
     async fn found(&self, form: &Form, restart_grace_secs: u8) -> Result<(), InitError> {
         let kind = if self.is_survivor { kind::FORCE_FORM } else { kind::FORM_IN_GRACE };
-        match self.tell(kind, encode(&(form, restart_grace_secs))).await {
-            Err(InitError::Refused { problem, name }) if problem.ends_with(NOT_KNOWN) => {
+        match self.call(kind, encode(&(form, restart_grace_secs))).await {
+            Err(InitError::Refused { problem, name }) if problem.ends_with(UNKNOWN_KIND_SUFFIX) => {
                 if restart_grace_secs > 0 {
                     return Err(InitError::NoGrace { name });
                 }
-                self.tell(kind::FORM, encode(form)).await.map(drop)
+                self.call(kind::FORM, encode(form)).await.map(drop)
             }
-            told => told.map(drop),
+            result => result.map(drop),
         }
     }
 
-    async fn tell(&self, kind: u8, message: Vec<u8>) -> Result<Bytes, InitError> {
-        let answer = self.peer.call(kind, message, Instant::now() + PATIENCE).await;
-        answer.map_err(|error| InitError::Refused { name: self.name.clone(), problem: error.to_string() })
+    async fn call(&self, kind: u8, message: Vec<u8>) -> Result<Bytes, InitError> {
+        let response = self.peer.call(kind, message, Instant::now() + TIMEOUT).await;
+        response.map_err(|error| InitError::Refused { name: self.name.clone(), problem: error.to_string() })
     }
 }

@@ -1,4 +1,4 @@
-//! A node that takes part in its cluster, until its exit.
+//! Runs a node's background tasks until the node exits.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,64 +13,64 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{error, warn};
 
 use crate::lifecycle::{quarantine, regression};
-use crate::node::{Formation, Inner, Running};
+use crate::node::{FoundingRequest, Inner, Running};
 use crate::storage::store::Write;
-use crate::tasks::{compaction, dead_leader, distance, epoch, grace, quorum, records, replacement};
+use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, replacement, round_trip};
 use crate::types::cluster_state::Stage;
 
-/// A formation that has not become a cluster by then never will.
-const FORMING_PATIENCE: Duration = Duration::from_secs(30);
+/// A founder aborts if its cluster has not started within this time.
+const FORMING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a node takes part no longer.
+/// The reason why a node exits.
 enum Exit {
-    /// Its cluster has ended, and it founds the one that follows.
-    Successor(Formation),
-    /// The process was told to end.
+    /// Its cluster is lost, and it becomes a founder of the new one.
+    Successor(FoundingRequest),
+    /// The process is shutting down.
     Stopped,
-    /// Its slot has gone to another process.
+    /// Another process has replaced it.
     Superseded,
     /// It has lost entries that it had acknowledged.
     Regressed,
-    /// Its cluster never began, and may be initialised again.
+    /// Initialization did not complete and can be retried.
     NotFormed,
-    /// It cannot go on, because of this.
+    /// A fatal error.
     Broken(String),
 }
 
 /// What the process does after its node has exited.
 pub(crate) enum Next {
     /// It becomes a founder of this new cluster.
-    Found(Formation),
+    Found(FoundingRequest),
     /// It rejoins its cluster under a new node ID.
     Rejoin,
     /// It exits.
     Exit,
 }
 
-/// Takes part until the node exits.
-pub(crate) async fn take_part(
+/// Runs the node until it exits.
+pub(crate) async fn run_node(
     inner: &Arc<Inner>,
     running: Arc<Running>,
-    formations: &mut mpsc::Receiver<Formation>,
+    founding_requests: &mut mpsc::Receiver<FoundingRequest>,
 ) -> Next {
     let mut tasks = spawn_tasks(inner, &running);
-    let exit = wait_for_exit(inner, &running, formations, &mut tasks).await;
+    let exit = wait_for_exit(inner, &running, founding_requests, &mut tasks).await;
 
     tasks.shutdown().await;
     inner.update_state(|state| state.epoch = None);
-    // A node that has stopped already is as good.
+    // This fails only if Raft has already stopped.
     let _ = running.raft.shutdown().await;
     running.log.close().await;
 
     let problem = match exit {
-        Exit::Successor(formation) => {
-            if formation.0.is_forced {
+        Exit::Successor(request) => {
+            if request.0.is_forced {
                 warn!(identity = %running.identity, "abandoning this cluster: an operator has forced a new one");
             } else {
-                warn!(identity = %running.identity, "leaving a cluster that has ended, for a new one");
+                warn!(identity = %running.identity, "leaving a permanently lost cluster to join a new one");
             }
             inner.set_running(None);
-            return Next::Found(formation);
+            return Next::Found(request);
         }
         Exit::Regressed => {
             let node = Party { cluster: running.identity, node: running.node };
@@ -80,14 +80,14 @@ pub(crate) async fn take_part(
             }
         }
         Exit::Stopped => return Next::Exit,
-        Exit::Superseded => "this place has gone to another process: this one must end".to_owned(),
+        Exit::Superseded => "this node has been replaced by another process".to_owned(),
         Exit::NotFormed => {
-            forget(inner).await;
-            "the formation of the cluster was not completed: start again, then initialise it again".to_owned()
+            discard_node_files(inner).await;
+            "cluster initialization did not complete: restart the server, then run `init` again".to_owned()
         }
         Exit::Broken(problem) => problem,
     };
-    error!(problem, "this node ends");
+    error!(problem, "node is shutting down after a fatal error");
     inner.update_state(|state| {
         if state.stage != Stage::Superseded {
             state.stage = Stage::Broken;
@@ -98,15 +98,15 @@ pub(crate) async fn take_part(
 
 fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(epoch::hold(Arc::clone(inner), Arc::clone(running)));
-    tasks.spawn(replacement::keep(Arc::clone(inner), Arc::clone(running)));
-    tasks.spawn(compaction::keep(Arc::clone(inner), Arc::clone(running)));
+    tasks.spawn(epoch::run(Arc::clone(inner), Arc::clone(running)));
+    tasks.spawn(replacement::run(Arc::clone(inner), Arc::clone(running)));
+    tasks.spawn(compaction::run(Arc::clone(inner), Arc::clone(running)));
     tasks.spawn(quorum::watch(Arc::clone(inner), Arc::clone(running)));
-    tasks.spawn(records::agree(Arc::clone(inner), Arc::clone(running)));
+    tasks.spawn(records::run(Arc::clone(inner), Arc::clone(running)));
     if inner.config.slots.len() > 1 {
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));
-        tasks.spawn(distance::watch(Arc::clone(inner)));
+        tasks.spawn(round_trip::watch(Arc::clone(inner)));
         tasks.spawn(grace::watch(Arc::clone(inner), Arc::clone(running)));
     }
     tasks
@@ -115,19 +115,19 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
 async fn wait_for_exit(
     inner: &Inner,
     running: &Running,
-    formations: &mut mpsc::Receiver<Formation>,
+    founding_requests: &mut mpsc::Receiver<FoundingRequest>,
     tasks: &mut JoinSet<()>,
 ) -> Exit {
     let mut state = inner.state.subscribe();
-    // It changes seldom, and closes when the replication ends.
+    // This channel changes rarely, and closes when Raft stops.
     let mut replication = running.raft.server_metrics();
-    let forming_until = Instant::now() + FORMING_PATIENCE;
+    let forming_until = Instant::now() + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
     loop {
         let stage = inner.stage();
         tokio::select! {
-            Some((form, done)) = formations.recv() => {
-                let succeeds = form.instead_of == u128::from_be_bytes(running.identity.0);
+            Some((form, done)) = founding_requests.recv() => {
+                let succeeds = form.predecessor == u128::from_be_bytes(running.identity.0);
                 match (stage, &running.form) {
                     (Stage::QuorumLost, _) if succeeds => return Exit::Successor((form, done)),
                     (Stage::Member, _) if succeeds && form.is_forced => return Exit::Successor((form, done)),
@@ -136,18 +136,18 @@ async fn wait_for_exit(
                     }
                     _ => {
                         let _ = done.send(Err(format!(
-                            "this process is node {} of cluster {} already",
+                            "this process is already node {} of cluster {}",
                             running.node, running.identity
                         )));
                     }
                 }
             }
-            // Of the stage depends what is waited for.
+            // The conditions of the other branches depend on the stage.
             Ok(()) = state.changed() => {}
             () = running.superseded.notified() => {
                 inner.update_state(|state| state.stage = Stage::Superseded);
                 if let Err(error) = running.log.write(Write::Superseded).await {
-                    warn!(%error, "what the peers have said could not be written down");
+                    warn!(%error, "cannot persist that this node has been replaced");
                 }
                 return Exit::Superseded;
             }
@@ -157,12 +157,12 @@ async fn wait_for_exit(
                     return end_of_replication(running);
                 }
             }
-            () = sleep_until(forming_until), if stage == Stage::Forming && running.may_give_up() => {
+            () = sleep_until(forming_until), if stage == Stage::Forming && running.may_abort() => {
                 return Exit::NotFormed;
             }
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended && error.is_panic() {
-                    return Exit::Broken("a task of this node has failed".to_owned());
+                    return Exit::Broken("a background task panicked".to_owned());
                 }
             }
         }
@@ -173,17 +173,17 @@ fn end_of_replication(running: &Running) -> Exit {
     let why = match &running.raft.metrics().borrow_watched().running_state {
         Err(Fatal::Stopped) => return Exit::Stopped,
         Err(fatal) => fatal.to_string(),
-        Ok(()) => "its task has failed".to_owned(),
+        Ok(()) => "the Raft task failed".to_owned(),
     };
-    Exit::Broken(format!("the replication of this node has stopped: {why}"))
+    Exit::Broken(format!("Raft has stopped: {why}"))
 }
 
-/// Removes what a formation that was not completed has left on disk.
-async fn forget(inner: &Inner) {
+/// Removes the files of an incomplete initialization.
+async fn discard_node_files(inner: &Inner) {
     let Some(data_dir) = inner.data_dir.clone() else { return };
-    match spawn_blocking(move || data_dir.forget()).await {
+    match spawn_blocking(move || data_dir.discard()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => warn!(%error, "a formation could not be forgotten"),
-        Err(error) => warn!(%error, "a formation could not be forgotten"),
+        Ok(Err(error)) => warn!(%error, "cannot remove the files of an incomplete initialization"),
+        Err(error) => warn!(%error, "cannot remove the files of an incomplete initialization"),
     }
 }

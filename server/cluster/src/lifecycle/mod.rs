@@ -1,12 +1,12 @@
-//! From a blank process to the end of a node.
+//! Process lifecycle: startup, cluster initialization, rejoining and shutdown.
 
-pub(crate) mod alone;
-mod blank;
-mod enter;
 pub(crate) mod init;
-mod leaving;
-mod live;
 mod member;
 mod quarantine;
 mod regression;
+mod run;
+mod shutdown;
+pub(crate) mod standalone;
 pub(crate) mod start;
+mod start_node;
+mod uninitialized;

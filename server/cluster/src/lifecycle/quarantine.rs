@@ -28,7 +28,8 @@ pub(crate) async fn is_marked(inner: &Inner) -> Result<bool, String> {
     spawn_blocking(read).await.map_err(|error| error.to_string())?
 }
 
-/// Makes this process an empty one. Raft must have stopped, and the log of `node` must be closed.
+/// Returns this process to the uninitialized state. Raft must have stopped, and the log of `node`
+/// must be closed.
 pub(crate) async fn enter(inner: &Inner, node: Party, last_token: u64) -> Result<(), String> {
     error!(
         node = node.node,
@@ -36,7 +37,7 @@ pub(crate) async fn enter(inner: &Inner, node: Party, last_token: u64) -> Result
          It no longer votes, and rejoins under a new node ID as soon as the other nodes have a quorum"
     );
     // The leader would give the old incarnation its old node ID again.
-    *lock(&inner.incarnation) = random().map_err(|error| format!("no random bytes: {error}"))?;
+    *lock(&inner.incarnation) = random().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     *lock(&inner.quarantined) = Some(Quarantined { node, last_token });
     inner.set_running(None);
     inner.reset_state(|state| {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
 use crate::node::{Inner, Running};
-use crate::storage::data_dir::Opened;
+use crate::storage::data_dir::OpenedNode;
 use crate::storage::log::Log;
 use crate::storage::state_machine::StateMachine;
 use crate::transport::peers::Peers;
@@ -45,10 +45,10 @@ pub(crate) enum Verdict {
 }
 
 /// Checks a node that was found on disk, before it votes or acknowledges anything.
-pub(crate) async fn check_at_startup(inner: &Inner, found: &Opened) -> Verdict {
+pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdict {
     let me = Party { cluster: found.identity.cluster_id(), node: found.identity.node };
     let peers = Peers::new(me, inner.config.peer.clone());
-    let peers = inner.others().map(|(_, slot)| peers.anybody_at(&slot.peer)).collect::<Vec<_>>();
+    let peers = inner.others().map(|(_, slot)| peers.at_address(&slot.peer)).collect::<Vec<_>>();
     check(&peers, &found.log, &found.state_machine).await
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn detected(running: &Running) {
             let others = metrics.membership_config.nodes().filter(|(node, _)| **node != running.node);
             others.map(|(_, member)| member.peer.clone()).collect::<BTreeSet<_>>()
         };
-        let peers = addresses.iter().map(|address| running.peers.anybody_at(address)).collect::<Vec<_>>();
+        let peers = addresses.iter().map(|address| running.peers.at_address(address)).collect::<Vec<_>>();
         match check(&peers, &running.log, &running.state_machine).await {
             Verdict::Regressed => return,
             Verdict::Intact { .. } => sleep(CHECK_INTERVAL).await,
@@ -103,7 +103,7 @@ async fn position(log: &Log, state_machine: &StateMachine) -> Option<LogPosition
 pub(crate) async fn notify_peers(inner: &Inner, node: Party) {
     let peers = Peers::new(node, inner.config.peer.clone());
     let calls = inner.others().map(|(_, slot)| {
-        peers.anybody_at(&slot.peer).call(kind::REGRESSED, Vec::new(), Instant::now() + TIMEOUT)
+        peers.at_address(&slot.peer).call(kind::REGRESSED, Vec::new(), Instant::now() + TIMEOUT)
     });
     // A leader that misses this still shows the node as unreachable.
     let _ = timeout(TIMEOUT, join_all(calls)).await;

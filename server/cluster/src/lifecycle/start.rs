@@ -1,4 +1,4 @@
-//! How a process starts.
+//! Process startup: opens the on-disk state and starts the peer listener.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -8,46 +8,46 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 
-use crate::lifecycle::live::live;
+use crate::lifecycle::run::run;
 use crate::node::{Cluster, Inner};
-use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::data_dir::{DataDir, OpenedNode};
 use crate::storage::error::DataDirError;
 use crate::storage::identity::random;
 use crate::storage::marker::{Marker, StateDirError};
-use crate::tasks::answering::PeerService;
+use crate::tasks::peer_service::PeerService;
 use crate::transport::peers::Peers;
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::config::Config;
 
-/// Why a process cannot start.
+/// The reason why a process cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// No random bytes.
-    #[error("the system gives no random bytes: {0}")]
+    /// The system's random number generator failed.
+    #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
-    /// Its data directory cannot be used.
+    /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Its state directory cannot be used.
+    /// The state directory is unusable.
     #[error(transparent)]
     StateDir(#[from] StateDirError),
-    /// Something that should not happen.
-    #[error("what is on disk cannot be opened: {0}")]
+    /// An unexpected internal failure.
+    #[error("startup failed: {0}")]
     Failed(String),
 }
 
 impl Cluster {
-    /// Starts a process that answers its peers on `listener`. If its data directory
-    /// is a node's, it is that node. Otherwise it waits until a cluster is initialised,
-    /// or comes back into the one that its peers are in.
+    /// Starts a process that serves its peers on `listener`. If the data directory holds a node,
+    /// the process recovers it. Otherwise it waits for a cluster to be initialized, or joins the
+    /// cluster of its peers.
     ///
     /// # Errors
-    /// [`StartError`]: what is on disk cannot be used, and was not changed.
+    /// [`StartError`] if the on-disk state is unusable. That state is left unchanged.
     pub async fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
         let config = Config { peer: config.timing.peer(config.peer), ..config };
-        let (config, disk) = on_disk(config, DataDir::find).await?;
-        // Who it is must be known before anybody asks: a node that says that it is none
-        // has lost its memory.
+        let (config, disk) = open_disk_state(config, DataDir::find).await?;
+        // The identity must be known before the listener starts: peers treat a process that reports
+        // no identity as one that has lost its state.
         let (cluster, lifecycle) = Self::with(config, disk)?;
         let service = Arc::new(PeerService(Arc::clone(&cluster.0)));
         let peer = cluster.0.config.peer.clone();
@@ -56,7 +56,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A process as it is found on disk, and its lifecycle, which is yet to be run.
+    /// Builds the process state from `disk`. The caller must spawn the returned lifecycle future.
     pub(crate) fn with(
         config: Config,
         disk: Disk,
@@ -64,7 +64,7 @@ impl Cluster {
         let Disk { data_dir, marker, opened } = disk;
         let mut state = ClusterState::default();
         let incarnation = match &opened {
-            Some(Opened { identity, .. }) => {
+            Some(OpenedNode { identity, .. }) => {
                 state.stage = Stage::Forming;
                 state.identity = Some(identity.cluster_id());
                 state.node = Some(identity.node);
@@ -72,7 +72,7 @@ impl Cluster {
             }
             None => random().map_err(StartError::Random)?,
         };
-        let (formations, asked) = mpsc::channel(1);
+        let (founding_requests, requests) = mpsc::channel(1);
         let inner = Arc::new(Inner {
             anonymous_peers: Peers::new(Party::NOBODY, config.peer.clone()),
             incarnation: Mutex::new(incarnation),
@@ -81,32 +81,32 @@ impl Cluster {
             marker,
             state: watch::Sender::new(state),
             running: Mutex::new(None),
-            formations,
+            founding_requests,
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
             config,
         });
-        let lifecycle = live(Arc::clone(&inner), asked, opened);
+        let lifecycle = run(Arc::clone(&inner), requests, opened);
         Ok((Self(inner), lifecycle))
     }
 }
 
-/// What a process has on disk.
+/// The on-disk state of a process.
 #[derive(Debug)]
 pub(crate) struct Disk {
     data_dir: Option<Arc<DataDir>>,
     marker: Option<Arc<Marker>>,
-    opened: Option<Opened>,
+    opened: Option<OpenedNode>,
 }
 
-/// Opens what is on disk, which may take a while.
-pub(crate) async fn on_disk(
+/// Opens the on-disk state on a blocking thread, because recovery can be slow.
+pub(crate) async fn open_disk_state(
     config: Config,
-    find: impl FnOnce(&DataDir, &Config) -> Result<Option<Opened>, DataDirError> + Send + 'static,
+    find: impl FnOnce(&DataDir, &Config) -> Result<Option<OpenedNode>, DataDirError> + Send + 'static,
 ) -> Result<(Config, Disk), StartError> {
     let open = move || {
-        // The first Raft of a process would fill 25 MiB of tables for its statistics: deaf to its peers, just
-        // when they wait for it to join.
+        // The first Raft instance in a process builds 25 MiB of histogram tables. Build them now,
+        // or the node would be unresponsive just when its peers wait for it to join.
         drop(base2histogram::Histogram::<()>::new());
         let marker = config.state_dir.as_deref().map(Marker::open).transpose()?.map(Arc::new);
         let data_dir = config.data_dir.as_deref().map(DataDir::take).transpose()?.map(Arc::new);

@@ -1,4 +1,4 @@
-//! The replicated state as a whole, and a snapshot of it as bytes.
+//! The complete replicated state and its snapshot format.
 
 use bytes::Bytes;
 use openraft::type_config::alias::SnapshotOf;
@@ -9,16 +9,16 @@ use crate::state::registry::{Registry, UnsupportedLevel};
 use crate::types::calls::{decode, encode};
 use crate::types::raft::{Applied, Command, Types};
 
-/// The replicated state. A clone is cheap, and what changes afterwards is copied
-/// then; so a snapshot is one, and becomes bytes only when it is sent: the bytes
-/// tell how much of each lease has passed.
+/// The replicated state. Clones are cheap (copy-on-write), so a snapshot is a clone. It is
+/// serialized only when it is sent or saved, because the serialized form records the elapsed time
+/// of each lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) replica: Replica,
     pub(crate) registry: Registry,
 }
 
-/// A snapshot, with what it is of.
+/// A snapshot with its Raft metadata.
 pub(crate) type FullSnapshot = SnapshotOf<Types, Image>;
 
 /// The first byte of a snapshot that earlier releases can read. It has no feature level.
@@ -27,26 +27,24 @@ const WITHOUT_LEVEL: u8 = 1;
 /// The first byte of a snapshot whose second byte is the feature level.
 const VERSION: u8 = 2;
 
-/// What stands before the table.
+/// The header that precedes the lock table.
 #[derive(Debug, Serialize, Deserialize)]
-struct Head {
+struct Header {
     registry: Registry,
     epoch: Option<(u64, u64)>,
     batches: u64,
     first_token: u64,
 }
 
-/// Why bytes are no snapshot.
+/// The reason why a snapshot cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadImage {
-    #[error("the snapshot is cut short")]
+    #[error("the snapshot is truncated")]
     Short,
-    #[error(
-        "the snapshot has version {0}, and this server reads at most {VERSION}: it was written by a newer one"
-    )]
+    #[error("the snapshot has version {0}, but this server supports at most {VERSION}: upgrade this server")]
     Version(u8),
-    #[error("the snapshot's first part is damaged: {0}")]
-    Head(String),
+    #[error("the snapshot header is damaged: {0}")]
+    Header(String),
     #[error(transparent)]
     Table(#[from] BadSnapshot),
     #[error(transparent)]
@@ -63,20 +61,20 @@ pub(crate) enum BadEntry {
 }
 
 impl Image {
-    /// As bytes, as of `now`.
+    /// Serializes the state, with lease ages as of `now`.
     pub(crate) fn write(&self, now: Nanos) -> Vec<u8> {
         let Progress { epoch, batches, first_token } = self.replica.progress();
         let epoch = epoch.map(|epoch| (epoch.term, epoch.run));
-        let head = encode(&Head { registry: self.registry.clone(), epoch, batches, first_token });
+        let head = encode(&Header { registry: self.registry.clone(), epoch, batches, first_token });
         let mut bytes = match self.registry.level() {
             0 => vec![WITHOUT_LEVEL],
             level => vec![VERSION, level],
         };
-        // A handful of replacements.
+        // The header is small: at most one replacement per member.
         bytes.extend(u32::try_from(head.len()).unwrap_or(u32::MAX).to_le_bytes());
         bytes.extend(head);
         let table = self.replica.table();
-        let empty = fault!(SnapshotsHoldNothing).then(|| {
+        let empty = fault!(EmptySnapshots).then(|| {
             let mut empty = table.clone();
             let releases = table.locks().map(|held| Effect::Release { key: held.key, token: held.token });
             releases.for_each(|release| drop(empty.apply(now, release)));
@@ -86,7 +84,7 @@ impl Image {
         bytes
     }
 
-    /// From bytes that arrived at `now`.
+    /// Deserializes a snapshot that was received at `now`.
     pub(crate) fn read(now: Nanos, hash_seed: [u64; 2], bytes: &[u8]) -> Result<Self, BadImage> {
         let (level, bytes) = match bytes {
             [WITHOUT_LEVEL, rest @ ..] => (0, rest),
@@ -97,7 +95,7 @@ impl Image {
         let (head_len, bytes) = bytes.split_first_chunk().ok_or(BadImage::Short)?;
         let head_len = u32::from_le_bytes(*head_len) as usize;
         let (head, table) = bytes.split_at_checked(head_len).ok_or(BadImage::Short)?;
-        let Head { mut registry, epoch, batches, first_token } = decode(head).map_err(BadImage::Head)?;
+        let Header { mut registry, epoch, batches, first_token } = decode(head).map_err(BadImage::Header)?;
         registry.raise_level(level)?;
         let epoch = epoch.map(|(term, run)| Epoch { term, run });
         let table = Table::read(now, hash_seed, table)?;
@@ -107,7 +105,7 @@ impl Image {
 }
 
 impl Image {
-    /// Does what an entry of the log says, as of `now`.
+    /// Applies a log entry at `now`.
     pub(crate) fn apply(
         &mut self,
         now: Nanos,
@@ -120,8 +118,7 @@ impl Image {
             }
             Command::Batch { term, run, seq, record, proposed_at } => {
                 let nothing = Bytes::from_static(&[1]);
-                let record =
-                    if fault!(AppliesNothingOfSomeBatches) && seq % 3 == 0 { nothing } else { record };
+                let record = if fault!(SkipsSomeBatches) && seq % 3 == 0 { nothing } else { record };
                 self.replica.apply(proposed_at.since(now), entry_term, Epoch { term, run }, seq, &record)?
             }
             Command::Admit { incarnation, member } => {
@@ -157,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_carries_everything_and_how_much_of_a_lease_has_passed() {
+    fn a_snapshot_preserves_the_state_and_lease_ages() {
         let image = image();
         let bytes = image.write(8 * SECOND);
         let read = Image::read(100 * SECOND, [3, 4], &bytes).unwrap();
@@ -189,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_refused() {
+    fn a_corrupt_snapshot_is_rejected() {
         let bytes = image().write(8 * SECOND);
         for cut in 0..bytes.len() {
             assert!(Image::read(0, [0; 2], &bytes[..cut]).is_err(), "cut at {cut}");
@@ -197,6 +194,6 @@ mod tests {
         let mut newer = bytes.clone();
         newer[0] = 9;
         assert_eq!(Image::read(0, [0; 2], &newer).unwrap_err(), BadImage::Version(9));
-        assert!(Image::read(0, [0; 2], &[bytes, vec![0]].concat()).is_err(), "a byte too many");
+        assert!(Image::read(0, [0; 2], &[bytes, vec![0]].concat()).is_err(), "trailing byte");
     }
 }

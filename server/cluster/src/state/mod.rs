@@ -1,4 +1,4 @@
-//! The replicated state: what the entries of the log add up to.
+//! The replicated state, built by applying log entries.
 
 pub(crate) mod image;
 pub(crate) mod registry;

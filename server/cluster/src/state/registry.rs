@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::raft::{FIRST_LATER_ID, Member, NodeId};
+use crate::types::raft::{FIRST_REPLACEMENT_ID, Member, NodeId};
 use crate::types::readers::Readers;
 
 /// A feature level that only a newer release supports.
@@ -23,7 +23,7 @@ pub(crate) struct Registry {
     level: u8,
 }
 
-/// Who was the last to be given a slot.
+/// The node that was most recently admitted as a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replacement {
     pub(crate) node: NodeId,
@@ -33,7 +33,7 @@ pub(crate) struct Replacement {
 
 impl Default for Registry {
     fn default() -> Self {
-        Self { next_id: FIRST_LATER_ID, replacements: BTreeMap::new(), level: 0 }
+        Self { next_id: FIRST_REPLACEMENT_ID, replacements: BTreeMap::new(), level: 0 }
     }
 }
 
@@ -52,7 +52,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Gives a process a slot and a node id; the same one if it has asked before.
+    /// Admits a process and returns its node ID. A repeated request returns the same ID.
     pub(crate) fn admit(&mut self, incarnation: u128, member: Member) -> NodeId {
         if let Some(replacement) = self.replacements.get(&member.slot)
             && replacement.incarnation == incarnation
@@ -65,17 +65,17 @@ impl Registry {
         node
     }
 
-    /// The replacements that were given out by the log. The founders have none.
+    /// The nodes that were admitted through the log, which excludes founders.
     pub(crate) fn replacements(&self) -> impl Iterator<Item = &Replacement> {
         self.replacements.values()
     }
 
-    /// Whether this id has been given out.
+    /// Whether this node ID has been issued.
     pub(crate) fn is_issued(&self, node: NodeId) -> bool {
         node < self.next_id
     }
 
-    /// Whether it is the current node of its slot.
+    /// Whether `node` is the most recently admitted node of its member.
     pub(crate) fn is_replacement(&self, node: NodeId) -> bool {
         self.replacements.values().any(|replacement| replacement.node == node)
     }
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_grow_and_are_never_those_of_founders() {
+    fn node_ids_increase_and_never_collide_with_founders() {
         let mut registry = Registry::default();
         let ids = (0..1000).map(|process| registry.admit(process, member((process % 3) as u8)));
         let ids = ids.collect::<Vec<_>>();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_again_gets_the_same_id() {
+    fn admission_is_idempotent() {
         let mut registry = Registry::default();
         let first = registry.admit(7, member(0));
         assert_eq!(registry.admit(7, member(0)), first);

@@ -1,7 +1,7 @@
-//! The database: everything as it was when the server was last stopped.
+//! The checkpoint: a redb database with the complete log state as of the last graceful shutdown.
 //!
-//! It is written when the journal begins, and when it ends: a commit to a B-tree takes several times
-//! as long as one to a journal. Earlier releases have nothing else, and find all of it here.
+//! It is written only when the WAL starts and ends, because a B-tree commit takes several times as
+//! long as a WAL append. Earlier releases have no WAL and read only this database.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -15,30 +15,30 @@ use redb::{
 use serde::{Serialize, de::DeserializeOwned};
 use ticketing_engine::Nanos;
 
-use crate::storage::contents::{Contents, Dated, Promises};
+use crate::storage::contents::{Contents, HardState, Timestamped};
+use crate::storage::directory::rewrite;
 use crate::storage::error::DataDirError;
-use crate::storage::folder::rewrite;
 use crate::storage::identity::Identity;
 use crate::storage::record::{seal, unseal};
 use crate::types::raft::{Entry, term};
 
-/// Everything is in the tables, as in the first release.
-const WHOLE: u32 = 1;
+/// Format 1: the tables are complete, as in the first release.
+const COMPLETE: u32 = 1;
 
-/// What came after is in the journal. The first release refuses this one, as it would miss that.
-const WITH_JOURNAL: u32 = 2;
+/// Format 2: later commits are in the WAL. The first release rejects this format, because it would miss them.
+const WITH_WAL: u32 = 2;
 
 /// Entries by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
-/// When the batches among the entries were proposed: term of the entry, and how long the
-/// node had lived. Another entry that has taken the place of one is of another term.
+/// The proposal time of each batch entry, as the entry's term and the node's lifetime. The term
+/// detects an entry that has since been overwritten.
 const AGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("born");
 
-/// Everything else by name.
+/// Metadata by key.
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
-/// The names in it.
+/// The keys of the metadata table.
 mod name {
     pub(super) const FORMAT: &str = "format";
     pub(super) const IDENTITY: &str = "identity";
@@ -48,13 +48,14 @@ mod name {
     pub(super) const COMMITS: &str = "commits";
     pub(super) const LIVED: &str = "lived";
     pub(super) const SNAPSHOT: &str = "snapshot";
-    /// There if the node has been replaced.
+    /// Set if the node has been replaced.
     pub(super) const SUPERSEDED: &str = "superseded";
-    /// There if no node goes back to an earlier release.
+    /// Set if rollback to an earlier release is ruled out.
     pub(super) const UPGRADED: &str = "upgraded";
 }
 
-/// It is read once, at the start; what is written is cached until its commit.
+/// The cache can be small: the database is read once at startup, and writes are cached only until
+/// they commit.
 const CACHE_BYTES: usize = 32 << 20;
 
 /// The open database.
@@ -63,8 +64,8 @@ pub(super) struct Checkpoint {
     database: Database,
 }
 
-/// How a database is opened: all of it is read and checked, as damage that is found
-/// in the midst of work is found too late.
+/// A builder that verifies the whole database on open. Corruption must be detected before the node
+/// participates in Raft.
 pub(super) fn builder() -> redb::Builder {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
@@ -72,7 +73,7 @@ pub(super) fn builder() -> redb::Builder {
 }
 
 impl Checkpoint {
-    /// Opens the database in this file. Everything that it then reads is on disk.
+    /// Opens the database at `path`. All data that is read afterwards is durable.
     pub(super) fn open(path: &Path) -> Result<Self, DataDirError> {
         // redb would build on a commit whose fsync failed, as long as the page cache has it.
         let file = File::options().read(true).write(true).open(path);
@@ -91,35 +92,35 @@ impl Checkpoint {
         Self { path: path.to_owned(), database }
     }
 
-    /// Makes a new one.
+    /// Creates a database for a new node.
     pub(super) fn create(path: &Path, identity: &Identity) -> Result<(), DataDirError> {
-        let database = builder().create(path).map_err(|error| Problem::from(error).at(path, "make"))?;
-        Self::of(database, path).begin(identity)
+        let database = builder().create(path).map_err(|error| Problem::from(error).at(path, "create"))?;
+        Self::of(database, path).initialize(identity)
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Makes it that of a node which has promised nothing yet.
-    pub(super) fn begin(&self, identity: &Identity) -> Result<(), DataDirError> {
+    /// Writes the initial state: the identity, an empty log and no vote.
+    pub(super) fn initialize(&self, identity: &Identity) -> Result<(), DataDirError> {
         self.write(|transaction| {
             transaction.open_table(LOG)?;
             let mut meta = transaction.open_table(META)?;
-            put(&mut meta, name::FORMAT, &WHOLE)?;
+            put(&mut meta, name::FORMAT, &COMPLETE)?;
             put(&mut meta, name::IDENTITY, identity)?;
             put(&mut meta, name::COMMITS, &0_u64)?;
             put(&mut meta, name::UPGRADED, &identity.form.is_some())
         })
     }
 
-    /// Whether later commits are in a journal.
-    pub(super) fn has_journal(&self) -> Result<bool, DataDirError> {
+    /// Whether later commits are in a WAL.
+    pub(super) fn has_wal(&self) -> Result<bool, DataDirError> {
         let format = || get::<u32>(&self.database.begin_read()?.open_table(META)?, name::FORMAT);
-        Ok(format().map_err(|problem| problem.at(&self.path, "read"))? == Some(WITH_JOURNAL))
+        Ok(format().map_err(|problem| problem.at(&self.path, "read"))? == Some(WITH_WAL))
     }
 
-    /// All that is in it.
+    /// Reads the whole database.
     pub(super) fn read(&self) -> Result<Contents, DataDirError> {
         self.contents().map_err(|problem| problem.at(&self.path, "read"))
     }
@@ -127,24 +128,24 @@ impl Checkpoint {
     fn contents(&self) -> Result<Contents, Problem> {
         let transaction = self.database.begin_read()?;
         let meta = transaction.open_table(META)?;
-        let missing = |name| Problem::Damaged(format!("record {name:?}"), "it is not there".to_owned());
+        let missing = |name| Problem::Damaged(format!("record {name:?}"), "it is missing".to_owned());
         let format = get::<u32>(&meta, name::FORMAT)?.ok_or_else(|| missing(name::FORMAT))?;
-        if format > WITH_JOURNAL {
+        if format > WITH_WAL {
             return Err(Problem::Newer(format));
         }
         let mut contents = Contents {
             identity: get(&meta, name::IDENTITY)?.ok_or_else(|| missing(name::IDENTITY))?,
-            promises: Promises {
+            hard_state: HardState {
                 vote: get(&meta, name::VOTE)?,
                 purged: get(&meta, name::PURGED)?,
                 committed: get(&meta, name::COMMITTED)?,
                 snapshot: get(&meta, name::SNAPSHOT)?,
-                lived: get(&meta, name::LIVED)?,
+                node_time: get(&meta, name::LIVED)?,
                 is_superseded: get(&meta, name::SUPERSEDED)?.unwrap_or(false),
                 is_upgraded: get(&meta, name::UPGRADED)?.unwrap_or(false),
             },
             entries: Vec::new(),
-            has_journal: format == WITH_JOURNAL,
+            has_wal: format == WITH_WAL,
             changed: u64::MAX,
             commits: get(&meta, name::COMMITS)?.ok_or_else(|| missing(name::COMMITS))?,
         };
@@ -159,56 +160,59 @@ impl Checkpoint {
             let at = |problem| Problem::Damaged(format!("entry {index} of the log"), problem);
             let entry = unseal::<Entry>(&index.to_be_bytes(), bytes.value()).map_err(at)?;
             if entry.index() != index {
-                return Err(at(format!("it says that it is entry {}", entry.index())));
+                return Err(at(format!("it contains entry {}", entry.index())));
             }
-            let lived = ages.as_ref().map_or(Ok(None), |ages| age(ages, &entry))?;
-            contents.entries.push(Dated { lived, entry });
+            let node_time = ages.as_ref().map_or(Ok(None), |ages| age(ages, &entry))?;
+            contents.entries.push(Timestamped { node_time, entry });
         }
         Ok(contents)
     }
 
-    /// Takes note that a journal begins; and of how old the batches are that nobody had dated.
-    pub(super) fn begin_journal(&self, dates: &[Date]) -> Result<(), DataDirError> {
+    /// Records that a WAL follows this checkpoint, and stores proposal times for batches that had none.
+    pub(super) fn begin_wal(&self, times: &[ProposalTime]) -> Result<(), DataDirError> {
         self.write(|transaction| {
             let mut ages = transaction.open_table(AGES)?;
-            dates.iter().try_for_each(|date| note_age(&mut ages, date))?;
-            put(&mut transaction.open_table(META)?, name::FORMAT, &WITH_JOURNAL)
+            times.iter().try_for_each(|time| put_age(&mut ages, time))?;
+            put(&mut transaction.open_table(META)?, name::FORMAT, &WITH_WAL)
         })
     }
 
-    /// Has all of this in it, after which there is no journal.
-    pub(super) fn end_journal(&self, contents: &Contents) -> Result<(), DataDirError> {
-        let Contents { promises, entries, changed, commits, .. } = contents;
-        let first = entries.first().map_or(u64::MAX, |dated| dated.entry.index());
+    /// Writes `contents` to the database and records that no WAL follows.
+    pub(super) fn end_wal(&self, contents: &Contents) -> Result<(), DataDirError> {
+        let Contents { hard_state, entries, changed, commits, .. } = contents;
+        let first = entries.first().map_or(u64::MAX, |stamped| stamped.entry.index());
         let unchanged = first..*changed;
         self.write(|transaction| {
             let (mut log, mut ages) = (transaction.open_table(LOG)?, transaction.open_table(AGES)?);
             log.retain(|index, _| unchanged.contains(&index))?;
             ages.retain(|index, _| unchanged.contains(&index))?;
-            for Dated { lived, entry } in entries.iter().filter(|dated| dated.entry.index() >= *changed) {
+            for Timestamped { node_time, entry } in
+                entries.iter().filter(|stamped| stamped.entry.index() >= *changed)
+            {
                 let index = entry.index();
                 let sealed = seal(&index.to_be_bytes(), entry).map_err(io::Error::other)?;
                 log.insert(index, &sealed[..])?;
-                if let Some(lived) = *lived {
-                    note_age(&mut ages, &Date { index, term: term(entry), lived })?;
+                if let Some(node_time) = *node_time {
+                    put_age(&mut ages, &ProposalTime { index, term: term(entry), node_time })?;
                 }
             }
             let mut meta = transaction.open_table(META)?;
-            let Promises { vote, purged, committed, snapshot, lived, is_superseded, is_upgraded } = promises;
-            // What is not there is no record.
+            let HardState { vote, purged, committed, snapshot, node_time, is_superseded, is_upgraded } =
+                hard_state;
+            // `None` is stored as an absent key.
             vote.map_or(Ok(()), |vote| put(&mut meta, name::VOTE, &vote))?;
             purged.map_or(Ok(()), |purged| put(&mut meta, name::PURGED, &purged))?;
             committed.map_or(Ok(()), |committed| put(&mut meta, name::COMMITTED, &committed))?;
             snapshot.map_or(Ok(()), |snapshot| put(&mut meta, name::SNAPSHOT, &snapshot))?;
-            lived.as_ref().map_or(Ok(()), |lived| put(&mut meta, name::LIVED, lived))?;
+            node_time.as_ref().map_or(Ok(()), |node_time| put(&mut meta, name::LIVED, node_time))?;
             put(&mut meta, name::SUPERSEDED, is_superseded)?;
             put(&mut meta, name::UPGRADED, is_upgraded)?;
             put(&mut meta, name::COMMITS, commits)?;
-            put(&mut meta, name::FORMAT, &WHOLE)
+            put(&mut meta, name::FORMAT, &COMPLETE)
         })
     }
 
-    /// When this returns, all that `fill` has done is on disk, or none of it.
+    /// Runs `fill` in one atomic transaction, which is durable when this returns.
     fn write(&self, fill: impl FnOnce(&WriteTransaction) -> Result<(), Problem>) -> Result<(), DataDirError> {
         let write = || {
             let mut transaction = self.database.begin_write()?;
@@ -220,28 +224,28 @@ impl Checkpoint {
     }
 }
 
-/// When a batch was proposed.
-pub(super) struct Date {
+/// The proposal time of a batch.
+pub(super) struct ProposalTime {
     pub(super) index: u64,
     pub(super) term: u64,
-    /// How long the node had lived.
-    pub(super) lived: Nanos,
+    /// The node's lifetime at the proposal.
+    pub(super) node_time: Nanos,
 }
 
-fn note_age(ages: &mut Table<'_, u64, &'static [u8]>, date: &Date) -> Result<(), Problem> {
-    let Date { index, term, lived } = date;
-    let age = seal(&index.to_be_bytes(), &(term, lived)).map_err(io::Error::other)?;
+fn put_age(ages: &mut Table<'_, u64, &'static [u8]>, time: &ProposalTime) -> Result<(), Problem> {
+    let ProposalTime { index, term, node_time } = time;
+    let age = seal(&index.to_be_bytes(), &(term, node_time)).map_err(io::Error::other)?;
     ages.insert(index, &age[..])?;
     Ok(())
 }
 
-/// How long the node had lived when an entry was proposed, if that was noted.
+/// The node's lifetime when `entry` was proposed, if it was recorded.
 fn age(ages: &ReadOnlyTable<u64, &[u8]>, entry: &Entry) -> Result<Option<Nanos>, Problem> {
     let index = entry.index();
     let Some(bytes) = ages.get(index)? else { return Ok(None) };
-    // One that cannot be read is none: the leases end later then, which is no broken promise.
-    let noted = unseal::<(u64, Nanos)>(&index.to_be_bytes(), bytes.value()).ok();
-    Ok(noted.filter(|(of, _)| *of == term(entry)).map(|(_, lived)| lived))
+    // Treat an unreadable record as missing. The leases then expire later, which is safe.
+    let recorded = unseal::<(u64, Nanos)>(&index.to_be_bytes(), bytes.value()).ok();
+    Ok(recorded.filter(|(of, _)| *of == term(entry)).map(|(_, node_time)| node_time))
 }
 
 fn put(meta: &mut Table<'_, &str, &[u8]>, name: &'static str, value: &impl Serialize) -> Result<(), Problem> {
@@ -259,7 +263,7 @@ fn get<T: DeserializeOwned>(
     value.map(Some).map_err(|problem| Problem::Damaged(format!("record {name:?}"), problem))
 }
 
-/// What can go wrong with a database.
+/// A database error without its path.
 pub(super) enum Problem {
     Database(redb::Error),
     Damaged(String, String),
@@ -275,7 +279,7 @@ impl<E: Into<redb::Error>> From<E> for Problem {
 impl Problem {
     pub(super) fn at(self, path: &Path, what: &'static str) -> DataDirError {
         match self {
-            Self::Newer(found) => DataDirError::Newer { path: path.to_owned(), found, known: WITH_JOURNAL },
+            Self::Newer(found) => DataDirError::Newer { path: path.to_owned(), found, known: WITH_WAL },
             Self::Damaged(place, problem) => DataDirError::damaged(path, place, problem),
             Self::Database(redb::Error::Io(source)) if source.kind() != io::ErrorKind::InvalidData => {
                 DataDirError::io(path, what)(source)

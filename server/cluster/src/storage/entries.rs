@@ -1,4 +1,4 @@
-//! The entries of the log, in memory.
+//! The in-memory log entries.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
@@ -7,11 +7,11 @@ use openraft::entry::RaftEntry;
 
 use crate::types::raft::{Entry, LogId, weight};
 
-/// How many bytes of entries are read for one message to a peer, at least one entry. Many
-/// messages are on their way at a time, and on a slow line each must come through.
-const READ_AT_ONCE: usize = 128 * 1024;
+/// Maximum bytes of entries per append message; a message always has at least one entry. Many
+/// messages are in flight at once, and each must arrive within its timeout on a slow link.
+const MAX_APPEND_BYTES: usize = 128 * 1024;
 
-/// Everything after `purged`, without a gap.
+/// The contiguous entries after `purged`.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
     list: VecDeque<Entry>,
@@ -20,12 +20,12 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    /// What was left after `purged`.
+    /// Creates the list from the entries that follow `purged`.
     pub(crate) fn after(purged: Option<LogId>, list: Vec<Entry>) -> Self {
         Self { weight: list.iter().map(weight).sum(), list: list.into(), purged }
     }
 
-    /// How much memory they take, roughly.
+    /// Approximate memory use in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
@@ -34,7 +34,7 @@ impl Entries {
         self.purged
     }
 
-    /// The last entry that there is, or was.
+    /// The ID of the last entry, even if it has been purged.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.list.back().map(RaftEntry::log_id).or(self.purged)
     }
@@ -46,30 +46,30 @@ impl Entries {
         }
     }
 
-    /// Those in a range.
+    /// The entries in `range`.
     pub(crate) fn get(&self, range: &impl RangeBounds<u64>) -> Vec<Entry> {
         self.list.range(self.range(range)).cloned().collect()
     }
 
-    /// Those from `start` up to `end` that go into one message.
-    pub(crate) fn get_few(&self, start: u64, end: u64) -> Vec<Entry> {
+    /// The longest prefix of `start..end` that fits in one message.
+    pub(crate) fn get_limited(&self, start: u64, end: u64) -> Vec<Entry> {
         let mut weighed = 0;
         let wanted = self.list.range(self.range(&(start..end)));
         let few = wanted.take_while(|entry| {
             let first = weighed == 0;
             weighed += weight(entry);
-            first || weighed <= READ_AT_ONCE
+            first || weighed <= MAX_APPEND_BYTES
         });
         few.cloned().collect()
     }
 
-    /// Drops what comes after `last`.
+    /// Removes the entries after `last`.
     pub(crate) fn truncate_after(&mut self, last: Option<LogId>) {
         let kept = last.map_or(0, |last| self.range(&(..=last.index)).end);
         self.drop(kept..self.list.len());
     }
 
-    /// Drops what comes before `upto`, and that entry.
+    /// Removes the entries up to and including `upto`.
     pub(crate) fn purge(&mut self, upto: LogId) {
         let gone = self.range(&(..=upto.index)).end;
         self.drop(0..gone);
@@ -100,7 +100,7 @@ impl Entries {
         self.list.front().map_or_else(next, RaftEntry::index)
     }
 
-    /// Where in the list an index stands, if it is not below it.
+    /// The list position of `index`, or 0 if it precedes the list.
     fn position(&self, index: u64) -> usize {
         usize::try_from(index.saturating_sub(self.first_index())).unwrap_or(usize::MAX)
     }

@@ -1,4 +1,4 @@
-//! Why a data directory cannot be used, and what to do about it.
+//! Data directory errors and their remedies.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,44 +7,44 @@ use ticketing_peer::ClusterId;
 
 use crate::types::raft::NodeId;
 
-/// Why a data directory cannot be used. Nothing in it has been changed.
+/// The reason why a data directory is unusable. The directory is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The system said no.
+    /// An I/O operation failed.
     #[error("{}: cannot {what} it: {source}{}", path.display(), advice(source))]
     Io {
-        /// What it was about.
+        /// The file or directory.
         path: PathBuf,
-        /// What could not be done.
+        /// The operation that failed.
         what: &'static str,
-        /// What the system said.
+        /// The OS error.
         source: io::Error,
     },
-    /// Two processes cannot be one node.
+    /// Another process has locked the directory.
     #[error(
-        "{}: another process uses this data directory; stop it, or give this one a directory of its own",
+        "{}: another process uses this data directory; stop it, or use a different directory",
         .0.display()
     )]
     InUse(PathBuf),
-    /// Not what was written.
+    /// Data is corrupt or missing.
     #[error(
-        "{}: {place} is damaged: {problem}. The server must not go on without what it has promised. In a cluster whose \
-         other nodes live, move the data directory away and start again: the node is then replaced by a new one. \
-         Otherwise restore what was there when the server last ran. To begin anew instead, who held what forgotten, move it \
-         away (in a cluster on every node, and then once `ticketing-server init`)",
+        "{}: {place} is damaged: {problem}. The server cannot start without the data that it acknowledged. If the other \
+         cluster nodes are healthy, move the data directory away and restart: the node rejoins under a new ID. \
+         Otherwise restore the directory as it was when the server last ran. To discard all locks instead, move it \
+         away (in a cluster: on every node, then run `ticketing-server init` once)",
         path.display()
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where in the file.
+        /// The location in the file.
         place: String,
-        /// What is wrong with it.
+        /// A description of the damage.
         problem: String,
     },
-    /// Written by a server that came later.
+    /// A newer release wrote the file.
     #[error(
-        "{}: written by a newer ticketing-server (format {found}; this one reads up to {known}): upgrade this one",
+        "{}: written by a newer ticketing-server (format {found}; this release supports up to {known}): upgrade this server",
         path.display()
     )]
     Newer {
@@ -52,72 +52,72 @@ pub enum DataDirError {
         path: PathBuf,
         /// Its format.
         found: u32,
-        /// The newest one that is known here.
+        /// The newest format that this release supports.
         known: u32,
     },
-    /// It is a node's that fills another slot.
+    /// The directory belongs to a different member.
     #[error(
-        "{}: this data directory is of node {theirs}, and this process is to be node {ours}: check --data-dir and --slot",
+        "{}: this data directory belongs to node {theirs}, but this process is configured as node {ours}: check --data-dir and --slot",
         path.display()
     )]
     OtherSlot {
         /// The directory.
         path: PathBuf,
-        /// The name of its slot.
+        /// The member name stored in the directory.
         theirs: String,
-        /// The name of this process's slot.
+        /// The configured member name.
         ours: String,
     },
-    /// It is a node's of a cluster of other slots.
+    /// The directory belongs to a cluster with a different member list.
     #[error(
-        "{}: this data directory is of {theirs}, and this process is to be of {ours}: check --data-dir and --cluster",
+        "{}: this data directory belongs to {theirs}, but this process is configured for {ours}: check --data-dir and --cluster",
         path.display()
     )]
     OtherSlots {
         /// The directory.
         path: PathBuf,
-        /// The names of its slots.
+        /// The members stored in the directory.
         theirs: String,
-        /// The names that this process was configured with.
+        /// The configured members.
         ours: String,
     },
-    /// Its cluster looks for it elsewhere.
+    /// The member's addresses have changed.
     #[error(
-        "{}: the cluster knows node {node} as {theirs}, and this process is to be {ours}. Members keep their addresses: \
-         give it the one that it had; or move the data directory away, so that a new node takes the place at the new one",
+        "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. A node cannot change its \
+         addresses: restore them, or move the data directory away so that a new node joins at the new addresses",
         path.display()
     )]
     OtherAddress {
         /// The directory.
         path: PathBuf,
-        /// The name of its slot.
+        /// The member name.
         node: String,
-        /// The addresses that it had.
+        /// The addresses stored in the directory.
         theirs: String,
-        /// Those that this process was configured with.
+        /// The configured addresses.
         ours: String,
     },
-    /// Its node has been replaced.
+    /// The node in the directory has been replaced.
     #[error(
-        "{}: node {node} of cluster {cluster}, whose data directory this is, has been replaced by another process, and \
-         cannot come back. The data directory can be deleted; a process that starts with an empty one asks for the place anew",
+        "{}: node {node} of cluster {cluster} has been replaced by another process and cannot rejoin. This data \
+         directory can be deleted; a server that starts with an empty one joins under a new node ID",
         path.display()
     )]
     Superseded {
         /// The directory.
         path: PathBuf,
-        /// The cluster.
+        /// The cluster ID.
         cluster: ClusterId,
-        /// The node.
+        /// The node ID.
         node: NodeId,
     },
-    /// No random bytes.
-    #[error("the system gives no random bytes: {0}")]
+    /// The system's random number generator failed.
+    #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
 }
 
 impl DataDirError {
-    /// What could not be done to `path`.
+    /// Returns a function that wraps an I/O error with its path and operation.
     pub(super) fn io(path: &Path, what: &'static str) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { path, what, source }
@@ -127,23 +127,23 @@ impl DataDirError {
         Self::Damaged { path: path.to_owned(), place: place.into(), problem: problem.into() }
     }
 
-    /// The same, as what openraft takes.
+    /// Converts to the error type that openraft expects.
     pub(super) fn into_io(self) -> io::Error {
         let kind = if let Self::Io { source, .. } = &self { source.kind() } else { io::ErrorKind::Other };
         io::Error::new(kind, self)
     }
 }
 
-/// What to do about it, where that is known.
+/// The remedy for an I/O error, if one is known.
 fn advice(source: &io::Error) -> &'static str {
     use io::ErrorKind;
     let is = |kinds: &[ErrorKind]| kinds.contains(&source.kind());
     if is(&[ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem]) {
-        ". The user that the server runs as must be allowed to write there"
+        ". The server's user needs write access to it"
     } else if is(&[ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge]) {
-        ". Make room, then start again: nothing that was acknowledged is lost"
+        ". Free disk space, then restart: no acknowledged data is lost"
     } else if is(&[ErrorKind::NotADirectory, ErrorKind::AlreadyExists]) {
-        ". Something else is in the way"
+        ". The path conflicts with an existing file"
     } else {
         ""
     }

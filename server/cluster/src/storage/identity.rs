@@ -1,4 +1,4 @@
-//! The identity of a node: its cluster, its number and its slot.
+//! The identity of a node: its cluster ID, node ID and member.
 
 use std::path::Path;
 
@@ -10,18 +10,18 @@ use crate::types::calls::Form;
 use crate::types::config::Config;
 use crate::types::raft::{Member, NodeId};
 
-/// What makes a process this node and no other.
+/// The persistent identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) cluster: u128,
     pub(crate) node: NodeId,
-    /// What the process called itself when it became this node.
+    /// The incarnation of the process that created this node.
     pub(crate) incarnation: u128,
-    /// Where its cluster reaches it.
+    /// The addresses under which the cluster knows this node.
     pub(crate) member: Member,
-    /// The names of the slots of its cluster.
+    /// The names of all members.
     pub(crate) slots: Vec<String>,
-    /// How its cluster was formed, if it is a founder.
+    /// The initial cluster configuration, if this node is a founder.
     pub(crate) form: Option<Form>,
 }
 
@@ -30,19 +30,23 @@ impl Identity {
         ClusterId(self.cluster.to_be_bytes())
     }
 
-    /// Whether a process that was configured like this is to be this node.
-    pub(super) fn fits(&self, config: &Config, folder: &Path) -> Result<(), DataDirError> {
-        let path = folder.to_owned();
+    /// Checks that `config` describes this node.
+    pub(super) fn check_config(&self, config: &Config, directory: &Path) -> Result<(), DataDirError> {
+        let path = directory.to_owned();
         let ours = config.slots.names();
         if self.slots != ours {
-            return Err(DataDirError::OtherSlots { path, theirs: whose(&self.slots), ours: whose(&ours) });
+            return Err(DataDirError::OtherSlots {
+                path,
+                theirs: describe_members(&self.slots),
+                ours: describe_members(&ours),
+            });
         }
         let Member { slot, peer, client } = &self.member;
         let name = |slot: u8| ours.get(usize::from(slot)).cloned().unwrap_or_default();
         if *slot != config.slot {
             return Err(DataDirError::OtherSlot { path, theirs: name(*slot), ours: name(config.slot) });
         }
-        // Nobody needs to find a server alone.
+        // A standalone server has no peers, so its address may change.
         if let Some(member) = config.member(*slot).filter(|member| *member != self.member && ours.len() > 1) {
             let theirs = format!("{peer}@{client}");
             let ours = format!("{}@{}", member.peer, member.client);
@@ -59,9 +63,9 @@ pub(crate) fn random() -> Result<u128, getrandom::Error> {
     Ok(u128::from_le_bytes(bytes))
 }
 
-fn whose(slots: &[String]) -> String {
+fn describe_members(slots: &[String]) -> String {
     match slots {
-        [_] => "a server in single mode".to_owned(),
+        [_] => "a standalone server".to_owned(),
         slots => format!("a cluster of {}", slots.join(", ")),
     }
 }

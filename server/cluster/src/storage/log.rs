@@ -1,4 +1,4 @@
-//! The log. All of it is in memory, from where it is read; with a data directory it is on disk too.
+//! The Raft log. Reads are served from memory. With a data directory, writes also go to disk.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,17 +10,17 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::task::spawn_blocking;
 
 use crate::storage::entries::Entries;
-use crate::storage::store::{Kept, Write};
+use crate::storage::store::{RecoveredState, Write};
 pub(crate) use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
-use crate::storage::writer::{Done, Writer};
+use crate::storage::writer::{Completion, Writer};
 use crate::types::histogram::HistogramSnapshot;
 use crate::types::raft::{Entry, LogId, Types, Vote};
 
-/// The log. Clones are the same log.
+/// The Raft log. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     state: Arc<Mutex<State>>,
-    /// `None`: the log is gone when the process ends.
+    /// `None` if the log is in memory only.
     disk: Option<Arc<Writer>>,
     io: PendingIo,
 }
@@ -35,10 +35,11 @@ struct State {
 }
 
 impl Log {
-    /// A log that goes on where it was left.
-    pub(crate) fn durable(kept: Kept, disk: Arc<Writer>) -> Self {
-        let Kept { purged, mut entries, vote, mut committed, snapshot: _, is_upgraded: _ } = kept;
-        if fault!(ComesBackWithoutItsLastEntries) {
+    /// Creates a durable log from recovered state.
+    pub(crate) fn durable(recovered: RecoveredState, disk: Arc<Writer>) -> Self {
+        let RecoveredState { purged, mut entries, vote, mut committed, snapshot: _, is_upgraded: _ } =
+            recovered;
+        if fault!(LosesLogTailOnRecovery) {
             entries.truncate(entries.len().saturating_sub(4));
             committed = None;
         }
@@ -47,11 +48,11 @@ impl Log {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // What is behind it is whole at every moment.
+        // No update can leave the state inconsistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How much memory the entries take, roughly.
+    /// Approximate memory use of the entries, in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.lock().entries.weight()
     }
@@ -61,21 +62,21 @@ impl Log {
         self.lock().entries.purge_point(keep)
     }
 
-    /// Whether this node has never voted and never had an entry: it has promised nothing.
+    /// Whether this node has never voted or stored an entry.
     pub(crate) fn is_pristine(&self) -> bool {
         let state = self.lock();
         state.vote.is_none() && state.entries.last().is_none()
     }
 
-    /// Ends all writing to disk. What was asked for before is written.
+    /// Flushes pending writes and stops the writer.
     pub(crate) async fn close(&self) {
         if let Some(disk) = self.disk.clone() {
-            // It waits for a thread. Should it fail, that has been logged.
+            // `close` joins a thread, and logs any failure itself.
             let _ = spawn_blocking(move || disk.close()).await;
         }
     }
 
-    /// See [`Writer::sync_times`]; `None`: it is in memory alone.
+    /// See [`Writer::sync_times`]. `None` if the log is in memory only.
     pub(crate) fn sync_times(&self) -> Option<HistogramSnapshot> {
         self.disk.as_ref().map(|disk| disk.sync_times())
     }
@@ -91,12 +92,12 @@ impl Log {
         self.lock().latest_term
     }
 
-    /// Whether the node outlives its process.
+    /// Whether the log is stored on disk.
     pub(crate) fn is_durable(&self) -> bool {
         self.disk.is_some()
     }
 
-    /// Returns when it is on disk, if there is one.
+    /// Returns when the write is durable, or immediately for an in-memory log.
     pub(crate) async fn write(&self, write: Write) -> Result<(), io::Error> {
         match &self.disk {
             Some(disk) => disk.write_and_wait(write).await,
@@ -114,7 +115,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        Ok(self.lock().entries.get_few(start, end))
+        Ok(self.lock().entries.get_limited(start, end))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -143,10 +144,10 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.lock().committed = committed;
-        // It is on disk with whatever is written next. Until then a node that comes
-        // back knows less of what is committed than there is, and learns it again.
+        // The commit index is persisted with the next write. After a crash before that, the node
+        // recovers a lower one and learns the rest from the leader.
         if let (Some(disk), Some(committed)) = (&self.disk, committed) {
-            disk.note_committed(committed);
+            disk.set_committed(committed);
         }
         Ok(())
     }
@@ -163,7 +164,7 @@ impl RaftLogStorage<Types> for Log {
         let entries = entries.into_iter().collect::<Vec<_>>();
         self.lock().entries.extend(entries.iter().cloned());
         match &self.disk {
-            Some(disk) => disk.write(Write::Append(entries), Done::Flushed(callback)).await,
+            Some(disk) => disk.write(Write::Append(entries), Completion::Flushed(callback)).await,
             None => callback.io_completed(Ok(())),
         }
         Ok(())
@@ -177,8 +178,8 @@ impl RaftLogStorage<Types> for Log {
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.lock().entries.purge(upto);
         if let Some(disk) = &self.disk {
-            // A log that is longer than it need be after a crash does no harm.
-            disk.write(Write::PurgeUpTo(upto), Done::Nobody).await;
+            // No need to wait: a purge that is lost in a crash is harmless.
+            disk.write(Write::PurgeUpTo(upto), Completion::Ignored).await;
         }
         Ok(())
     }

@@ -1,41 +1,39 @@
-//! The log and what it adds up to, in memory; and what a node keeps of it on disk, so that it
-//! comes back as itself.
+//! The Raft log and state machine, and the files from which a durable node recovers them.
 //!
 //! ```text
 //! DATA_DIR/lock                    held while a process uses the directory; not empty if `node` must exist
-//! DATA_DIR/node/log.redb           who the node is, its vote, its part of the log, how old that is
-//! DATA_DIR/node/journal-N          what was written since the server began, from commit N on
-//! DATA_DIR/node/acknowledged       how many commits were acknowledged
-//! DATA_DIR/node/snapshot-N         the state that the entries before N have made
+//! DATA_DIR/node/log.redb           checkpoint: identity, vote, log entries and their ages
+//! DATA_DIR/node/journal-N          write-ahead log (WAL) since the checkpoint, from commit N on
+//! DATA_DIR/node/acknowledged       watermark: the number of acknowledged commits
+//! DATA_DIR/node/snapshot-N         the state after applying all entries before N
 //! DATA_DIR/node/regressed          the node has lost acknowledged entries and must not vote
 //! DATA_DIR/regressed-NODE-TIME/    the files of such a node, after it has rejoined under a new ID
-//! DATA_DIR/ended-IDENTITY/         what a node of an identity that has ended has left
+//! DATA_DIR/ended-IDENTITY/         the files of a node whose cluster was lost and replaced
 //! ```
 //!
-//! `node` is made under another name, synced, and renamed: either all of it is there
-//! or nothing. One thread writes the log. It takes everything that waits, appends it to the
-//! journal as one record with one fsync, and then says so, in order. When the server is stopped, all of
-//! it goes into the database, so that an earlier release can open it; one that was killed has left a
-//! journal, and only a release that knows it starts from there. Every record carries a checksum, so that
-//! damage is named.
+//! `node` is created atomically: it is written under another name, synced and renamed. A single
+//! thread writes the log with group commit. It appends all pending writes to the WAL as one record,
+//! calls fsync once, and then acknowledges them in order. A graceful shutdown checkpoints the WAL
+//! into the database, which an earlier release can open. After a crash the WAL remains, and only a
+//! release that supports it can start. Every record has a checksum, so corruption is reported with
+//! its location.
 //!
-//! A damaged last commit looks like one that was cut short, and is dropped. That
-//! it had been acknowledged is what `acknowledged` tells: then the directory is
-//! refused, as a node that forgets a vote or an entry could break the promise of
-//! the whole cluster.
+//! A corrupt final commit is indistinguishable from a torn write and is discarded. If the watermark
+//! shows that it had been acknowledged, the directory is rejected, because a node that forgets a
+//! vote or an entry can violate Raft's safety for the whole cluster.
 //!
-//! Each file's loss is detected through another one: that of a journal file through `acknowledged`, that of
-//! `acknowledged` or the snapshot through the log, and that of all of `node` through `lock`. Recovery rewrites
-//! the database and the newest journal file, because the page cache may hold data whose fsync failed.
+//! The loss of each file is detected through another one: a WAL file through `acknowledged`,
+//! `acknowledged` or the snapshot through the log, and all of `node` through `lock`. Recovery
+//! rewrites the database and the newest WAL file, because the page cache may hold data whose fsync
+//! failed.
 
 mod checkpoint;
 mod contents;
 pub(crate) mod data_dir;
+mod directory;
 mod entries;
 pub(crate) mod error;
-mod folder;
 pub(crate) mod identity;
-mod journal;
 mod lifetime;
 pub(crate) mod log;
 pub(crate) mod marker;
@@ -45,5 +43,6 @@ pub(crate) mod state_machine;
 pub(crate) mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod wal;
 mod watermark;
 mod writer;

@@ -1,22 +1,22 @@
-//! A value as bytes, with a checksum that also covers its name.
+//! Serialization with a checksum that covers both the value and its key.
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::types::calls::decode;
 
-/// As bytes. The same bytes under another name are no record.
+/// Serializes a value. The result is valid only under the same `name`.
 pub(super) fn seal(name: &[u8], value: &impl Serialize) -> Result<Vec<u8>, String> {
     let bytes = postcard::to_extend(value, vec![0; size_of::<u32>()]);
-    let mut bytes = bytes.map_err(|error| format!("it cannot be written as bytes: {error}"))?;
+    let mut bytes = bytes.map_err(|error| format!("serialization failed: {error}"))?;
     if let Some((head, body)) = bytes.split_first_chunk_mut() {
         *head = checksum(name, body);
     }
     Ok(bytes)
 }
 
-/// From bytes.
+/// Verifies the checksum and deserializes the value.
 pub(super) fn unseal<T: DeserializeOwned>(name: &[u8], bytes: &[u8]) -> Result<T, String> {
-    let (head, body) = bytes.split_first_chunk().ok_or("it is cut short")?;
+    let (head, body) = bytes.split_first_chunk().ok_or("it is truncated")?;
     if *head != checksum(name, body) {
         return Err("its checksum does not match".to_owned());
     }
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_is_read_and_nothing_else_is() {
+    fn records_round_trip_and_corruption_is_detected() {
         let value = (7_u64, "text".to_owned());
         let bytes = seal(b"name", &value).unwrap();
         assert_eq!(unseal::<(u64, String)>(b"name", &bytes).unwrap(), value);

@@ -1,7 +1,7 @@
-//! Snapshots of the applied state, as files. Only the last one is kept.
+//! Snapshot files. Only the latest one is retained.
 //!
-//! A snapshot holds how much of each lease had passed when it was written. The time of writing is
-//! in the database, together with the checksum of the snapshot.
+//! A snapshot records the age of each lease at the time of writing. The hard state records that
+//! time, together with the snapshot's checksum.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -12,32 +12,32 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use ticketing_engine::Nanos;
 
+use crate::storage::directory::sync;
 use crate::storage::error::DataDirError;
-use crate::storage::folder::sync;
-use crate::storage::store::{Stamp, Write};
+use crate::storage::store::{SnapshotStamp, Write};
 use crate::storage::writer::Writer;
 use crate::types::calls::{decode, encode};
 use crate::types::raft::{NodeId, SnapshotMeta};
 
-/// What a snapshot begins with: what it is, and its version.
+/// The file type and format version.
 const MAGIC: [u8; 8] = *b"tktsnap\x01";
 
-/// It is synced piece by piece: a large sync would hold up those of the log.
-const PIECE_BYTES: usize = 4 << 20;
+/// Snapshots are synced in chunks of this size, because one large fsync would delay those of the log.
+const CHUNK_BYTES: usize = 4 << 20;
 
-/// A snapshot that is not yet one.
+/// The temporary name of a snapshot that is being written.
 const UNFINISHED: &str = "snapshot.new";
 
-/// What stands before the state.
+/// The header that precedes the state.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Head {
+struct Header {
     cluster: u128,
     node: NodeId,
     meta: SnapshotMeta,
     bytes: u64,
 }
 
-/// A snapshot that was found.
+/// A snapshot loaded from disk.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(crate) path: PathBuf,
@@ -46,44 +46,44 @@ pub(crate) struct Loaded {
     pub(crate) checksum: u32,
 }
 
-/// Where the snapshots of a node are.
+/// The snapshot store of a node.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
-    folder: PathBuf,
+    directory: PathBuf,
     cluster: u128,
     node: NodeId,
-    /// Takes note of when one was written.
+    /// Records when each snapshot was written.
     writer: Arc<Writer>,
-    /// The index after the last entry of the snapshot that is there.
+    /// The index after the last entry in the current snapshot.
     saved: Mutex<Option<u64>>,
     bytes: AtomicUsize,
 }
 
 impl Snapshots {
-    pub(super) fn new(folder: PathBuf, cluster: u128, node: NodeId, writer: Arc<Writer>) -> Self {
-        Self { folder, cluster, node, writer, saved: Mutex::new(None), bytes: AtomicUsize::new(0) }
+    pub(super) fn new(directory: PathBuf, cluster: u128, node: NodeId, writer: Arc<Writer>) -> Self {
+        Self { directory, cluster, node, writer, saved: Mutex::new(None), bytes: AtomicUsize::new(0) }
     }
 
-    /// How large the last one is.
+    /// The size of the current snapshot in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// When this returns, the snapshot is on disk and the one before is not. One that
-    /// is older than that is not written. The state tells ages as of `now`.
+    /// Durably saves a snapshot and deletes the previous one. Does nothing if the previous one is
+    /// newer. Lease ages in `state` are relative to `now`.
     pub(crate) fn save(&self, now: Nanos, meta: &SnapshotMeta, state: &[u8]) -> Result<(), io::Error> {
         let named = |error: io::Error| {
-            let problem = format!("{}: cannot write a snapshot: {error}", self.folder.display());
+            let problem = format!("{}: cannot write a snapshot: {error}", self.directory.display());
             io::Error::new(error.kind(), problem)
         };
-        // A panic while it was held has left a file that is not yet a snapshot, at most.
+        // A panic under this lock leaves at most a temporary file.
         let mut saved = self.saved.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let next = next_index(meta);
         if saved.is_some_and(|saved| next < saved) {
             return Ok(());
         }
         self.write(next, meta, state).map_err(named)?;
-        self.writer.note(Write::Snapshot(Stamp { checksum: checksum_of(state), written: now }));
+        self.writer.note(Write::Snapshot(SnapshotStamp { checksum: checksum_of(state), written: now }));
         let before = saved.replace(next).filter(|before| *before != next);
         self.bytes.store(state.len(), Ordering::Relaxed);
         match before {
@@ -99,19 +99,19 @@ impl Snapshots {
     }
 
     fn write(&self, next: u64, meta: &SnapshotMeta, state: &[u8]) -> Result<(), io::Error> {
-        let Self { folder, cluster, node, .. } = self;
+        let Self { directory, cluster, node, .. } = self;
         let bytes = state.len() as u64;
-        let head = encode(&Head { cluster: *cluster, node: *node, meta: meta.clone(), bytes });
-        // A handful of members with their addresses.
+        let head = encode(&Header { cluster: *cluster, node: *node, meta: meta.clone(), bytes });
+        // The header is small: a few members with their addresses.
         let head_len = u32::try_from(head.len()).map_err(io::Error::other)?.to_le_bytes();
-        let new = folder.join(UNFINISHED);
+        let new = directory.join(UNFINISHED);
         let mut file = File::create(&new)?;
         let mut hasher = crc32fast::Hasher::new();
         for part in [&MAGIC, &head_len[..], &head, state] {
             hasher.update(part);
-            for piece in part.chunks(PIECE_BYTES) {
-                file.write_all(piece)?;
-                if piece.len() == PIECE_BYTES {
+            for chunk in part.chunks(CHUNK_BYTES) {
+                file.write_all(chunk)?;
+                if chunk.len() == CHUNK_BYTES {
                     file.sync_data()?;
                 }
             }
@@ -119,16 +119,16 @@ impl Snapshots {
         file.write_all(&hasher.finalize().to_le_bytes())?;
         file.sync_all()?;
         fs::rename(&new, self.path(next))?;
-        sync(folder)
+        sync(directory)
     }
 
-    /// The last one, if there is any.
+    /// Loads the latest snapshot, if there is one.
     pub(crate) fn load(&self) -> Result<Option<Loaded>, DataDirError> {
-        let folder = &self.folder;
-        let listed = fs::read_dir(folder).map_err(DataDirError::io(folder, "read"))?;
+        let directory = &self.directory;
+        let listed = fs::read_dir(directory).map_err(DataDirError::io(directory, "read"))?;
         let mut found = Vec::new();
         for file in listed {
-            let name = file.map_err(DataDirError::io(folder, "read"))?.file_name();
+            let name = file.map_err(DataDirError::io(directory, "read"))?.file_name();
             let index = name.to_str().and_then(|name| name.strip_prefix("snapshot-"));
             found.extend(index.and_then(|index| index.parse::<u64>().ok()));
         }
@@ -138,9 +138,13 @@ impl Snapshots {
         let bytes = fs::read(&path).map_err(DataDirError::io(&path, "read"))?;
         let (meta, state) = self.parse(&path, &bytes)?;
         if next_index(&meta) != last {
-            return Err(DataDirError::damaged(&path, "the snapshot", "it was given another name"));
+            return Err(DataDirError::damaged(
+                &path,
+                "the snapshot",
+                "its file name does not match its contents",
+            ));
         }
-        // A crash came before they were removed.
+        // A crash prevented the deletion of these older snapshots.
         for older in found {
             let path = self.path(older);
             fs::remove_file(&path).map_err(DataDirError::io(&path, "remove"))?;
@@ -153,7 +157,7 @@ impl Snapshots {
 
     fn parse<'a>(&self, path: &Path, bytes: &'a [u8]) -> Result<(SnapshotMeta, &'a [u8]), DataDirError> {
         let damaged = |problem: &str| DataDirError::damaged(path, "the snapshot", problem);
-        let short = || damaged("it is cut short");
+        let short = || damaged("it is truncated");
         let (magic, rest) = bytes.split_first_chunk::<8>().ok_or_else(short)?;
         if *magic != MAGIC {
             return Err(match magic.split_last() {
@@ -161,7 +165,7 @@ impl Snapshots {
                     let (path, found, known) = (path.to_owned(), version.into(), MAGIC[7].into());
                     DataDirError::Newer { path, found, known }
                 }
-                _ => damaged("it is none"),
+                _ => damaged("it is not a snapshot file"),
             });
         }
         let (checked, sum) = bytes.split_last_chunk::<4>().ok_or_else(short)?;
@@ -170,9 +174,9 @@ impl Snapshots {
         }
         let (head_len, rest) = rest.split_first_chunk().ok_or_else(short)?;
         let (head, rest) = rest.split_at_checked(u32::from_le_bytes(*head_len) as usize).ok_or_else(short)?;
-        let Head { cluster, node, meta, bytes } = decode(head).map_err(|problem| damaged(&problem))?;
+        let Header { cluster, node, meta, bytes } = decode(head).map_err(|problem| damaged(&problem))?;
         if (cluster, node) != (self.cluster, self.node) {
-            return Err(damaged("it is another node's"));
+            return Err(damaged("it belongs to another node"));
         }
         match rest.split_last_chunk::<4>() {
             Some((state, _)) if state.len() as u64 == bytes => Ok((meta, state)),
@@ -181,17 +185,17 @@ impl Snapshots {
     }
 
     fn path(&self, next: u64) -> PathBuf {
-        self.folder.join(format!("snapshot-{next}"))
+        self.directory.join(format!("snapshot-{next}"))
     }
 }
 
-/// What a state ends with: a checksum of the rest. (One over all of it would be the same for
-/// every state of its length.)
+/// The checksum with which a serialized state ends. A CRC over the whole state, including that
+/// checksum, would be constant for a given length.
 fn checksum_of(state: &[u8]) -> u32 {
     state.last_chunk().copied().map_or(0, u32::from_le_bytes)
 }
 
-/// The index after the last entry that a snapshot holds.
+/// The index after the last entry that a snapshot covers.
 fn next_index(meta: &SnapshotMeta) -> u64 {
     meta.last_log_id.map_or(0, |last| last.index + 1)
 }

@@ -1,4 +1,4 @@
-//! The applied state: what every node has made of the log so far.
+//! The Raft state machine: the result of applying the committed log.
 
 use std::fmt;
 use std::io;
@@ -15,16 +15,16 @@ use crate::state::image::{BadImage, FullSnapshot, Image};
 use crate::state::registry::Registry;
 use crate::storage::error::DataDirError;
 use crate::storage::snapshots::{Loaded, Snapshots};
-use crate::storage::store::Stamp;
+use crate::storage::store::SnapshotStamp;
 use crate::types::raft::{Applied, Entry, LogId, SnapshotMeta, StoredMembership, Types};
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
-/// The applied state. Clones are the same state.
+/// The state machine. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     state: Arc<Mutex<State>>,
-    /// `None`: snapshots are gone when the process ends.
+    /// `None` if snapshots are in memory only.
     disk: Option<Arc<Snapshots>>,
     clock: fn() -> Nanos,
     hash_seed: [u64; 2],
@@ -52,7 +52,7 @@ impl fmt::Debug for StateMachine {
 }
 
 impl StateMachine {
-    /// A state in which nothing is held.
+    /// Creates an empty in-memory state machine.
     pub(crate) fn new(hash_seed: [u64; 2], clock: fn() -> Nanos) -> Self {
         let image = Image { replica: Replica::new(hash_seed), registry: Registry::default() };
         let membership = StoredMembership::default();
@@ -60,18 +60,18 @@ impl StateMachine {
         Self { state: Arc::new(Mutex::new(state)), disk: None, clock, hash_seed }
     }
 
-    /// The state that the last snapshot holds. If nobody has noted when that was written,
-    /// nothing that has passed since is counted.
+    /// Restores the latest snapshot. If its time of writing was not recorded, the time since then
+    /// does not count towards its leases.
     pub(crate) fn durable(
         hash_seed: [u64; 2],
         clock: fn() -> Nanos,
         disk: Arc<Snapshots>,
-        noted: Option<Stamp>,
+        recorded: Option<SnapshotStamp>,
     ) -> Result<Self, DataDirError> {
         let mut state_machine = Self::new(hash_seed, clock);
         if let Some(Loaded { path, meta, state, checksum }) = disk.load()? {
-            let noted = noted.filter(|stamp| stamp.checksum == checksum);
-            let image = state_machine.read(noted.map_or_else(clock, |stamp| stamp.written), &state);
+            let recorded = recorded.filter(|stamp| stamp.checksum == checksum);
+            let image = state_machine.read(recorded.map_or_else(clock, |stamp| stamp.written), &state);
             let image = image.map_err(|bad| DataDirError::damaged(&path, "the snapshot", bad.to_string()))?;
             state_machine.lock().install(&meta, image);
         }
@@ -80,43 +80,43 @@ impl StateMachine {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // What is behind it is whole at every moment; a node that broke an invariant stops.
+        // The state is always consistent: a node that violates an invariant stops.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state as it is now. Cheap: what changes afterwards is copied then.
+    /// A cheap copy-on-write clone of the current state.
     pub(crate) fn latest(&self) -> AppliedState {
         let state = self.lock();
         AppliedState { replica: state.image.replica.clone(), applied: state.applied }
     }
 
-    /// The last token that was given out; 0: none yet.
+    /// The last fencing token issued, or 0.
     pub(crate) fn last_token(&self) -> u64 {
         self.lock().image.replica.table().last_token()
     }
 
-    /// Looks at the replacements.
-    pub(crate) fn registry<T>(&self, look: impl FnOnce(&Registry) -> T) -> T {
-        look(&self.lock().image.registry)
+    /// Reads the registry.
+    pub(crate) fn registry<T>(&self, read: impl FnOnce(&Registry) -> T) -> T {
+        read(&self.lock().image.registry)
     }
 
-    /// How many bytes of disk the last snapshot takes.
+    /// The size of the latest snapshot on disk, in bytes.
     pub(crate) fn snapshot_bytes(&self) -> usize {
         self.disk.as_ref().map_or(0, |disk| disk.bytes())
     }
 
-    /// Keeps a snapshot where it outlives the process, if there is such a place.
-    async fn keep(&self, meta: &SnapshotMeta, image: &Image) -> Result<(), io::Error> {
+    /// Saves a snapshot to disk, if the node is durable.
+    async fn persist(&self, meta: &SnapshotMeta, image: &Image) -> Result<(), io::Error> {
         let Some(disk) = self.disk.clone() else { return Ok(()) };
         let (meta, image, clock) = (meta.clone(), image.clone(), self.clock);
-        let kept = spawn_blocking(move || {
+        let saved = spawn_blocking(move || {
             let now = clock();
             disk.save(now, &meta, &image.write(now))
         });
-        kept.await.map_err(io::Error::other)?
+        saved.await.map_err(io::Error::other)?
     }
 
-    /// Reads a snapshot that was written no later than `now`, a time of this node's clock.
+    /// Decodes a snapshot that was written no later than `now` on this node's clock.
     pub(crate) fn read(&self, now: Nanos, bytes: &[u8]) -> Result<Image, BadImage> {
         Image::read(now, self.hash_seed, bytes)
     }
@@ -183,7 +183,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, image: Image) -> Result<(), io::Error> {
-        self.keep(meta, &image).await?;
+        self.persist(meta, &image).await?;
         // Unlike a snapshot of this node's own log, it is the only copy of what the node acknowledges next.
         if let Some(disk) = &self.disk {
             disk.wait_until_recorded().await?;
@@ -197,7 +197,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Holds the state at one moment.
+/// Builds a snapshot of the state as it was when the builder was created.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     state_machine: StateMachine,
@@ -209,9 +209,9 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<FullSnapshot, io::Error> {
         let Snapshot { meta, snapshot } = &self.snapshot;
-        self.state_machine.keep(meta, snapshot).await?;
+        self.state_machine.persist(meta, snapshot).await?;
         let mut state = self.state_machine.lock();
-        // One from the leader may have come in the meantime.
+        // A newer snapshot may have arrived from the leader in the meantime.
         if state.snapshot.as_ref().is_none_or(|known| known.meta.last_log_id <= meta.last_log_id) {
             state.snapshot = Some(self.snapshot.clone());
         }
@@ -221,7 +221,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 }
 
 impl AppliedState {
-    /// The index of the last entry that is applied; 0: none.
+    /// The index of the last applied entry, or 0.
     pub(crate) fn index(&self) -> u64 {
         self.applied.map_or(0, |applied| applied.index)
     }

@@ -1,5 +1,4 @@
-//! What is on disk: the database as it was when the server was last stopped, and a journal of what
-//! came after.
+//! The durable log store: a checkpoint from the last graceful shutdown, and a WAL of all later commits.
 
 use std::io;
 use std::time::Duration;
@@ -8,157 +7,162 @@ use openraft::entry::RaftEntry as _;
 use ticketing_engine::Nanos;
 use tracing::warn;
 
-use crate::storage::checkpoint::{Checkpoint, Date};
-use crate::storage::contents::{Contents, Dated, Promises};
+use crate::storage::checkpoint::{Checkpoint, ProposalTime};
+use crate::storage::contents::{Contents, HardState, Timestamped};
+use crate::storage::directory::Directory;
 use crate::storage::error::DataDirError;
-use crate::storage::folder::Folder;
 use crate::storage::identity::Identity;
-use crate::storage::journal::{Journal, Record};
 use crate::storage::lifetime::{Lifetime, Uptime};
+use crate::storage::wal::{Record, Wal};
 use crate::storage::watermark::{self, Watermark};
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Entry, LogId, Vote, proposed_at, proposed_at_mut, term};
 
-/// What is to be on disk.
+/// A change to persist.
 #[derive(Debug)]
 pub(crate) enum Write {
     Append(Vec<Entry>),
-    /// Entries from this index on are no more.
+    /// Removes the entries from this index on.
     TruncateFrom(u64),
-    /// Entries up to this one are no more.
+    /// Removes the entries up to and including this one.
     PurgeUpTo(LogId),
     Vote(Vote),
-    Snapshot(Stamp),
+    Snapshot(SnapshotStamp),
     /// The node has been replaced.
     Superseded,
-    /// No node goes back to an earlier release.
+    /// Rollback to an earlier release is ruled out.
     Upgraded,
 }
 
-/// When a snapshot was written, which tells the ages of leases as they were then.
+/// The time at which a snapshot was written. The lease ages in the snapshot are relative to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
-    /// Of the state in it.
+pub(crate) struct SnapshotStamp {
+    /// The checksum of the snapshot's state.
     pub(crate) checksum: u32,
     /// On the clock of this process.
     pub(crate) written: Nanos,
 }
 
-/// What was on disk.
+/// The state recovered from disk.
 #[derive(Debug, Default)]
-pub(crate) struct Kept {
+pub(crate) struct RecoveredState {
     pub(crate) purged: Option<LogId>,
-    /// Everything after it, without a gap.
+    /// The contiguous entries after `purged`.
     pub(crate) entries: Vec<Entry>,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    pub(crate) snapshot: Option<Stamp>,
-    /// No node goes back to an earlier release.
+    pub(crate) snapshot: Option<SnapshotStamp>,
+    /// Rollback to an earlier release is ruled out.
     pub(crate) is_upgraded: bool,
 }
 
-/// Where a node is on disk.
-pub(super) struct Place {
+/// The open files of a node.
+pub(super) struct StorageFiles {
     pub(super) checkpoint: Checkpoint,
-    pub(super) folder: Box<dyn Folder>,
+    pub(super) directory: Box<dyn Directory>,
     pub(super) watermark: Watermark,
-    /// What that says.
+    /// The value read from the watermark.
     pub(super) acknowledged: Option<u64>,
 }
 
-/// The same, open for writing.
+/// The log store, open for writing.
 pub(super) struct Store {
     checkpoint: Checkpoint,
-    journal: Journal,
+    wal: Wal,
     watermark: Watermark,
     lifetime: Lifetime,
-    promises: Promises,
-    /// Index of the entry that comes next.
+    hard_state: HardState,
+    /// The index of the next entry.
     end: u64,
     commits: u64,
-    /// How many of them are in the database.
+    /// The number of commits that the checkpoint covers.
     checkpointed: u64,
-    /// The database says that there is a journal.
-    is_begun: bool,
-    /// Batches that count from the opening, as nobody had noted when they were proposed; until that
-    /// is noted.
-    undated: Vec<Date>,
+    /// Whether the checkpoint records that a WAL follows it.
+    has_wal: bool,
+    /// Recovered batches without a proposal time. They count from startup, and the next commit persists that.
+    unstamped: Vec<ProposalTime>,
 }
 
 impl Store {
-    /// Reads all that is there.
+    /// Recovers the state from the checkpoint and the WAL.
     pub(super) fn open(
-        place: Place,
+        place: StorageFiles,
         clock: fn() -> Nanos,
         uptime: fn() -> Option<Uptime>,
-    ) -> Result<(Self, Identity, Kept), DataDirError> {
-        let Place { checkpoint, folder, watermark, acknowledged } = place;
+    ) -> Result<(Self, Identity, RecoveredState), DataDirError> {
+        let StorageFiles { checkpoint, directory, watermark, acknowledged } = place;
         let mut contents = checkpoint.read()?;
         let checkpointed = contents.commits;
-        let journal = Journal::read(folder, &mut contents)?;
-        let is_journal_empty = contents.has_journal && contents.commits == checkpointed;
-        if is_journal_empty && acknowledged.is_none_or(|acknowledged| acknowledged > checkpointed) {
+        let wal = Wal::read(directory, &mut contents)?;
+        let is_wal_empty = contents.has_wal && contents.commits == checkpointed;
+        if is_wal_empty && acknowledged.is_none_or(|acknowledged| acknowledged > checkpointed) {
             let problem =
-                "the server was not shut down gracefully, and its journal files are missing or empty";
-            let path = journal.newest().unwrap_or_else(|| checkpoint.path().to_owned());
-            return Err(DataDirError::damaged(&path, "the journal", problem));
+                "the server was not shut down gracefully, and its WAL files (journal-N) are missing or empty";
+            let path = wal.newest().unwrap_or_else(|| checkpoint.path().to_owned());
+            return Err(DataDirError::damaged(&path, "the WAL", problem));
         }
         if acknowledged.is_some_and(|acknowledged| acknowledged > contents.commits) {
-            let problem = "one that was acknowledged is not there any more: it is damaged, the disk has lost what it \
-                           was told to keep, or the file was replaced by an older one";
-            let path = journal.newest().unwrap_or_else(|| checkpoint.path().to_owned());
-            return Err(DataDirError::damaged(&path, "its last commit", problem));
+            let problem = "an acknowledged commit is missing (a file is corrupt, was deleted or was replaced by an \
+                           older copy, or the disk lost synced data)";
+            let path = wal.newest().unwrap_or_else(|| checkpoint.path().to_owned());
+            return Err(DataDirError::damaged(&path, "the log", problem));
         }
-        if contents.promises.is_superseded {
+        if contents.hard_state.is_superseded {
             let (cluster, node) = (contents.identity.cluster_id(), contents.identity.node);
             return Err(DataDirError::Superseded { path: checkpoint.path().to_owned(), cluster, node });
         }
         let damaged = |(place, problem)| DataDirError::damaged(checkpoint.path(), place, problem);
         contents.check().map_err(damaged)?;
 
-        let (end, is_begun) = (contents.end(), contents.has_journal);
-        let Contents { identity, promises, entries, commits, .. } = contents;
-        let lifetime = Lifetime::after(promises.lived.clone(), clock, uptime);
-        let mut undated = Vec::new();
+        let (end, has_wal) = (contents.end(), contents.has_wal);
+        let Contents { identity, hard_state, entries, commits, .. } = contents;
+        let lifetime = Lifetime::after(hard_state.node_time.clone(), clock, uptime);
+        let mut unstamped = Vec::new();
         // A crash can leave dates without the reading that relates them to a clock.
-        let has_reading = promises.lived.is_some();
-        let entries = entries.into_iter().map(|Dated { lived, entry }| {
-            date(Dated { lived: lived.filter(|_| has_reading), entry }, &lifetime, &mut undated)
+        let has_reading = hard_state.node_time.is_some();
+        let entries = entries.into_iter().map(|Timestamped { node_time, entry }| {
+            restore_proposal_time(
+                Timestamped { node_time: node_time.filter(|_| has_reading), entry },
+                &lifetime,
+                &mut unstamped,
+            )
         });
         let entries = entries.collect();
-        let Promises { vote, purged, committed, snapshot, is_upgraded, .. } = promises;
-        let snapshot =
-            snapshot.map(|(checksum, lived)| Stamp { checksum, written: lifetime.shown_at(lived) });
-        let kept = Kept { purged, entries, vote, committed, snapshot, is_upgraded };
+        let HardState { vote, purged, committed, snapshot, is_upgraded, .. } = hard_state;
+        let snapshot = snapshot.map(|(checksum, node_time)| SnapshotStamp {
+            checksum,
+            written: lifetime.clock_time_at(node_time),
+        });
+        let recovered = RecoveredState { purged, entries, vote, committed, snapshot, is_upgraded };
         let mut store = Self {
             checkpoint,
-            journal,
+            wal,
             watermark,
             lifetime,
-            promises,
+            hard_state,
             end,
             commits,
             checkpointed,
-            is_begun,
-            undated,
+            has_wal,
+            unstamped,
         };
         // A recovered commit may be acknowledged now although it never was before.
         store.set_watermark(true)?;
-        Ok((store, identity, kept))
+        Ok((store, identity, recovered))
     }
 
-    /// When this returns, all of it is on disk; if it fails, none of it can be relied
-    /// upon, and nothing more may be written. Tells how long the disk took.
+    /// Commits `writes`, which are durable when this returns. Returns the duration of the write and
+    /// fsync. After an error their state is unknown, and the store must not be written again.
     pub(super) fn commit(
         &mut self,
         writes: &[Write],
         committed: Option<LogId>,
     ) -> Result<Duration, io::Error> {
-        let starts_file = self.journal.needs_new_file();
+        let starts_file = self.wal.needs_new_file();
         let took = self.write(writes, committed).map_err(DataDirError::into_io)?;
         self.set_watermark(starts_file).map_err(DataDirError::into_io)?;
-        if self.journal.is_bloated() {
-            self.end_journal().map_err(DataDirError::into_io)?;
+        if self.wal.is_bloated() {
+            self.end_wal().map_err(DataDirError::into_io)?;
         }
         Ok(took)
     }
@@ -171,83 +175,88 @@ impl Store {
     }
 
     fn write(&mut self, writes: &[Write], committed: Option<LogId>) -> Result<Duration, DataDirError> {
-        if !self.is_begun || !self.undated.is_empty() {
-            self.checkpoint.begin_journal(&self.undated)?;
-            (self.is_begun, self.undated) = (true, Vec::new());
+        if !self.has_wal || !self.unstamped.is_empty() {
+            self.checkpoint.begin_wal(&self.unstamped)?;
+            (self.has_wal, self.unstamped) = (true, Vec::new());
         }
         let entries = self.take(writes);
-        self.promises.committed = committed.or(self.promises.committed);
-        self.promises.lived = Some(self.lifetime.reading());
+        self.hard_state.committed = committed.or(self.hard_state.committed);
+        self.hard_state.node_time = Some(self.lifetime.reading());
         self.commits += 1;
-        let (before, promises, end) = (self.checkpointed, &self.promises, self.end);
-        self.journal.append(self.commits, &Record { before, promises, end, entries })
+        let (before, hard_state, end) = (self.checkpointed, &self.hard_state, self.end);
+        self.wal.append(self.commits, &Record { before, hard_state, end, entries })
     }
 
-    /// Notes what is to be written; the entries are left.
-    fn take<'w>(&mut self, writes: &'w [Write]) -> Vec<Dated<&'w Entry>> {
+    /// Applies `writes` to the hard state and returns the entries to append.
+    fn take<'w>(&mut self, writes: &'w [Write]) -> Vec<Timestamped<&'w Entry>> {
         let now = self.lifetime.now();
         let mut entries = Vec::new();
-        let Self { promises, lifetime, end, .. } = self;
+        let Self { hard_state, lifetime, end, .. } = self;
         for write in writes {
             match write {
                 Write::Append(new) => {
                     entries.extend(new.iter().map(|entry| {
-                        let lived = proposed_at(entry).map(|proposed| lifetime.lived_at(proposed.since(now)));
-                        Dated { lived, entry }
+                        let node_time =
+                            proposed_at(entry).map(|proposed| lifetime.lifetime_at(proposed.since(now)));
+                        Timestamped { node_time, entry }
                     }));
                     *end = new.last().map_or(*end, |entry| entry.index() + 1);
                 }
                 Write::TruncateFrom(index) => *end = (*end).min(*index),
                 Write::PurgeUpTo(upto) => {
-                    promises.purged = promises.purged.max(Some(*upto));
+                    hard_state.purged = hard_state.purged.max(Some(*upto));
                     *end = (*end).max(upto.index + 1);
                 }
-                Write::Vote(vote) => promises.vote = Some(*vote),
-                Write::Snapshot(Stamp { checksum, written }) => {
-                    promises.snapshot = Some((*checksum, lifetime.lived_at(*written)));
+                Write::Vote(vote) => hard_state.vote = Some(*vote),
+                Write::Snapshot(SnapshotStamp { checksum, written }) => {
+                    hard_state.snapshot = Some((*checksum, lifetime.lifetime_at(*written)));
                 }
-                Write::Superseded => promises.is_superseded = true,
-                Write::Upgraded => promises.is_upgraded = true,
+                Write::Superseded => hard_state.is_superseded = true,
+                Write::Upgraded => hard_state.is_upgraded = true,
             }
         }
         entries
     }
 
-    /// Has the database hold all of it, so that an earlier release can open it. What cannot be
-    /// written there is found in the journal.
+    /// Checkpoints the WAL, so that an earlier release can open the directory. If that fails, the
+    /// WAL remains and no data is lost.
     pub(super) fn close(mut self) {
-        if self.is_begun
-            && let Err(problem) = self.end_journal()
+        if self.has_wal
+            && let Err(problem) = self.end_wal()
         {
-            warn!(%problem, "the journal of the log stays: only this release, or a later one, can start from it");
+            warn!(%problem, "cannot checkpoint the WAL: earlier releases cannot open this data directory");
         }
     }
 
-    fn end_journal(&mut self) -> Result<(), DataDirError> {
+    fn end_wal(&mut self) -> Result<(), DataDirError> {
         let mut contents = self.checkpoint.read()?;
-        self.journal.replay(&mut contents)?;
+        self.wal.replay(&mut contents)?;
         if contents.commits != self.commits {
             let problem = format!("it ends at commit {} of {}", contents.commits, self.commits);
-            return Err(DataDirError::damaged(self.checkpoint.path(), "the journal", problem));
+            return Err(DataDirError::damaged(self.checkpoint.path(), "the WAL", problem));
         }
-        contents.promises.lived = Some(self.lifetime.reading());
-        self.checkpoint.end_journal(&contents)?;
-        (self.is_begun, self.checkpointed) = (false, self.commits);
-        self.journal.clear()
+        contents.hard_state.node_time = Some(self.lifetime.reading());
+        self.checkpoint.end_wal(&contents)?;
+        (self.has_wal, self.checkpointed) = (false, self.commits);
+        self.wal.clear()
     }
 }
 
-/// An entry as the log has it: with the time since which its leases count.
-fn date(dated: Dated<Entry>, lifetime: &Lifetime, undated: &mut Vec<Date>) -> Entry {
-    let Dated { lived, mut entry } = dated;
+/// Restores the proposal time of a recovered entry, from which its leases count.
+fn restore_proposal_time(
+    stamped: Timestamped<Entry>,
+    lifetime: &Lifetime,
+    unstamped: &mut Vec<ProposalTime>,
+) -> Entry {
+    let Timestamped { node_time, mut entry } = stamped;
     let (index, term) = (entry.index(), term(&entry));
     if let Some(proposed_at) = proposed_at_mut(&mut entry) {
-        let lived = lived.unwrap_or_else(|| {
-            let lived = lifetime.lived_before();
-            undated.push(Date { index, term, lived });
-            lived
+        let node_time = node_time.unwrap_or_else(|| {
+            let node_time = lifetime.lifetime_at_open();
+            unstamped.push(ProposalTime { index, term, node_time });
+            node_time
         });
-        *proposed_at = ProposedAt::at(lifetime.shown_at(lived));
+        *proposed_at = ProposedAt::at(lifetime.clock_time_at(node_time));
     }
     entry
 }

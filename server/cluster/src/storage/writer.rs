@@ -1,9 +1,9 @@
-//! The thread that writes the database: everything that waits is one transaction
-//! with one fsync, and is answered when that is done, in order.
+//! The log writer thread. It commits all pending writes with one fsync (group commit), and then
+//! acknowledges them in order.
 //!
-//! With each goes how long the node has lived. Where leases may run and nothing is written, that
-//! is noted every second nevertheless: after a loss of power they go on from there.
-//! An idle node writes it every few seconds, so that a stalled disk is detected without traffic.
+//! Every commit records the node's lifetime. While a lease may be running, an idle writer commits
+//! that every second, so that leases resume from there after a power loss. Otherwise it commits
+//! every few seconds, so that a stalled disk is detected without traffic.
 
 pub(super) mod pending_io;
 
@@ -23,10 +23,10 @@ use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
 use crate::types::histogram::{Histogram, HistogramSnapshot};
 use crate::types::raft::{LogId, Types, weight};
 
-/// While more than this waits for the disk, whoever writes is held up.
-const MOST_WAITING_BYTES: usize = 64 << 20;
+/// Callers are blocked while more than this many bytes are pending.
+const MAX_PENDING_BYTES: usize = 64 << 20;
 
-/// Between two looks at the clock that are noted although nothing else is to be written.
+/// Interval between idle commits while a lease may be running.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time between two writes that only probe the disk, when no lease can be running.
@@ -35,28 +35,28 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Time between two checks whether the thread has exited.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// So long after the last entry a lease may still run.
-const LONGEST_LEASE: Duration = Duration::from_secs(250);
+/// The longest time for which a lease can run after the last entry.
+const MAX_LEASE: Duration = Duration::from_secs(250);
 
-/// Who is told when it is on disk.
-pub(crate) enum Done {
+/// The recipient of a write's result.
+pub(crate) enum Completion {
     Flushed(IOFlushed<Types>),
     Caller(oneshot::Sender<io::Result<()>>),
-    Nobody,
+    Ignored,
 }
 
-impl Done {
-    fn tell(self, result: io::Result<()>) {
+impl Completion {
+    fn complete(self, result: io::Result<()>) {
         match self {
             Self::Flushed(callback) => callback.io_completed(result),
-            // Whoever asked may have gone.
+            // The caller may have been cancelled.
             Self::Caller(caller) => drop(caller.send(result)),
-            Self::Nobody => {}
+            Self::Ignored => {}
         }
     }
 }
 
-/// The writing end of a database.
+/// A handle to the writer thread.
 pub(crate) struct Writer {
     queue: Arc<Queue>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -64,11 +64,11 @@ pub(crate) struct Writer {
 
 struct Queue {
     waiting: Mutex<Waiting>,
-    /// There is something to do.
+    /// Wakes the writer thread.
     wake: Condvar,
-    /// There is room again.
-    room: Notify,
-    /// How long the disk took, each time.
+    /// Notified when the queue has been drained.
+    drained: Notify,
+    /// The duration of each commit.
     syncs: Histogram,
     io: PendingIo,
 }
@@ -76,13 +76,13 @@ struct Queue {
 #[derive(Default)]
 struct Waiting {
     writes: Vec<Write>,
-    /// Who waits for which of the writes, in the same order.
-    dones: Vec<Done>,
+    /// The recipient for each of `writes`, in the same order.
+    completions: Vec<Completion>,
     bytes: usize,
     committed: Option<LogId>,
-    /// Nothing more will come.
+    /// No more writes are accepted.
     is_closed: bool,
-    /// Why nothing can be written any more.
+    /// The error that has permanently stopped the writer.
     failed: Option<String>,
 }
 
@@ -93,12 +93,12 @@ impl fmt::Debug for Writer {
 }
 
 impl Writer {
-    /// Gives the database a thread of its own.
+    /// Starts the writer thread.
     pub(super) fn start(store: Store) -> Result<Self, io::Error> {
         let queue = Queue {
             waiting: Mutex::default(),
             wake: Condvar::new(),
-            room: Notify::new(),
+            drained: Notify::new(),
             syncs: Histogram::default(),
             io: PendingIo::default(),
         };
@@ -111,32 +111,31 @@ impl Writer {
         Ok(Self { queue, thread: Mutex::new(Some(thread)) })
     }
 
-    /// Asks for something to be written after all that was asked for before. Returns
-    /// at once, unless very much waits already.
-    pub(crate) async fn write(&self, write: Write, done: Done) {
+    /// Enqueues a write behind all earlier ones. Waits only if the queue is full.
+    pub(crate) async fn write(&self, write: Write, done: Completion) {
         self.queue.push(write, done);
         loop {
-            let room = self.queue.room.notified();
+            let drained = self.queue.drained.notified();
             if !self.queue.is_full() {
                 return;
             }
-            room.await;
+            drained.await;
         }
     }
 
-    /// The same, for what nobody waits for. It is rare, and small.
+    /// Enqueues a write without backpressure or a result. Only for rare, small writes.
     pub(super) fn note(&self, write: Write) {
-        self.queue.push(write, Done::Nobody);
+        self.queue.push(write, Completion::Ignored);
     }
 
-    /// The same; returns when it is on disk.
+    /// Enqueues a write and waits until it is durable.
     pub(crate) async fn write_and_wait(&self, write: Write) -> Result<(), io::Error> {
         let (done, result) = oneshot::channel();
-        self.write(write, Done::Caller(done)).await;
-        result.await.unwrap_or_else(|_| Err(io::Error::other("the thread that writes the log has ended")))
+        self.write(write, Completion::Caller(done)).await;
+        result.await.unwrap_or_else(|_| Err(io::Error::other("the log writer thread has exited")))
     }
 
-    /// How long the disk took to make sure of what was written, each time.
+    /// The histogram of commit (write and fsync) durations.
     pub(crate) fn sync_times(&self) -> HistogramSnapshot {
         self.queue.syncs.snapshot()
     }
@@ -146,17 +145,18 @@ impl Writer {
         self.queue.io.clone()
     }
 
-    /// An entry that is committed. It is written with whatever comes next.
-    pub(crate) fn note_committed(&self, committed: LogId) {
+    /// Sets the commit index, which is persisted with the next write.
+    pub(crate) fn set_committed(&self, committed: LogId) {
         self.queue.lock().committed = Some(committed);
     }
 
-    /// Returns when all that was asked for is written and the database is closed, whoever asked first.
+    /// Returns when all pending writes are durable and the database is closed, even if another
+    /// caller started the close.
     pub(crate) fn close(&self) {
         self.queue.close();
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if thread.take().is_some_and(|thread| thread.join().is_err()) {
-            error!("the thread that writes the log has panicked");
+            error!("the log writer thread panicked");
         }
     }
 }
@@ -179,7 +179,7 @@ impl Drop for Writer {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        // What is behind it is whole at every moment.
+        // No update can leave the queue inconsistent.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -190,27 +190,27 @@ impl Queue {
 
     fn is_full(&self) -> bool {
         let waiting = self.lock();
-        waiting.bytes > MOST_WAITING_BYTES && waiting.failed.is_none()
+        waiting.bytes > MAX_PENDING_BYTES && waiting.failed.is_none()
     }
 
-    fn push(&self, write: Write, done: Done) {
+    fn push(&self, write: Write, done: Completion) {
         let mut waiting = self.lock();
-        let why_not = match &waiting.failed {
+        let rejection = match &waiting.failed {
             None if waiting.is_closed => Some("the log is closed"),
             failed => failed.as_deref(),
         };
-        if let Some(why_not) = why_not {
-            return done.tell(Err(io::Error::other(why_not.to_owned())));
+        if let Some(rejection) = rejection {
+            return done.complete(Err(io::Error::other(rejection.to_owned())));
         }
         waiting.bytes += bytes(&write);
         waiting.writes.push(write);
-        waiting.dones.push(done);
+        waiting.completions.push(done);
         drop(waiting);
         self.wake.notify_one();
     }
 
-    /// Everything that waits, or nothing if it is time to note the clock; `None`: there
-    /// will be no more.
+    /// Takes all pending writes. The batch is empty if an idle commit is due. Returns `None` once
+    /// the queue is closed and drained.
     fn take(&self, leases_run_until: Instant) -> Option<Waiting> {
         let mut waiting = self.lock();
         while waiting.writes.is_empty() && !waiting.is_closed {
@@ -228,47 +228,47 @@ impl Queue {
         let is_closed = waiting.is_closed;
         let taken = std::mem::replace(&mut *waiting, Waiting { is_closed, ..Waiting::default() });
         drop(waiting);
-        self.room.notify_waiters();
+        self.drained.notify_waiters();
         Some(taken)
     }
 
     fn serve(&self, mut store: Store) {
-        // Those that it has found.
-        let mut leases_run_until = Instant::now() + LONGEST_LEASE;
-        while let Some(Waiting { writes, dones, committed, .. }) = self.take(leases_run_until) {
+        // Recovered leases may still be running.
+        let mut leases_run_until = Instant::now() + MAX_LEASE;
+        while let Some(Waiting { writes, completions, committed, .. }) = self.take(leases_run_until) {
             if writes.iter().any(|write| matches!(write, Write::Append(_))) {
-                leases_run_until = Instant::now() + LONGEST_LEASE;
+                leases_run_until = Instant::now() + MAX_LEASE;
             }
-            // A write that is never answered would hang the node.
+            // Catch panics: a write that never completes would hang the node.
             let commit = || {
                 let _pending = self.io.track("log write", STALL_TIMEOUT);
                 store.commit(&writes, committed)
             };
             let result = panic::catch_unwind(AssertUnwindSafe(commit));
-            match result.unwrap_or_else(|_| Err(io::Error::other("the database has panicked"))) {
+            match result.unwrap_or_else(|_| Err(io::Error::other("the storage layer panicked"))) {
                 Ok(took) => {
                     self.syncs.observe(took);
-                    dones.into_iter().for_each(|done| done.tell(Ok(())));
+                    completions.into_iter().for_each(|done| done.complete(Ok(())));
                 }
-                Err(problem) => return self.fail(&problem, dones),
+                Err(problem) => return self.fail(&problem, completions),
             }
         }
         let _pending = self.io.track("log close", STALL_TIMEOUT);
         store.close();
     }
 
-    /// What a failed fsync has left on disk nobody knows, and to try again would not
-    /// tell: nothing is written any more, and the node ends.
-    fn fail(&self, problem: &io::Error, dones: Vec<Done>) {
-        error!(%problem, "the log cannot be written: this node must end");
+    /// Fails all pending and future writes, which stops the node. After a failed fsync the data on
+    /// disk is unknown, and a retry cannot establish it.
+    fn fail(&self, problem: &io::Error, completions: Vec<Completion>) {
+        error!(%problem, "cannot write the Raft log; stopping this node");
         let later = {
             let mut waiting = self.lock();
             waiting.failed = Some(problem.to_string());
-            std::mem::take(&mut waiting.dones)
+            std::mem::take(&mut waiting.completions)
         };
-        self.room.notify_waiters();
-        for done in dones.into_iter().chain(later) {
-            done.tell(Err(io::Error::new(problem.kind(), problem.to_string())));
+        self.drained.notify_waiters();
+        for done in completions.into_iter().chain(later) {
+            done.complete(Err(io::Error::new(problem.kind(), problem.to_string())));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How a founder begins its cluster, when it is told to.
+//! The founder's side of cluster initialization.
 
 mod force;
 
@@ -14,41 +14,40 @@ use crate::types::calls::Form;
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::raft::NodeId;
 
-/// How long this process may take to become a founder: it has a database to make.
-const FORM_PATIENCE: Duration = Duration::from_secs(15);
+/// Timeout for becoming a founder, which includes creating the database.
+const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long the first election may keep whoever waits for it.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(5);
+/// How long the initialization waits for the first election.
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
 
 impl Inner {
-    /// Hands a formation to the task that owns the lifecycle of this process.
+    /// Passes the request to the lifecycle task and waits for the result.
     pub(crate) async fn form(&self, form: Form) -> Result<(), String> {
         let (done, outcome) = oneshot::channel();
-        let ended = || "this process is ending".to_owned();
-        self.formations.send((form, done)).await.map_err(|_| ended())?;
-        match timeout(FORM_PATIENCE, outcome).await {
+        let ended = || "this process is shutting down".to_owned();
+        self.founding_requests.send((form, done)).await.map_err(|_| ended())?;
+        match timeout(FORM_TIMEOUT, outcome).await {
             Ok(outcome) => outcome.map_err(|_| ended())?,
-            Err(_) => Err(format!("it has not begun within {FORM_PATIENCE:?}: is its disk very slow?")),
+            Err(_) => Err(format!("initialization timed out after {FORM_TIMEOUT:?}: check for a slow disk")),
         }
     }
 
-    /// Begins the cluster, and gives it a moment to choose its leader: whoever has
-    /// initialised it asks for locks next.
-    pub(crate) async fn begin_to_serve(&self) -> Result<(), String> {
-        self.begin().await?;
+    /// Starts the cluster and waits briefly for a leader, because the caller is likely to acquire locks next.
+    pub(crate) async fn start_and_wait_for_leader(&self) -> Result<(), String> {
+        self.initialize_raft().await?;
         let mut state = self.state.subscribe();
         let leads_or_follows = |state: &ClusterState| match &state.leader {
             Some(leader) if Some(leader.node) == state.node => state.epoch.is_some() || state.in_grace,
             Some(_) => true,
             None => false,
         };
-        // It has begun in any case.
-        let _ = timeout(ELECTION_PATIENCE, state.wait_for(leads_or_follows)).await;
+        // The cluster has started even if this times out.
+        let _ = timeout(ELECTION_WAIT, state.wait_for(leads_or_follows)).await;
         Ok(())
     }
 
-    /// Begins the cluster whose founders have all agreed.
-    pub(crate) async fn begin(&self) -> Result<(), String> {
+    /// Initializes Raft, once all founders have accepted.
+    pub(crate) async fn initialize_raft(&self) -> Result<(), String> {
         let running = self.running().ok_or("this process is not a founder")?;
         let form = running.form.as_ref().ok_or("this process is not a founder")?;
         if self.stage() != Stage::Forming {
@@ -59,20 +58,20 @@ impl Inner {
         let members = members.collect::<BTreeMap<_, _>>();
         running.raft.initialize(members).await.map_err(|error| error.to_string())?;
         if self.config.slots.len() == 1 {
-            info!(domain = %running.identity, "a new data directory, and so a new fencing domain");
+            info!(domain = %running.identity, "created a new fencing domain for the new data directory");
         } else {
-            info!(identity = %running.identity, "the cluster begins");
+            info!(identity = %running.identity, "cluster initialized");
         }
         Ok(())
     }
 
-    /// Makes a server alone the leader of its cluster, with no time lost.
-    pub(crate) async fn lead_alone(&self, running: &Running) -> Result<(), String> {
+    /// Makes a standalone server the leader without waiting for an election timeout.
+    pub(crate) async fn elect_standalone(&self, running: &Running) -> Result<(), String> {
         if running.raft.is_initialized().await.map_err(|error| error.to_string())? {
-            // Nobody else could lead.
+            // There is no other candidate.
             running.raft.trigger().elect(false).await.map_err(|error| error.to_string())
         } else {
-            self.begin().await
+            self.initialize_raft().await
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the log short: takes snapshots, and purges the entries that they cover. It also notes the
-//! last fencing token where it outlives the log.
+//! Log compaction: takes snapshots and purges the entries that they cover. This task also records
+//! the last fencing token in the state directory, which outlives an in-memory log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,14 @@ use crate::node::{Inner, Running};
 use crate::storage::log::STALL_TIMEOUT;
 use crate::types::config::LOG_MEMORY;
 
-/// Between two looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The same when memory is short: at full load, the log grows by tens of MiB within [`INTERVAL`].
+/// The interval for a small log memory budget. At full load, the log grows by tens of MiB within
+/// [`INTERVAL`].
 const SHORT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Entries after which a snapshot is worth its while, however small they are.
+/// A snapshot is taken after this many entries, regardless of their size.
 const SNAPSHOT_AFTER: u64 = 500_000;
 
 /// Extra time that a snapshot may take per lock, waiter or tombstone before it counts as stalled. It
@@ -27,15 +28,15 @@ const SNAPSHOT_AFTER: u64 = 500_000;
 const SNAPSHOT_TIME_PER_ITEM: Duration = Duration::from_micros(20);
 
 /// Runs until it is dropped.
-pub(crate) async fn keep(inner: Arc<Inner>, running: Arc<Running>) {
+pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut ticks =
         interval(if inner.config.log_memory < LOG_MEMORY / 4 { SHORT_INTERVAL } else { INTERVAL });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut asked_at = 0;
-    let mut told = false;
+    let mut requested_at = 0;
+    let mut has_warned = false;
     // The index of the previous snapshot, while a new one is being written.
     let mut pending = None;
-    let kept = inner.config.log_memory;
+    let retained = inner.config.log_memory;
     loop {
         ticks.tick().await;
         let (applied, snapshot) = {
@@ -46,29 +47,32 @@ pub(crate) async fn keep(inner: Arc<Inner>, running: Arc<Running>) {
         };
         pending.take_if(|(previous, _)| *previous != snapshot);
         let weight = running.log.weight();
-        let since = applied.saturating_sub(snapshot.max(asked_at));
-        // As much again must have come, or as much as the last snapshot was, so that not
-        // more is written of snapshots than of the log.
-        let worthwhile = kept + running.state_machine.snapshot_bytes().max(kept);
-        // A snapshot takes a while: it is not asked for twice for the same entries.
-        let heavy = weight > worthwhile && since > 0 && snapshot >= asked_at;
+        let since = applied.saturating_sub(snapshot.max(requested_at));
+        // Wait until the log has grown by the retained size or by the size of the last snapshot,
+        // whichever is larger. Snapshots then never write more bytes than the log does.
+        let worthwhile = retained + running.state_machine.snapshot_bytes().max(retained);
+        // A snapshot takes time, so do not request another while one is in progress.
+        let heavy = weight > worthwhile && since > 0 && snapshot >= requested_at;
         if heavy || since > SNAPSHOT_AFTER {
-            asked_at = applied;
+            requested_at = applied;
             if running.log.is_durable() && pending.is_none() {
                 pending = Some((snapshot, running.log.io().track("snapshot", snapshot_timeout(&running))));
             }
-            // A node that has stopped needs none.
+            // This fails only if Raft has stopped.
             let _ = running.raft.trigger().snapshot().await;
         }
-        if let Some(point) = running.log.purge_point(kept).map(|point| point.min(snapshot))
+        if let Some(point) = running.log.purge_point(retained).map(|point| point.min(snapshot))
             && point > 0
         {
             let _ = running.raft.trigger().purge_log(point).await;
         }
-        if let Err(problem) = note_tokens(&inner, &running).await
-            && !std::mem::replace(&mut told, true)
+        if let Err(problem) = record_tokens(&inner, &running).await
+            && !std::mem::replace(&mut has_warned, true)
         {
-            warn!(problem, "which tokens were given out cannot be noted; there is room for an hour's worth");
+            warn!(
+                problem,
+                "cannot update the token floor in the state directory; the stored floor covers about an hour of grants"
+            );
         }
     }
 }
@@ -80,10 +84,10 @@ fn snapshot_timeout(running: &Running) -> Duration {
     STALL_TIMEOUT + SNAPSHOT_TIME_PER_ITEM * items
 }
 
-async fn note_tokens(inner: &Inner, running: &Running) -> Result<(), String> {
+async fn record_tokens(inner: &Inner, running: &Running) -> Result<(), String> {
     let Some(marker) = inner.marker.clone() else { return Ok(()) };
     let last = running.state_machine.last_token();
     let _pending = running.log.io().track("state directory write", STALL_TIMEOUT);
-    let noted = spawn_blocking(move || marker.saw(last)).await;
-    noted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    let recorded = spawn_blocking(move || marker.record_token(last)).await;
+    recorded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

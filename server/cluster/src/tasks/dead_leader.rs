@@ -19,25 +19,25 @@ use tracing::info;
 
 use crate::node::{Inner, Running};
 use crate::transport::hello::hello;
-use crate::transport::listening::{is_refused, is_refused_soon, is_served};
+use crate::transport::probe::{is_refused, is_refused_soon, is_served};
 use crate::types::raft::{Member, NodeId, Vote};
 
-/// The followers stand one after the other, this far apart: two at the same time would share the votes.
+/// Followers start their elections this far apart, to avoid a split vote.
 const STEP: Duration = Duration::from_millis(25);
 
-/// How often each may try. One after that stands when the leader would have been missed anyway.
-const TRIES: usize = 5;
+/// Election attempts per follower. After these, the normal election timeout has elapsed anyway.
+const MAX_ATTEMPTS: usize = 5;
 
 /// How long a follower waits for evidence that the leader is alive. It can add to every failover.
 const PROBE_TIME: Duration = Duration::from_millis(10);
 
-/// No node has this id.
-const NOBODY: NodeId = 0;
+/// An ID that no node has.
+const NO_NODE: NodeId = 0;
 
 /// Runs until it is dropped.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
     loop {
-        running.hung_up.notified().await;
+        running.leader_disconnected.notified().await;
         let Some((leader, vote)) = running.followed() else { continue };
         let Some(member) = running.member(leader) else { continue };
         if !is_refused_soon(&member.peer).await {
@@ -64,7 +64,7 @@ async fn evidence_of_network_outage(inner: &Inner, leader: &Member) -> Option<&'
     let own_address_fails = async {
         let Some(own) = inner.member() else { return false };
         // A full handshake: under TLS, a bare connection would make this node log a failed one.
-        let peer = inner.anonymous_peers.anybody_at(&own.peer);
+        let peer = inner.anonymous_peers.at_address(&own.peer);
         let response = timeout(PROBE_TIME, hello(&peer)).await;
         matches!(response, Ok(Err(CallError::Unreachable(_) | CallError::Closed(_))))
     };
@@ -76,7 +76,7 @@ async fn evidence_of_network_outage(inner: &Inner, leader: &Member) -> Option<&'
 }
 
 impl Running {
-    /// The leader, if it is another node, and the vote by which this one follows it.
+    /// The leader, if it is another node, and this node's committed vote for it.
     fn followed(&self) -> Option<(NodeId, Vote)> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -84,22 +84,22 @@ impl Running {
         metrics.vote.is_committed().then_some((leader, metrics.vote))
     }
 
-    /// Votes for others from now on, and stands for election when it is this node's turn, until some
-    /// node has stood or the leader's peer `address` accepts connections again.
+    /// Cancels the leader lease and starts elections on a staggered schedule, until some node has
+    /// become a candidate or the leader's peer `address` accepts connections again.
     async fn replace(&self, leader: NodeId, vote: Vote, address: &str) {
         let began = Instant::now();
-        // A leader that gives way asks for the same: the promise to wait for it ends.
-        let give_way = TransferLeaderRequest::new(vote, NOBODY, None);
-        if !matches!(self.raft.handle_transfer_leader(give_way).await, Ok(Ok(()))) {
+        // A leadership transfer request cancels the leader lease, which is the effect needed here.
+        let cancel_lease = TransferLeaderRequest::new(vote, NO_NODE, None);
+        if !matches!(self.raft.handle_transfer_leader(cancel_lease).await, Ok(Ok(()))) {
             return;
         }
         let mut voters = self.voters().into_iter().flatten().collect::<BTreeSet<_>>();
         voters.remove(&leader);
-        let Some(turn) = voters.iter().position(|&voter| voter == self.node) else { return };
-        for turn in (turn..).step_by(voters.len()).take(TRIES) {
-            // Those who have not seen it yet have a moment to.
-            sleep_until(began + STEP / 4 + STEP * u32::try_from(turn).unwrap_or(u32::MAX)).await;
-            if turn > 0 && !is_refused(address).await {
+        let Some(round) = voters.iter().position(|&voter| voter == self.node) else { return };
+        for round in (round..).step_by(voters.len()).take(MAX_ATTEMPTS) {
+            // The initial delay lets the other followers detect the failure too.
+            sleep_until(began + STEP / 4 + STEP * u32::try_from(round).unwrap_or(u32::MAX)).await;
+            if round > 0 && !is_refused(address).await {
                 return;
             }
             if self.followed() != Some((leader, vote)) || self.raft.trigger().elect(true).await.is_err() {

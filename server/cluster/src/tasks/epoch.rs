@@ -1,5 +1,5 @@
-//! How a node begins an epoch: it leads, and an entry of its own term has been
-//! applied here, so that nothing that an earlier leader has left can follow.
+//! Leadership epochs. An epoch starts once the leader has applied an entry of its own term, after
+//! which no entry of an earlier leader can take effect.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,19 +15,19 @@ use crate::node::{Cluster, Inner, Running};
 use crate::types::cluster_state::{Leader, Stage};
 use crate::types::raft::Command;
 
-/// A leader that has not yet heard of a majority is refused by openraft itself.
+/// Delay between attempts. openraft rejects writes until a new leader has heard from a quorum.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// Between two looks at a clock that goes on while the machine sleeps.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+/// Maximum time between reads of the process clock, which keeps running during suspend.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
-/// What the replication says at a moment.
+/// A snapshot of the Raft metrics.
 struct Observed {
-    /// The term in which this node leads.
-    leads_in: Option<u64>,
+    /// The term in which this node is the leader.
+    leader_term: Option<u64>,
     leader: Option<Leader>,
     has_begun: bool,
-    /// Whether this node has a vote in every configuration that counts.
+    /// Whether this node is a voter in every active configuration.
     votes: bool,
 }
 
@@ -46,7 +46,7 @@ impl Running {
         let votes = membership.get_joint_config().iter().all(|voters| voters.contains(&self.node));
 
         Observed {
-            leads_in: leads.then_some(metrics.vote.leader_id.term),
+            leader_term: leads.then_some(metrics.vote.leader_id.term),
             leader,
             has_begun,
             votes: has_begun && votes,
@@ -54,17 +54,17 @@ impl Running {
     }
 }
 
-/// Keeps the epoch and the leader in the cluster state true.
-pub(crate) async fn hold(inner: Arc<Inner>, running: Arc<Running>) {
+/// Keeps the epoch and the leader in the cluster state up to date. Runs until it is dropped.
+pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut metrics = running.raft.server_metrics();
     let mut abandoned = running.abandoned.subscribe();
     let mut successors = running.handover.successor.subscribe();
     loop {
         // Read first: a transfer is withdrawn after it has succeeded, and must not look aborted.
         let successor = *successors.borrow_and_update();
-        let Observed { leads_in, leader, has_begun, votes } = running.observe();
-        let given_up = *abandoned.borrow_and_update();
-        let successor = successor.filter(|_| leads_in.is_some());
+        let Observed { leader_term, leader, has_begun, votes } = running.observe();
+        let abandoned_epoch = *abandoned.borrow_and_update();
+        let successor = successor.filter(|_| leader_term.is_some());
         let successor =
             successor.and_then(|node| Some(Leader { node, client: running.member(node)?.client }));
         inner.update_state(|state| {
@@ -75,17 +75,17 @@ pub(crate) async fn hold(inner: Arc<Inner>, running: Arc<Running>) {
             (state.gives_way, state.successor) = (successor.is_some(), successor);
             state.votes = votes;
             state.in_grace = running.grace_left((inner.config.clock)()).is_some();
-            if state.epoch.map(|epoch| epoch.term) != leads_in || state.epoch == given_up {
+            if state.epoch.map(|epoch| epoch.term) != leader_term || state.epoch == abandoned_epoch {
                 state.epoch = None;
             }
         });
 
         let to_wait = running.grace_to_wait((inner.config.clock)());
-        if let Some(term) = leads_in
+        if let Some(term) = leader_term
             && inner.state.borrow().epoch.is_none()
             && to_wait.is_zero()
         {
-            begin(&inner, &running, term).await;
+            start_epoch(&inner, &running, term).await;
             continue;
         }
 
@@ -105,16 +105,16 @@ pub(crate) async fn hold(inner: Arc<Inner>, running: Arc<Running>) {
                     return;
                 }
             }
-            // Not longer, as the timers of the runtime stop while the machine sleeps.
-            () = sleep(to_wait.min(LONGEST_SLEEP)), if leads_in.is_some() && !to_wait.is_zero() => {}
+            // The sleep is capped because the runtime's timers stop during suspend.
+            () = sleep(to_wait.min(MAX_SLEEP)), if leader_term.is_some() && !to_wait.is_zero() => {}
         }
     }
 }
 
-/// Tries to begin an epoch of this term, in which locks may be granted.
-async fn begin(inner: &Inner, running: &Running, term: u64) {
-    // No two epochs of this process are the same, whatever cluster they are in: what
-    // becomes of a batch of one is never taken for news of another.
+/// Tries to start an epoch in `term`, so that locks can be granted.
+async fn start_epoch(inner: &Inner, running: &Running, term: u64) {
+    // Epochs are unique within a process, even across clusters, so the outcome of a batch is never
+    // attributed to another epoch.
     let run = inner.runs.fetch_add(1, Ordering::Relaxed) + 1;
     let epoch = Epoch { term, run };
     if !propose(running, epoch).await {
@@ -122,9 +122,9 @@ async fn begin(inner: &Inner, running: &Running, term: u64) {
     }
 
     if inner.config.slots.len() == 1 {
-        info!("serving what the disk holds");
+        info!("recovery complete; serving requests");
     } else if running.advance_grace((inner.config.clock)(), epoch).await {
-        info!(term, run, "leading: locks are granted here");
+        info!(term, run, "became leader; serving requests");
     } else {
         return;
     }
@@ -136,7 +136,7 @@ async fn begin(inner: &Inner, running: &Running, term: u64) {
     });
 }
 
-/// Whether this epoch has begun.
+/// Proposes the entry that starts `epoch`. Returns whether it was applied.
 async fn propose(running: &Running, epoch: Epoch) -> bool {
     // The first leader is a founder.
     let first_token = running.form.as_ref().map_or(1, |form| form.first_token);
@@ -145,8 +145,8 @@ async fn propose(running: &Running, epoch: Epoch) -> bool {
 }
 
 impl Cluster {
-    /// Abandons an epoch, because a batch of it was refused or nobody knows its fate: what was
-    /// decided on top of it is void. The node begins another epoch if it still leads.
+    /// Abandons an epoch because one of its batches was rejected or has an unknown outcome, which
+    /// invalidates all later decisions. The node starts a new epoch if it is still the leader.
     pub fn abandon_epoch(&self, epoch: Epoch) {
         if let Some(running) = self.0.running() {
             running.abandoned.send_replace(Some(epoch));

@@ -1,11 +1,11 @@
-//! How a new cluster lets the leases of a former one run out.
+//! The restart grace period, in which a new cluster lets the leases of its predecessor expire.
 //!
-//! Whoever holds a lock of a cluster that has ended works on until its lease is over, and
-//! nobody in the new one knows of it. So the first thing that a new cluster holds is a lock
-//! of its own, for as long as such a lease can last, and until that ends it grants nothing.
+//! A client that holds a lock from a lost cluster keeps working until its lease expires, and the
+//! new cluster does not know about it. The new cluster therefore first takes an internal lock that
+//! lasts as long as such a lease can, and grants nothing until that lock expires.
 //!
-//! It is a lease like any other: it stands in the log and in snapshots, no change of the
-//! leader starts it again, and a node that comes later is told how much of it has passed.
+//! The internal lock is an ordinary lease. It is stored in the log and in snapshots, a leader
+//! change does not restart it, and a node that joins later learns its age.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,20 +20,20 @@ use crate::types::lease_age::ProposedAt;
 use crate::types::raft::Command;
 use crate::types::timing::RESTART_GRACE_SECS;
 
-/// The name of the lock. No key of a client has a space.
+/// The key of the internal lock. Client keys cannot contain a space.
 const KEY: &[u8] = b" former leases";
 
-/// Between two looks at the applied state, as long as the grace lasts.
+/// Interval between checks of the applied state during the grace period.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How far a cluster is with it, as of the applied state.
+/// The phase of the grace period, according to the applied state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Grace {
-    /// Nothing was ever held.
-    NotBegun,
-    /// The lock is held under this token, and its lease ends then.
-    Lasts { token: u64, until: Nanos },
-    /// The lock has ended, or whoever has led until now did without it.
+    /// No lock has ever been granted.
+    NotStarted,
+    /// The internal lock is held with `token` and expires at `until`.
+    Active { token: u64, until: Nanos },
+    /// The internal lock has expired, or earlier leaders never took it.
     Ended,
 }
 
@@ -42,15 +42,15 @@ impl Grace {
         let table = replica.table();
         match table.get(KEY) {
             Some(held) => {
-                Self::Lasts { token: held.token, until: held.since + Nanos::from(held.lease_secs) * SECOND }
+                Self::Active { token: held.token, until: held.since + Nanos::from(held.lease_secs) * SECOND }
             }
-            None if table.last_token() == 0 => Self::NotBegun,
+            None if table.last_token() == 0 => Self::NotStarted,
             None => Self::Ended,
         }
     }
 }
 
-/// How many keys clients hold.
+/// The number of locks held by clients, which excludes the internal lock.
 pub(crate) fn held_by_clients(replica: &Replica) -> u64 {
     let own = u64::from(replica.table().get(KEY).is_some());
     replica.table().held() as u64 - own
@@ -61,12 +61,12 @@ impl Running {
         Grace::of(&self.state_machine.latest().replica)
     }
 
-    /// How long nothing is granted yet; `None`: that is over.
+    /// The remaining grace period, or `None` if it has elapsed.
     pub(crate) fn grace_left(&self, now: Nanos) -> Option<Duration> {
         match self.grace() {
-            Grace::Lasts { until, .. } => Some(Duration::from_nanos(until.saturating_sub(now))),
-            // A node that was not told leaves it to the leader.
-            Grace::NotBegun => {
+            Grace::Active { until, .. } => Some(Duration::from_nanos(until.saturating_sub(now))),
+            // A node that does not know the duration defers to the leader.
+            Grace::NotStarted => {
                 let secs = self.form.as_ref()?.restart_grace_secs.filter(|secs| *secs > 0)?;
                 Some(Duration::from_secs(secs.into()))
             }
@@ -74,79 +74,82 @@ impl Running {
         }
     }
 
-    /// How long a leader has nothing to do but to wait; zero: it can begin an epoch.
+    /// How long the leader must wait before it can start an epoch.
     pub(crate) fn grace_to_wait(&self, now: Nanos) -> Duration {
         match self.grace() {
-            Grace::Lasts { until, .. } => Duration::from_nanos(until.saturating_sub(now)),
-            Grace::NotBegun | Grace::Ended => Duration::ZERO,
+            Grace::Active { until, .. } => Duration::from_nanos(until.saturating_sub(now)),
+            Grace::NotStarted | Grace::Ended => Duration::ZERO,
         }
     }
 
-    /// Whether the leader in this epoch may grant locks. If not, it has done the next step
-    /// towards that, if there is one, and needs another epoch: the first batch is spent.
+    /// Returns whether the leader may grant locks in `epoch`. If not, this takes or expires the
+    /// internal lock when that is due. Doing so uses the epoch's first batch, so the leader needs a
+    /// new epoch.
     pub(crate) async fn advance_grace(&self, now: Nanos, epoch: Epoch) -> bool {
         let replica = self.state_machine.latest().replica;
         let mut record = Vec::new();
         match Grace::of(&replica) {
             Grace::Ended => return true,
-            Grace::Lasts { until, .. } if now < until => return false,
-            Grace::Lasts { token, .. } => {
+            Grace::Active { until, .. } if now < until => return false,
+            Grace::Active { token, .. } => {
                 record::encode([Effect::Expire { key: KEY, token }].into_iter(), &mut record);
             }
-            Grace::NotBegun => {
-                let lease_secs = self.grace_to_begin(now);
-                // Clients get all tokens from the first one on.
+            Grace::NotStarted => {
+                let lease_secs = self.initial_grace_secs(now);
+                // Use a token below `first_token`, so that clients get every token from there on.
                 let token = replica.progress().first_token.saturating_sub(1).max(1);
-                let begin = Effect::Grant { key: KEY, owner: 0, token, lease_secs };
-                // Its token shows later leaders that there is nothing to wait for.
+                let acquire = Effect::Grant { key: KEY, owner: 0, token, lease_secs };
+                // Even without a grace period, the used token shows later leaders that they need not wait.
                 let end = (lease_secs == 0).then_some(Effect::Release { key: KEY, token });
-                record::encode([begin].into_iter().chain(end), &mut record);
+                record::encode([acquire].into_iter().chain(end), &mut record);
             }
         }
         let Epoch { term, run } = epoch;
         let (record, proposed_at) = (Bytes::from(record), ProposedAt::at(now));
-        // If it fails, the next epoch sees to it.
+        // If this fails, the next epoch retries.
         self.write(term, Command::Batch { term, run, seq: 1, record, proposed_at }).await;
         false
     }
 
-    /// The seconds to wait from now on. Those for which this node has belonged to the cluster
-    /// already count.
-    fn grace_to_begin(&self, now: Nanos) -> u8 {
-        let told = self.form.as_ref().and_then(|form| form.restart_grace_secs);
+    /// The grace period in seconds, less the time for which this node has already been in the cluster.
+    fn initial_grace_secs(&self, now: Nanos) -> u8 {
+        let has_logged = self.form.as_ref().and_then(|form| form.restart_grace_secs);
         let passed = now.saturating_sub(self.since) / SECOND;
-        told.unwrap_or(RESTART_GRACE_SECS).saturating_sub(u8::try_from(passed).unwrap_or(u8::MAX))
+        has_logged.unwrap_or(RESTART_GRACE_SECS).saturating_sub(u8::try_from(passed).unwrap_or(u8::MAX))
     }
 }
 
-/// Keeps true in the state of this node whether the grace lasts, until it is over.
+/// Keeps `in_grace` in the cluster state up to date until the grace period has elapsed.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut told = false;
+    let mut has_logged = false;
     loop {
         let left = || running.grace_left((inner.config.clock)());
-        // Looked at inside: nobody who has seen more is overruled.
+        // Read under the lock of the state, so that a stale value never overwrites a newer one.
         inner.update_state(|state| state.in_grace = left().is_some());
         match running.grace() {
-            Grace::Lasts { .. } if !told => {
-                told = true;
+            Grace::Active { .. } if !has_logged => {
+                has_logged = true;
                 let seconds = left().unwrap_or_default().as_secs();
-                info!(seconds, "nothing is granted yet: leases of a former cluster may still run");
+                info!(
+                    seconds,
+                    "restart grace period: granting no locks until the previous cluster's leases have expired"
+                );
             }
             Grace::Ended => {
-                if told {
-                    info!("no lease of a former cluster runs any more: locks are granted");
+                if has_logged {
+                    info!("restart grace period has elapsed: granting locks");
                 }
                 return;
             }
-            Grace::Lasts { .. } | Grace::NotBegun => {}
+            Grace::Active { .. } | Grace::NotStarted => {}
         }
         sleep(INTERVAL).await;
     }
 }
 
 impl Cluster {
-    /// How long nothing is granted yet, because leases of a former cluster may still run;
-    /// `None`: that is over.
+    /// The remaining restart grace period, or `None` if it has elapsed. No locks are granted during
+    /// it, because leases of a previous cluster may still be valid.
     #[must_use]
     pub fn restart_grace_left(&self) -> Option<Duration> {
         let inner = &self.0;

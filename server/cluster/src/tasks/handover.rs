@@ -22,7 +22,7 @@ use crate::types::raft::NodeId;
 /// the server waits for a stalled client.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Between two attempts: the successor rejects a transfer until it has the whole log.
+/// Delay between attempts. The successor rejects a transfer until it has the whole log.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Withdraws the announcement however the transfer ends, including by cancellation.

@@ -1,18 +1,18 @@
-//! What a node does as long as it takes part, one file for each thing.
+//! The background tasks and operations of a running node, one per file.
 
-pub(crate) mod answering;
 mod bootstrap;
 pub(crate) mod compaction;
 pub(crate) mod dead_leader;
-pub(crate) mod distance;
 pub(crate) mod epoch;
 pub(crate) mod grace;
 mod handover;
+pub(crate) mod peer_service;
 mod proposal;
 pub(crate) mod quorum;
 mod reads;
 pub(crate) mod records;
 pub(crate) mod replacement;
+pub(crate) mod round_trip;
 pub(crate) mod status;
 mod successor;
 mod transfer;

@@ -1,22 +1,21 @@
-//! How a batch gets into the log, and what becomes of it.
+//! Proposes batches to the Raft log and reports their outcomes.
 //!
-//! # Who may write to the log
-//! Only the leader of a Raft term. It changes locks only in a leadership epoch:
-//! 1. A node that was elected first writes an entry that begins an epoch ([`epoch`](super::epoch)).
-//!    When it has applied that entry, it knows all that earlier leaders have left. Its driver
-//!    restores an engine from the applied state, and the engine begins to decide.
-//! 2. Each batch names its epoch. openraft appends it only while this node leads in that term.
+//! # Write access to the log
+//! Only the leader of a Raft term writes to the log, and it changes locks only within a leadership epoch:
+//! 1. A newly elected leader first writes an entry that starts an epoch ([`epoch`](super::epoch)).
+//!    Once that entry is applied, so are all entries of earlier leaders. The driver then restores
+//!    an engine from the applied state, and the engine starts to serve requests.
+//! 2. Each batch carries its epoch. openraft appends it only while this node is the leader in that term.
 //!
-//! # What stops a deposed leader
-//! 1. A majority follows a later term and takes no entries of an earlier one. So its batches do not
-//!    commit, and the answers that depend on them are not given.
-//! 2. A batch that is in the log behind the beginning of another epoch is skipped by every node,
-//!    and so is one that follows a batch which was refused
-//!    ([`Replica`](ticketing_engine::Replica)).
-//! 3. When it learns that a batch was not applied, or that another node leads, its epoch ends. The
-//!    engine decides nothing more. Those who wait ask the new leader for their places, or get `Busy` if
-//!    these were not in the log yet; where nobody knows the fate of a batch, the connection is closed,
-//!    and the client reports `Indeterminate`.
+//! # Fencing of a deposed leader
+//! 1. A quorum has moved to a later term and rejects entries of an earlier one. The deposed
+//!    leader's batches do not commit, so the responses that depend on them are never sent.
+//! 2. Every node skips a batch that follows the start of another epoch in the log, or that follows
+//!    a rejected batch ([`Replica`](ticketing_engine::Replica)).
+//! 3. The epoch ends when the node learns that a batch was not applied or that another node is the
+//!    leader. The engine then stops. Waiters reattach to the new leader, or receive `Busy` if their
+//!    queue entries were not replicated yet. If the outcome of a batch is unknown, the connection
+//!    is closed and the client reports `Indeterminate`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -34,73 +33,74 @@ use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Applied, Command, Types};
 use crate::types::report::Report;
 
-/// Between two attempts of a leader that has not heard of a majority lately.
+/// Delay between attempts while the leader has no recent contact with a quorum.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// No command of this node's own is waited for longer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout for the node's internal commands.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A batch on its way into the log.
+/// A batch that is being proposed.
 pub(crate) struct Proposal {
     pub(crate) inner: Arc<Inner>,
     pub(crate) epoch: Epoch,
     pub(crate) seq: Seq,
     pub(crate) record: Bytes,
-    pub(crate) told: Box<dyn FnOnce(Fate) + Send + Sync>,
+    pub(crate) on_outcome: Box<dyn FnOnce(Fate) + Send + Sync>,
 }
 
 impl Cluster {
-    /// Proposes a batch; `told` learns what became of it, exactly once. Batches of an
-    /// epoch are numbered from 1 without a gap, and applied in that order. As long as
-    /// the epoch holds, a batch waits for a majority: how long is the caller's to decide.
+    /// Proposes a batch. `on_outcome` is called exactly once. The batches of an epoch are numbered
+    /// consecutively from 1 and applied in that order. While the epoch lasts, a batch waits
+    /// indefinitely for a quorum, so the caller must apply its own timeout.
     pub async fn propose(
         &self,
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        told: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
     ) {
-        let proposal = Proposal { inner: Arc::clone(&self.0), epoch, seq, record, told: Box::new(told) };
+        let proposal =
+            Proposal { inner: Arc::clone(&self.0), epoch, seq, record, on_outcome: Box::new(on_outcome) };
         proposal.send().await;
     }
 }
 
 impl Proposal {
     pub(crate) async fn send(self) {
-        let Some(running) = self.inner.running() else { return (self.told)(Fate::Unknown) };
+        let Some(running) = self.inner.running() else { return (self.on_outcome)(Fate::Unknown) };
         let Epoch { term, run } = self.epoch;
         let proposed_at = ProposedAt::at((self.inner.config.clock)());
         let command = Command::Batch { term, run, seq: self.seq, record: self.record.clone(), proposed_at };
-        let report = if fault!(TellsBeforeTheMajority) {
-            (self.told)(Fate::Applied);
+        let report = if fault!(AcknowledgesBeforeCommit) {
+            (self.on_outcome)(Fate::Applied);
             Report::to(drop)
         } else {
             Report::to(move |result| self.settle(result))
         };
-        // If openraft has stopped, it drops the report, which says that nobody knows.
+        // If openraft has stopped, it drops the report, which yields an unknown outcome.
         let _ = running.raft.write(command).with_leader(term).responder(report).await;
     }
 
     fn settle(self, result: Option<ClientWriteResult<Types>>) {
-        let fate = fate(result);
-        if fate == Fate::Refused && self.may_still_be_next() {
-            // A majority may be heard of again: until then, whoever waits goes on waiting.
-            tokio::spawn(self.again());
+        let outcome_of = outcome_of(result);
+        if outcome_of == Fate::Refused && self.may_still_be_next() {
+            // Contact with the quorum may be restored, so retry instead of failing the requests.
+            tokio::spawn(self.retry());
         } else {
-            (self.told)(fate);
+            (self.on_outcome)(outcome_of);
         }
     }
 
-    fn again(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    fn retry(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
             sleep(RETRY).await;
             self.send().await;
         })
     }
 
-    /// Whether the epoch still holds, and its batches were applied up to some one
-    /// before this one. So this one was refused because the leader had not heard of
-    /// a majority lately, or skipped because one before it was.
+    /// Whether the epoch is still current and has not applied this batch. The batch was then
+    /// rejected because the leader had no recent contact with a quorum, or skipped because an
+    /// earlier batch was rejected.
     fn may_still_be_next(&self) -> bool {
         let holds = self.inner.state.borrow().epoch == Some(self.epoch);
         let Some(running) = self.inner.running().filter(|_| holds) else { return false };
@@ -109,14 +109,14 @@ impl Proposal {
     }
 }
 
-/// Only what openraft guarantees is taken for certain.
-pub(crate) fn fate(result: Option<ClientWriteResult<Types>>) -> Fate {
+/// Maps a write result to an outcome. The outcome is definite only where openraft guarantees it.
+pub(crate) fn outcome_of(result: Option<ClientWriteResult<Types>>) -> Fate {
     match result {
         Some(Ok(done)) => match done.response() {
             Applied::Done | Applied::Admitted(_) => Fate::Applied,
             Applied::Skipped => Fate::Refused,
         },
-        // Never appended, which is documented.
+        // openraft documents that the entry was never appended.
         Some(Err(ClientWriteError::ForwardToLeader(_))) => Fate::Refused,
         Some(Err(
             ClientWriteError::LogEntryDiscarded(_)
@@ -128,16 +128,16 @@ pub(crate) fn fate(result: Option<ClientWriteResult<Types>>) -> Fate {
 }
 
 impl Running {
-    /// Writes a command as the leader of this term; whether it has been applied.
+    /// Writes a command as the leader of `term`. Returns whether it was applied.
     pub(crate) async fn write(&self, term: u64, command: Command) -> bool {
-        let (told, outcome) = oneshot::channel();
+        let (on_outcome, outcome) = oneshot::channel();
         let report = Report::to(move |result| {
-            let _ = told.send(fate(result));
+            let _ = on_outcome.send(outcome_of(result));
         });
         let write = self.raft.write(command).with_leader(term);
         if write.responder(report).await.is_err() {
             return false;
         }
-        matches!(timeout(PATIENCE, outcome).await, Ok(Ok(Fate::Applied)))
+        matches!(timeout(TIMEOUT, outcome).await, Ok(Ok(Fate::Applied)))
     }
 }

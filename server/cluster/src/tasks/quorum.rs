@@ -1,6 +1,6 @@
-//! When a node misses the majority of its cluster: it says so, and finds out whether the
-//! majority is only out of reach, or has lost its memory. Then this identity has ended:
-//! nothing that this cluster knew can be relied upon, and nothing brings it back.
+//! Detects quorum loss, and determines whether the majority is only unreachable or has lost its
+//! state. In the second case the cluster is permanently lost: its state cannot be trusted or
+//! recovered.
 
 mod disk;
 
@@ -20,7 +20,7 @@ use crate::types::cluster_state::Stage;
 use crate::types::degradation::{Degradation, QUORUM_TIMEOUT};
 use crate::types::raft::{Member, NodeId};
 
-/// Between two looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches the quorum and the disk until it is dropped.
@@ -49,10 +49,10 @@ async fn report(inner: &Inner, running: &Running) {
         if inner.set_degraded(Degradation::QuorumLost, is_lost) {
             if is_lost {
                 warn!(
-                    "quorum lost, no majority of the nodes is in reach: nothing is granted, released or expired until one is"
+                    "quorum lost: no locks are granted, released or expired until a majority of the nodes is reachable"
                 );
             } else {
-                info!("quorum restored, a majority of the nodes is in reach again");
+                info!("quorum restored: a majority of the nodes is reachable");
             }
         }
     }
@@ -64,28 +64,27 @@ async fn detect_lost_state(inner: &Inner, running: &Running) {
         let asleep = Instant::now();
         sleep(INTERVAL).await;
         if asleep.elapsed() > 2 * INTERVAL {
-            // This process was held up itself: what the others have said meanwhile lies unread.
+            // This process was paused, so it may have unread messages from its peers.
             sleep(INTERVAL).await;
         }
         let stage = inner.stage();
         let is_in_touch = running.out_of_touch() < QUORUM_TIMEOUT;
-        let majority = if is_in_touch { Majority::Lives } else { look(inner, running).await };
+        let majority = if is_in_touch { Majority::Intact } else { probe_majority(inner, running).await };
         match (stage, majority) {
             (Stage::Member, Majority::Lost) => {
                 error!(
                     identity = %running.identity,
-                    "the memory of a majority of this cluster is lost: it has ended. Nothing brings it back; \
-                     `ticketing-server init --new-identity` begins a new one"
+                    "the cluster is permanently lost: a majority of its nodes lost their state. Run \
+                     `ticketing-server init --new-identity` to create a new one"
                 );
                 inner.update_state(|state| {
                     state.stage = Stage::QuorumLost;
                     state.epoch = None;
                 });
             }
-            // Slots that were filled again one after the other look like lost ones to a node that
-            // was cut off meanwhile.
-            (Stage::QuorumLost, Majority::Lives) => {
-                warn!(identity = %running.identity, "this cluster has not ended: a majority of it lives");
+            // To a partitioned node, members that were replaced one at a time look like lost ones.
+            (Stage::QuorumLost, Majority::Intact) => {
+                warn!(identity = %running.identity, "the cluster is not lost after all: a majority of its nodes has its state");
                 inner.update_state(|state| state.stage = Stage::Member);
             }
             _ => {}
@@ -93,99 +92,99 @@ async fn detect_lost_state(inner: &Inner, running: &Running) {
     }
 }
 
-/// What is known of the majority at one moment.
+/// The observed state of the majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Majority {
-    /// It remembers.
-    Lives,
-    /// It has forgotten everything.
+    /// A majority has its state.
+    Intact,
+    /// A majority has lost its state.
     Lost,
-    /// Too few answer.
+    /// Too few nodes are reachable to decide.
     Unknown,
 }
 
-/// What is known of a voter at one moment.
+/// The observed state of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Voter {
-    /// It answers; or another node does in its slot, which a majority has put there
-    /// since this one last heard of it.
-    Remembers,
-    /// Its slot is filled by a process that knows nothing, or by one without a vote.
-    Gone,
-    /// Nobody answers.
-    Silent,
+    /// The voter responds, or a replacement does that a quorum admitted without this node's knowledge.
+    HasState,
+    /// The process at its address is uninitialized or not yet a voter.
+    LostState,
+    /// Its address is unreachable.
+    Unreachable,
 }
 
 impl Majority {
-    /// Of one configuration, or of two while one replaces the other: both must agree then.
+    /// Evaluates one configuration, or two during joint consensus, when each needs a majority.
     fn of(configs: &[BTreeSet<NodeId>], voter: impl Fn(NodeId) -> Voter) -> Self {
-        let most = |config: &BTreeSet<NodeId>, state| {
+        let has_majority = |config: &BTreeSet<NodeId>, state| {
             config.iter().filter(|&&node| voter(node) == state).count() > config.len() / 2
         };
-        if configs.iter().any(|config| most(config, Voter::Gone)) {
+        if configs.iter().any(|config| has_majority(config, Voter::LostState)) {
             Self::Lost
-        } else if configs.iter().all(|config| most(config, Voter::Remembers)) {
-            Self::Lives
+        } else if configs.iter().all(|config| has_majority(config, Voter::HasState)) {
+            Self::Intact
         } else {
             Self::Unknown
         }
     }
 }
 
-/// Asks all voters at the same time: what one of them was a while ago says nothing about a
-/// majority.
-async fn look(inner: &Inner, running: &Running) -> Majority {
+/// Probes all voters concurrently, because observations from different times do not prove anything
+/// about a majority.
+async fn probe_majority(inner: &Inner, running: &Running) -> Majority {
     let configs = running.voters();
     if configs.iter().all(BTreeSet::is_empty) {
-        // A founder to which the log has not come yet knows the others by their slots alone.
+        // A founder that has not received the log yet knows only the configured addresses.
         for (_, slot) in inner.others() {
-            heed(running, &hello(&running.peers.anybody_at(&slot.peer)).await);
+            stop_if_replaced(running, &hello(&running.peers.at_address(&slot.peer)).await);
         }
         return Majority::Unknown;
     }
     let voters = configs.iter().flatten().copied().collect::<BTreeSet<_>>();
-    let asked = voters.into_iter().map(|node| async move { (node, ask(inner, running, node).await) });
-    let answers = join_all(asked).await;
-    let answer = |node| answers.iter().find(|(other, _)| *other == node).map(|(_, answer)| *answer);
-    Majority::of(&configs, |node| answer(node).unwrap_or(Voter::Silent))
+    let probes =
+        voters.into_iter().map(|node| async move { (node, probe_voter(inner, running, node).await) });
+    let responses = join_all(probes).await;
+    let response = |node| responses.iter().find(|(other, _)| *other == node).map(|(_, response)| *response);
+    Majority::of(&configs, |node| response(node).unwrap_or(Voter::Unreachable))
 }
 
-async fn ask(inner: &Inner, running: &Running, node: NodeId) -> Voter {
+async fn probe_voter(inner: &Inner, running: &Running, node: NodeId) -> Voter {
     if node == running.node {
-        return Voter::Remembers;
+        return Voter::HasState;
     }
-    let Some(member) = running.member(node) else { return Voter::Silent };
+    let Some(member) = running.member(node) else { return Voter::Unreachable };
     if inner.member().as_ref() == Some(&member) {
-        // This process fills its slot, and waits for its vote.
-        return Voter::Gone;
+        // This process is the voter's replacement and has not been promoted yet.
+        return Voter::LostState;
     }
-    if heed(running, &hello(&running.peers.to(&member, node)).await) {
-        return Voter::Silent;
+    if stop_if_replaced(running, &hello(&running.peers.to(&member, node)).await) {
+        return Voter::Unreachable;
     }
-    match hello(&inner.anonymous_peers.anybody_at(&member.peer)).await {
-        Ok(hello) => running.judge(node, &member, &hello),
-        Err(_) => Voter::Silent,
+    match hello(&inner.anonymous_peers.at_address(&member.peer)).await {
+        Ok(hello) => running.classify(node, &member, &hello),
+        Err(_) => Voter::Unreachable,
     }
 }
 
 impl Running {
-    /// What it means for a voter that this process answers in its slot.
-    fn judge(&self, node: NodeId, member: &Member, hello: &Hello) -> Voter {
+    /// Classifies a voter by the response from its address.
+    fn classify(&self, node: NodeId, member: &Member, hello: &Hello) -> Voter {
         if hello.member.as_ref().is_none_or(|other| other.slot != member.slot) {
-            return Voter::Silent;
+            return Voter::Unreachable;
         }
-        let is_colleague = hello.cluster == u128::from_be_bytes(self.identity.0);
-        let waits_for_its_vote =
+        let is_same_cluster = hello.cluster == u128::from_be_bytes(self.identity.0);
+        let awaits_promotion =
             hello.node != node && self.state_machine.registry(|registry| registry.is_replacement(hello.node));
-        if is_colleague && !waits_for_its_vote { Voter::Remembers } else { Voter::Gone }
+        if is_same_cluster && !awaits_promotion { Voter::HasState } else { Voter::LostState }
     }
 }
 
-/// Whether a peer says that the slot of this node has gone to another one; then it ends.
-fn heed(running: &Running, answer: &Result<Hello, CallError>) -> bool {
-    // It may be told so over a connection from before as well as at a new one.
+/// Returns whether a peer reports that this node has been replaced, and if so stops the node.
+fn stop_if_replaced(running: &Running, response: &Result<Hello, CallError>) -> bool {
+    // The report can arrive in a handshake or in a response on an existing connection.
     let is_retired =
-        matches!(answer, Err(CallError::Refused(Refusal::Retired)) | Ok(Hello { retired: true, .. }));
+        matches!(response, Err(CallError::Refused(Refusal::Retired)) | Ok(Hello { retired: true, .. }));
     if is_retired {
         running.superseded.notify_one();
     }
@@ -197,26 +196,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_majority_at_one_moment_says_anything() {
-        use Voter::{Gone, Remembers, Silent};
+    fn a_verdict_requires_a_majority() {
+        use Voter::{HasState, LostState, Unreachable};
         let configs = [BTreeSet::from([1, 2, 3, 4, 5])];
-        let judge =
+        let classify =
             |voters: [Voter; 5]| Majority::of(&configs, |node| voters[usize::try_from(node).unwrap() - 1]);
-        assert_eq!(judge([Remembers, Gone, Gone, Gone, Silent]), Majority::Lost);
-        assert_eq!(judge([Remembers, Gone, Gone, Silent, Silent]), Majority::Unknown);
-        assert_eq!(judge([Remembers, Gone, Gone, Remembers, Remembers]), Majority::Lives);
-        assert_eq!(judge([Remembers, Remembers, Silent, Silent, Silent]), Majority::Unknown);
+        assert_eq!(classify([HasState, LostState, LostState, LostState, Unreachable]), Majority::Lost);
+        assert_eq!(classify([HasState, LostState, LostState, Unreachable, Unreachable]), Majority::Unknown);
+        assert_eq!(classify([HasState, LostState, LostState, HasState, HasState]), Majority::Intact);
+        assert_eq!(classify([HasState, HasState, Unreachable, Unreachable, Unreachable]), Majority::Unknown);
     }
 
     #[test]
-    fn of_two_configurations_each_must_have_a_majority() {
+    fn joint_consensus_requires_a_majority_in_both_configurations() {
         let configs = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 9])];
-        let judge = |gone: &[NodeId]| {
-            let voter = |node| if gone.contains(&node) { Voter::Gone } else { Voter::Remembers };
+        let classify = |gone: &[NodeId]| {
+            let voter = |node| if gone.contains(&node) { Voter::LostState } else { Voter::HasState };
             Majority::of(&configs, voter)
         };
-        assert_eq!(judge(&[2, 3]), Majority::Lost);
-        assert_eq!(judge(&[2, 9]), Majority::Lost);
-        assert_eq!(judge(&[3, 9]), Majority::Lives);
+        assert_eq!(classify(&[2, 3]), Majority::Lost);
+        assert_eq!(classify(&[2, 9]), Majority::Lost);
+        assert_eq!(classify(&[3, 9]), Majority::Intact);
     }
 }

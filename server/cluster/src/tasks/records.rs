@@ -30,10 +30,10 @@ use crate::types::readers::Readers;
 /// The version of this build.
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// Between two polls of the members while an upgrade is unfinished.
+/// Interval between polls of the members while an upgrade is unfinished.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two polls otherwise: a member may restart with another release or admin address.
+/// Interval between polls otherwise. A member may restart with another release or admin address.
 const QUIET_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a member may take to respond.
@@ -57,7 +57,7 @@ impl Reports {
     async fn refresh(&mut self, inner: &Inner, running: &Running, members: &[(NodeId, Member)]) {
         let others = members.iter().filter(|(node, _)| *node != running.node);
         let polls = others.map(|(node, member)| async move {
-            let peer = inner.anonymous_peers.anybody_at(&member.peer);
+            let peer = inner.anonymous_peers.at_address(&member.peer);
             let level = running.level_of(&peer).await?;
             let admin = detail::<Option<SocketAddr>>(&peer, kind::ADMIN).await.flatten();
             Some((*node, level, detail(&peer, kind::RELEASE).await, admin))
@@ -98,7 +98,7 @@ impl Reports {
 
 /// Keeps the feature level, and the release and admin address of each member, in the cluster state. Runs
 /// until it is dropped.
-pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
+pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut reports = Reports::default();
     reports.levels.heard(running.node, Readers::ALL);
     reports.releases.insert(running.node, RELEASE.to_owned());
@@ -139,7 +139,7 @@ pub(crate) async fn agree(inner: Arc<Inner>, running: Arc<Running>) {
             }
         }
         let is_settled = level == Readers::ALL && readable == level;
-        // A new leader or membership is worth a poll at once.
+        // Poll immediately after a leader or membership change.
         let pause = if is_settled { QUIET_INTERVAL } else { INTERVAL };
         if let Ok(Err(_stopped)) = timeout(pause, raft_changes.changed()).await {
             return;
@@ -173,7 +173,7 @@ impl Cluster {
     /// # Errors
     /// A message for the operator: a member runs an earlier release or is unreachable, or there is no quorum.
     pub async fn finish_upgrade(&self) -> Result<(), String> {
-        let running = self.0.running().ok_or("this process is in no cluster")?;
+        let running = self.0.running().ok_or("this process is not in a cluster")?;
         if self.0.config.slots.len() == 1 || running.replicated_level() >= Readers::ALL {
             return Ok(());
         }
@@ -186,7 +186,7 @@ impl Cluster {
 impl Inner {
     /// The leader's part of [`Cluster::finish_upgrade`].
     pub(crate) async fn raise_level(&self) -> Result<(), String> {
-        let running = self.running().ok_or("this process is in no cluster")?;
+        let running = self.running().ok_or("this process is not in a cluster")?;
         running.check_members(self).await?;
         if !running.log_level().await {
             return Err("a quorum has not confirmed the new feature level: run the command again".to_owned());
@@ -202,9 +202,9 @@ impl Running {
         self.state_machine.registry(Registry::level)
     }
 
-    /// Why the process at this address must not join: it could not read the log.
-    pub(crate) async fn objection_to(&self, inner: &Inner, member: &Member) -> Option<String> {
-        let supported = self.level_of(&inner.anonymous_peers.anybody_at(&member.peer)).await?;
+    /// The reason to reject the process at this address, if it cannot decode the log.
+    pub(crate) async fn rejection_reason(&self, inner: &Inner, member: &Member) -> Option<String> {
+        let supported = self.level_of(&inner.anonymous_peers.at_address(&member.peer)).await?;
         let level = inner.state.borrow().records.max(self.replicated_level());
         (supported < level).then(|| {
             format!(
@@ -221,7 +221,8 @@ impl Running {
         (Readers::ALL, self.is_upgraded())
     }
 
-    /// Whether this process took part in `init`. Only then is the grace known: it is not stored.
+    /// Whether this process participated in `init`. Only then is the grace period known, because it
+    /// is not stored.
     fn is_founding(&self) -> bool {
         self.form.as_ref().is_some_and(|form| form.restart_grace_secs.is_some())
     }
@@ -240,7 +241,7 @@ impl Running {
         let others = members.iter().filter(|(node, _)| *node != self.node);
         let checks = others.map(|(_, member)| async move {
             let name = inner.config.slots.get(member.slot).map_or("?", |slot| slot.name.as_str());
-            match self.level_of(&inner.anonymous_peers.anybody_at(&member.peer)).await {
+            match self.level_of(&inner.anonymous_peers.at_address(&member.peer)).await {
                 Some(level) if level >= Readers::ALL => Ok(()),
                 Some(_) => Err(format!("not every node runs this release: upgrade {name} first")),
                 None => Err(format!(
@@ -292,7 +293,7 @@ fn nodes(members: &[(NodeId, Member)]) -> impl Iterator<Item = NodeId> {
     members.iter().map(|(node, _)| *node)
 }
 
-/// A fact about a peer. `None`: it does not respond, or does not know the call.
+/// Queries a peer. Returns `None` if it is unreachable or does not support the call.
 async fn detail<T: DeserializeOwned>(peer: &Peer, kind: u8) -> Option<T> {
     decode(&peer.call(kind, Vec::new(), Instant::now() + TIMEOUT).await.ok()?).ok()
 }

@@ -1,6 +1,6 @@
-//! How an emptied slot is filled again, by the leader, without an operator: the
-//! process that asks for it gets a node id through the log, catches up as a
-//! learner, and then takes the vote of the old node. One at a time.
+//! Automatic replacement of a member that has lost its state. The leader allocates a node ID for
+//! the new process through the log, adds it as a learner, and once it has caught up, promotes it to
+//! replace the old voter. Members are replaced one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
@@ -15,59 +15,59 @@ use tracing::{info, warn};
 
 use crate::node::{Cluster, Inner, Running};
 use crate::state::registry::Replacement;
-use crate::types::calls::{Join, Joined, encode, kind};
+use crate::types::calls::{JoinRequest, JoinResponse, encode, kind};
 use crate::types::cluster_state::Stage;
 use crate::types::raft::{Applied, Command, LogId, Member, NodeId, Types};
 use crate::types::report::Report;
 use crate::types::slots::Slots;
 
-/// Between two looks at the replacements, if nobody asks before.
+/// Interval between checks for pending replacements. An admission triggers a check immediately.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node that has acknowledged something within this time is alive.
-const ALIVE: Duration = Duration::from_secs(1);
+const LIVENESS_WINDOW: Duration = Duration::from_secs(1);
 
-/// A change of the membership that takes longer is looked at anew.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout of a membership change, after which the membership is evaluated again.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A learner that takes no longer for all that is in the log has caught up: it will
-/// not hold up a majority that needs it.
-const ROUND: Duration = Duration::from_secs(1);
+/// A learner that completes a catch-up round within this time has caught up, and will not delay a
+/// quorum that needs it.
+const MAX_ROUND: Duration = Duration::from_secs(1);
 
-/// How long a slot may be taken over after an operator has asked for it.
-const TAKEOVER: Duration = Duration::from_secs(600);
+/// How long an operator's permission to replace a live node remains valid.
+const TAKEOVER_WINDOW: Duration = Duration::from_secs(600);
 
-/// What a learner is to have before it votes: all that was in the log when the round began.
+/// A catch-up round: the learner must replicate all entries that were in the log when the round started.
 struct Round {
     learner: NodeId,
     until: u64,
     began: Instant,
 }
 
-/// What a leader knows of its cluster at a moment.
-struct Look {
-    leads_in: Option<u64>,
+/// A snapshot of the Raft metrics that replacement needs.
+struct MembershipView {
+    leader_term: Option<u64>,
     leader: Option<Member>,
     membership_log_id: Option<LogId>,
     is_settled: bool,
-    /// One configuration, or two while one replaces the other.
+    /// One voter set, or two during joint consensus.
     configs: Vec<BTreeSet<NodeId>>,
     members: Vec<(NodeId, Member)>,
     last_index: u64,
     matched: Vec<(NodeId, u64)>,
-    heard: Vec<(NodeId, Duration)>,
+    last_ack: Vec<(NodeId, Duration)>,
 }
 
 impl Running {
-    fn look(&self) -> Look {
+    fn view(&self) -> MembershipView {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let leads = metrics.state == ServerState::Leader && metrics.vote.committed;
-        let heard = metrics.heartbeat.iter().flatten();
+        let last_ack = metrics.heartbeat.iter().flatten();
         let matched = metrics.replication.iter().flatten();
-        Look {
-            leads_in: leads.then_some(metrics.current_term),
+        MembershipView {
+            leader_term: leads.then_some(metrics.current_term),
             leader: metrics.current_leader.and_then(|id| membership.get_node(&id)).cloned(),
             membership_log_id: *metrics.membership_config.log_id(),
             is_settled: metrics.membership_config == metrics.committed_membership_config,
@@ -75,55 +75,57 @@ impl Running {
             members: membership.nodes().map(|(&id, member)| (id, member.clone())).collect(),
             last_index: metrics.last_log_index.unwrap_or(0),
             matched: matched.map(|(&id, at)| (id, at.map_or(0, |at| at.index))).collect(),
-            heard: heard.filter_map(|(&id, at)| Some((id, at.as_ref()?.elapsed()))).collect(),
+            last_ack: last_ack.filter_map(|(&id, at)| Some((id, at.as_ref()?.elapsed()))).collect(),
         }
     }
 
-    /// Answers a process that asks for its slot.
-    pub(crate) async fn admit(&self, inner: &Inner, join: Join) -> Joined {
-        let look = self.look();
-        let Some(term) = look.leads_in else { return Joined::NotLeader(look.leader) };
+    /// Handles a join request.
+    pub(crate) async fn admit(&self, inner: &Inner, join: JoinRequest) -> JoinResponse {
+        let view = self.view();
+        let Some(term) = view.leader_term else { return JoinResponse::NotLeader(view.leader) };
         if inner.stage() != Stage::Member {
-            return Joined::NotNow("the cluster has not begun".to_owned());
+            return JoinResponse::NotNow("the cluster is not initialized yet".to_owned());
         }
         let slot = join.member.slot;
         if inner.config.slots.get(slot).is_none() {
-            return Joined::NotNow(format!("the cluster has no place number {slot}"));
+            return JoinResponse::NotNow(format!("the cluster has no member with index {slot}"));
         }
-        if let Some(node) = self.occupant(&look, slot, join.incarnation)
-            && look.is_alive(self.node, node)
+        if let Some(node) = self.occupant(&view, slot, join.incarnation)
+            && view.is_alive(self.node, node)
             && !self.may_be_taken(slot)
         {
-            return Joined::NotNow(format!(
-                "node {node} fills this place and was alive within the last second"
+            return JoinResponse::NotNow(format!(
+                "this member is already running as node {node}, which responded within the last second"
             ));
         }
-        if let Some(why) = self.objection_to(inner, &join.member).await {
-            return Joined::NotNow(why);
+        if let Some(why) = self.rejection_reason(inner, &join.member).await {
+            return JoinResponse::NotNow(why);
         }
-        let (told, outcome) = oneshot::channel();
+        let (warned, outcome) = oneshot::channel();
         let report = Report::to(move |result| {
-            let _ = told.send(result);
+            let _ = warned.send(result);
         });
         let command = Command::Admit { incarnation: join.incarnation, member: join.member };
         let write = self.raft.write(command).with_leader(term).responder(report);
         if write.await.is_err() {
-            return Joined::NotNow("the leader is ending".to_owned());
+            return JoinResponse::NotNow("the leader is shutting down".to_owned());
         }
-        match timeout(PATIENCE, outcome).await {
+        match timeout(TIMEOUT, outcome).await {
             Ok(Ok(Some(Ok(done)))) => match done.response() {
                 Applied::Admitted(node) => {
                     self.replacement_admitted.notify_one();
-                    Joined::Admitted { cluster: u128::from_be_bytes(self.identity.0), node: *node }
+                    JoinResponse::Admitted { cluster: u128::from_be_bytes(self.identity.0), node: *node }
                 }
-                Applied::Done | Applied::Skipped => Joined::NotNow("the leader changed its mind".to_owned()),
+                Applied::Done | Applied::Skipped => {
+                    JoinResponse::NotNow("the admission was not applied".to_owned())
+                }
             },
-            _ => Joined::NotNow("the leader cannot reach a majority at the moment".to_owned()),
+            _ => JoinResponse::NotNow("the leader cannot reach a quorum".to_owned()),
         }
     }
 
-    /// Who fills a slot, if it is another process than the one that asks.
-    fn occupant(&self, look: &Look, slot: u8, incarnation: u128) -> Option<NodeId> {
+    /// The member's current node, unless that is the requesting process.
+    fn occupant(&self, view: &MembershipView, slot: u8, incarnation: u128) -> Option<NodeId> {
         let replacement = self.state_machine.registry(|registry| {
             registry
                 .replacements()
@@ -132,8 +134,8 @@ impl Running {
         });
         match replacement {
             Some((_, admitted)) if admitted == incarnation => None,
-            Some((node, _)) if look.members.iter().any(|(id, _)| *id == node) => Some(node),
-            _ => look.voter_of(slot),
+            Some((node, _)) if view.members.iter().any(|(id, _)| *id == node) => Some(node),
+            _ => view.voter_of(slot),
         }
     }
 
@@ -142,60 +144,62 @@ impl Running {
         takeover.is_some_and(|(allowed, until)| allowed == slot && Instant::now() < until)
     }
 
-    /// Does the next step towards the membership that the replacements make; true: something was done.
+    /// Takes the next step towards a membership that includes all replacements. Returns whether it
+    /// made progress.
     async fn step(&self, slots: &Slots, round: &mut Option<Round>) -> bool {
-        let look = self.look();
-        if look.leads_in.is_none() || !look.is_settled {
+        let view = self.view();
+        if view.leader_term.is_none() || !view.is_settled {
             return false;
         }
-        let Some(voters) = look.configs.last() else { return false };
-        if look.configs.len() > 1 {
-            info!("finishing a change of the membership that an earlier leader began");
-            return self.change(ChangeMembers::ReplaceAllVoters(voters.clone()), &look).await;
+        let Some(voters) = view.configs.last() else { return false };
+        if view.configs.len() > 1 {
+            info!("completing a membership change started by an earlier leader");
+            return self.change(ChangeMembers::ReplaceAllVoters(voters.clone()), &view).await;
         }
         let replacements =
             self.state_machine.registry(|registry| registry.replacements().cloned().collect::<Vec<_>>());
-        let learners = look.members.iter().map(|(id, _)| *id).filter(|id| !voters.contains(id));
-        let forsaken = learners.filter(|id| !replacements.iter().any(|replacement| replacement.node == *id));
-        let forsaken = forsaken.collect::<BTreeSet<_>>();
-        if !forsaken.is_empty() {
-            return self.change(ChangeMembers::RemoveNodes(forsaken), &look).await;
+        let learners = view.members.iter().map(|(id, _)| *id).filter(|id| !voters.contains(id));
+        let stale_learners =
+            learners.filter(|id| !replacements.iter().any(|replacement| replacement.node == *id));
+        let stale_learners = stale_learners.collect::<BTreeSet<_>>();
+        if !stale_learners.is_empty() {
+            return self.change(ChangeMembers::RemoveNodes(stale_learners), &view).await;
         }
         let waiting = replacements.into_iter().filter(|replacement| !voters.contains(&replacement.node));
         for replacement in waiting {
-            if !look.members.iter().any(|(id, _)| *id == replacement.node) {
-                let newcomer = [(replacement.node, replacement.member.clone())].into();
-                return self.change(ChangeMembers::AddNodes(newcomer), &look).await;
+            if !view.members.iter().any(|(id, _)| *id == replacement.node) {
+                let learner = [(replacement.node, replacement.member.clone())].into();
+                return self.change(ChangeMembers::AddNodes(learner), &view).await;
             }
-            if self.promote(&replacement, voters, &look, slots, round).await {
+            if self.promote(&replacement, voters, &view, slots, round).await {
                 return true;
             }
         }
         false
     }
 
-    /// Gives a learner that has caught up the vote of the node that it follows.
+    /// Promotes a learner that has caught up, and removes the voter that it replaces.
     async fn promote(
         &self,
         replacement: &Replacement,
         voters: &BTreeSet<NodeId>,
-        look: &Look,
+        view: &MembershipView,
         slots: &Slots,
         round: &mut Option<Round>,
     ) -> bool {
         let name = slots.get(replacement.member.slot).map_or("?", |slot| slot.name.as_str());
-        let Some(old) = look.voter_of(replacement.member.slot) else {
-            warn!(name, "no voter fills this place, so nobody can be followed in it");
+        let Some(old) = view.voter_of(replacement.member.slot) else {
+            warn!(name, "cannot replace member: no voter has this name");
             return false;
         };
-        if !look.is_alive(self.node, replacement.node) || !look.has_caught_up(replacement.node, round) {
+        if !view.is_alive(self.node, replacement.node) || !view.has_caught_up(replacement.node, round) {
             return false;
         }
         if old == self.node {
-            // Whoever leads next gives the slot away.
-            if let Some(heir) = self.best_heir() {
-                info!(name, heir, "this node is replaced, and hands leadership over before");
-                self.hand_over(Duration::from_secs(3), || self.best_heir()).await;
+            // The next leader performs the replacement.
+            if let Some(target) = self.best_transfer_target() {
+                info!(name, heir = target, "transferring leadership before this node is replaced");
+                self.hand_over(Duration::from_secs(3), || self.best_transfer_target()).await;
             }
             return false;
         }
@@ -204,54 +208,54 @@ impl Running {
         if new.len() != slots.len() {
             return false;
         }
-        let done = self.change(ChangeMembers::ReplaceAllVoters(new), look).await;
+        let done = self.change(ChangeMembers::ReplaceAllVoters(new), view).await;
         if done {
-            info!(name, old, new = replacement.node, "a place is filled again");
+            info!(name, old, new = replacement.node, "member replaced");
         }
         done
     }
 
-    async fn change(&self, change: ChangeMembers<NodeId, Member>, look: &Look) -> bool {
-        let (Some(term), same) = (look.leads_in, look.membership_log_id) else { return false };
+    async fn change(&self, change: ChangeMembers<NodeId, Member>, view: &MembershipView) -> bool {
+        let (Some(term), same) = (view.leader_term, view.membership_log_id) else { return false };
         let unchanged = [
             Precondition::<Types>::LastMembershipLogId { last_membership_log_id: same },
             Precondition::CommittedLeaderId { committed_leader_id: term.into() },
         ];
-        match timeout(PATIENCE, self.raft.change_membership_if(change, false, unchanged)).await {
+        match timeout(TIMEOUT, self.raft.change_membership_if(change, false, unchanged)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {
-                warn!(%error, "a change of the membership did not go through");
+                warn!(%error, "membership change failed");
                 false
             }
             Err(_) => {
-                warn!("a change of the membership takes long");
+                warn!("membership change timed out");
                 false
             }
         }
     }
 }
 
-impl Look {
-    /// Whether a node has been heard of lately; the leader itself always is.
+impl MembershipView {
+    /// Whether `node` has acknowledged a message recently. The leader itself is always alive.
     fn is_alive(&self, me: NodeId, node: NodeId) -> bool {
-        node == me || self.heard.iter().any(|(id, ago)| *id == node && *ago < ALIVE)
+        node == me || self.last_ack.iter().any(|(id, ago)| *id == node && *ago < LIVENESS_WINDOW)
     }
 
-    /// Whether a learner has all that was in the log a moment ago. How much that was does
-    /// not matter, but how long it took.
+    /// Whether a learner has caught up. The criterion is the duration of its last round, not the
+    /// number of entries.
     fn has_caught_up(&self, learner: NodeId, round: &mut Option<Round>) -> bool {
         let matched = self.matched.iter().find(|(id, _)| *id == learner).map_or(0, |(_, index)| *index);
         match round {
             _ if matched >= self.last_index => return true,
             Some(round) if round.learner == learner && matched < round.until => return false,
-            Some(round) if round.learner == learner && round.began.elapsed() < ROUND => return true,
+            Some(round) if round.learner == learner && round.began.elapsed() < MAX_ROUND => return true,
             _ => {}
         }
         *round = Some(Round { learner, until: self.last_index, began: Instant::now() });
         false
     }
 
-    /// The voter that fills a slot.
+    /// The voter of a member.
     fn voter_of(&self, slot: u8) -> Option<NodeId> {
         let mut filling = self.members.iter().filter(|(_, member)| member.slot == slot).map(|(id, _)| *id);
         let config = self.configs.last()?;
@@ -260,11 +264,11 @@ impl Look {
 }
 
 impl Cluster {
-    /// Lets a new process take a slot for the next ten minutes although the old one
-    /// lives. Any node can be asked; it asks the leader.
+    /// Allows a new process to replace the member `slot` within the next ten minutes, even though
+    /// its current node is alive. Any node forwards this to the leader.
     ///
     /// # Errors
-    /// Why not, in words: another node is down, there is no such slot, no leader.
+    /// A message for the operator: another node is down, the member does not exist, or there is no leader.
     pub async fn allow_replacement(&self, slot: &str) -> Result<(), String> {
         let index = self.0.config.slots.index_of(slot);
         let index = index.ok_or_else(|| format!("there is no node {slot:?} in this cluster"))?;
@@ -273,50 +277,50 @@ impl Cluster {
 }
 
 impl Inner {
-    /// Lets a new process take a slot although the old one lives.
+    /// The leader's part of [`Cluster::allow_replacement`].
     pub(crate) fn allow_takeover(&self, slot: u8) -> Result<(), String> {
         let running = self.running().ok_or("this process is not in a cluster")?;
-        let look = running.look();
-        if look.leads_in.is_none() {
-            return Err("this node does not lead".to_owned());
+        let view = running.view();
+        if view.leader_term.is_none() {
+            return Err("this node is not the leader".to_owned());
         }
         let name = &self.config.slots.get(slot).ok_or("there is no such node")?.name;
-        let voters = look.configs.iter().flatten().copied();
-        let down = voters.filter(|id| !look.is_alive(running.node, *id)).collect::<BTreeSet<_>>();
-        let others = down.iter().filter(|id| look.voter_of(slot) != Some(**id)).count();
-        if others > 0 || look.configs.len() > 1 || !look.is_settled {
+        let voters = view.configs.iter().flatten().copied();
+        let down = voters.filter(|id| !view.is_alive(running.node, *id)).collect::<BTreeSet<_>>();
+        let others = down.iter().filter(|id| view.voter_of(slot) != Some(**id)).count();
+        if others > 0 || view.configs.len() > 1 || !view.is_settled {
             return Err(format!(
-                "another node is down or being replaced: to replace {name} as well would risk the majority"
+                "another node is down or being replaced: replacing {name} as well would risk the quorum"
             ));
         }
         let mut takeover = running.takeover.lock().unwrap_or_else(PoisonError::into_inner);
-        *takeover = Some((slot, Instant::now() + TAKEOVER));
+        *takeover = Some((slot, Instant::now() + TAKEOVER_WINDOW));
         Ok(())
     }
 }
 
-/// Says once of each slot that has moved that clients must be told: those that were given the
-/// old list find it only through another node.
-fn tell_of_moves(slots: &Slots, look: &Look, told: &mut BTreeMap<u8, String>) {
+/// Warns once per member whose client address has changed. Clients with the old address list can
+/// find it only through another node.
+fn warn_of_address_changes(slots: &Slots, view: &MembershipView, warned: &mut BTreeMap<u8, String>) {
     for (index, slot) in slots.iter().filter(|_| slots.len() > 1) {
-        let voter = look.voter_of(index);
-        let Some((_, member)) = look.members.iter().find(|(id, _)| Some(*id) == voter) else { continue };
+        let voter = view.voter_of(index);
+        let Some((_, member)) = view.members.iter().find(|(id, _)| Some(*id) == voter) else { continue };
         if slot.client != member.client
-            && told.insert(index, member.client.clone()).as_ref() != Some(&member.client)
+            && warned.insert(index, member.client.clone()).as_ref() != Some(&member.client)
         {
             warn!(
                 name = slot.name,
                 client = member.client,
-                "clients reach this node at another address than --cluster says here: give them the new list, \
-                 and this server at its next restart"
+                "this member's client address differs from --cluster: update the clients' address list, and this \
+                 server's --cluster at its next restart"
             );
         }
     }
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn keep(inner: Arc<Inner>, running: Arc<Running>) {
-    let (mut round, mut told) = (None, BTreeMap::new());
+pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
+    let (mut round, mut warned) = (None, BTreeMap::new());
     loop {
         if !running.step(&inner.config.slots, &mut round).await {
             tokio::select! {
@@ -324,9 +328,9 @@ pub(crate) async fn keep(inner: Arc<Inner>, running: Arc<Running>) {
                 () = sleep(INTERVAL) => {}
             }
         }
-        let look = running.look();
-        tell_of_moves(&inner.config.slots, &look, &mut told);
+        let view = running.view();
+        warn_of_address_changes(&inner.config.slots, &view, &mut warned);
         let admitted = |id| running.state_machine.registry(|registry| registry.is_replacement(id));
-        running.peers.keep(|node| look.members.iter().any(|(id, _)| *id == node) || admitted(node));
+        running.peers.retain(|node| view.members.iter().any(|(id, _)| *id == node) || admitted(node));
     }
 }

@@ -1,4 +1,4 @@
-//! What a process says about its cluster, for people and their tools.
+//! The cluster status that is reported to operators and monitoring tools.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,48 +19,47 @@ use crate::types::raft::NodeId;
 pub const ROLES: [&str; 9] =
     ["leader", "follower", "candidate", "learner", "blank", "forming", "over", "superseded", "broken"];
 
-/// A process and its cluster at one moment.
+/// The status of this process and its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// The name of the slot that this process fills.
+    /// The member name of this process.
     pub slot: String,
-    /// `leader`, `follower`, `candidate` or `learner`; or `blank` (not in a cluster),
-    /// `forming` (its cluster has not begun), `over` (its cluster has ended),
-    /// `superseded` or `broken` (the process is about to end).
+    /// `leader`, `follower`, `candidate` or `learner`; or `blank` (not in a cluster), `forming`
+    /// (initialization in progress), `over` (the cluster is permanently lost), `superseded` or
+    /// `broken` (the process is about to exit).
     pub role: String,
-    /// Whether it grants locks at the moment.
+    /// Whether this node is currently granting locks.
     pub serving: bool,
-    /// The cluster's identity, 32 hexadecimal digits, which is the fencing domain.
+    /// The cluster ID (the fencing domain), as 32 hexadecimal digits.
     pub identity: Option<String>,
-    /// This node's id.
+    /// This node's ID.
     pub node: Option<NodeId>,
-    /// The election term; 0 before the first.
+    /// The Raft term, or 0 before the first election.
     pub term: u64,
-    /// Who leads.
+    /// The leader.
     pub leader: Option<MemberStatus>,
-    /// Who has a vote.
+    /// The voters.
     pub voters: Vec<MemberStatus>,
-    /// Who is about to have one.
+    /// The learners, which become voters once they have caught up.
     pub learners: Vec<MemberStatus>,
-    /// Index of the last entry of the log that is applied here.
+    /// The index of the last log entry applied on this node.
     pub applied: u64,
-    /// Index of the last entry of the log that is here, applied or not.
+    /// The index of the last entry in this node's log, applied or not.
     #[serde(default)]
     pub last_log_index: u64,
-    /// Digest of the locks that are held, 16 hexadecimal digits: equal on all nodes
-    /// that have applied as much.
+    /// A hash of the held locks, as 16 hexadecimal digits. It is equal on all nodes with the same
+    /// applied index.
     pub state_hash: String,
-    /// Keys that are held.
+    /// The number of held locks.
     pub held: u64,
-    /// Milliseconds since a majority was seen, by this node or through its leader.
+    /// Milliseconds since the last contact with a quorum, directly or through the leader.
     pub out_of_touch_ms: u64,
-    /// Memory that the log takes, in bytes.
+    /// The memory used by the log, in bytes.
     pub log_bytes: u64,
-    /// Whether every node runs this release, and `finish-upgrade` is still to be said.
+    /// Whether every node runs this release but `finish-upgrade` has not been run.
     #[serde(default)]
     pub upgrade_unfinished: bool,
-    /// How long the disk took to make sure of what was written to the log, each time, since this
-    /// process became this node; `None`: there is no log on disk.
+    /// The log's fsync latencies since this process started the node. `None` for an in-memory log.
     #[serde(skip)]
     pub sync_times: Option<HistogramSnapshot>,
 }
@@ -68,58 +67,58 @@ pub struct Status {
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its node id.
+    /// Its node ID.
     pub node: NodeId,
-    /// The name of its slot.
+    /// Its member name.
     pub slot: String,
-    /// Where its peers reach it.
+    /// Its peer address.
     pub peer: String,
-    /// Where clients reach it.
+    /// Its client address.
     pub client: String,
-    /// Milliseconds since it last acknowledged something; only the leader knows.
+    /// Milliseconds since its last acknowledgement. Known only on the leader.
     pub heard_ms_ago: Option<u64>,
-    /// The last entry of the log that it has; only the leader knows.
+    /// The index of the last entry replicated to it. Known only on the leader.
     pub matched: Option<u64>,
-    /// The release that it runs; `None`: it has not told, or is one from before it was asked.
+    /// Its release. `None` if it has not reported one yet, or is too old to do so.
     #[serde(default)]
     pub release: Option<String>,
 }
 
-/// How far another member is, as the node that leads sees it.
+/// The replication progress of a member, as seen by the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
-    /// Its node id.
+    /// Its node ID.
     pub node: NodeId,
-    /// Milliseconds since it last acknowledged something.
+    /// Milliseconds since its last acknowledgement.
     pub heard_ms_ago: u64,
-    /// Entries of the log that are applied here and not known to be there.
+    /// The number of entries that the leader has applied and this member has not acknowledged.
     pub behind: u64,
 }
 
-/// What this node has applied so far.
+/// A summary of this node's applied state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppliedLocks {
-    /// Keys that are held.
+    /// The number of held locks.
     pub held: u64,
-    /// The last fencing token that was given out; 0: none yet.
+    /// The last fencing token issued, or 0.
     pub last_token: u64,
 }
 
 impl Cluster {
-    /// Lets the other nodes know where operators reach this one. The first address counts.
+    /// Publishes this node's admin address to its peers. Only the first call has an effect.
     pub fn announce_admin(&self, address: SocketAddr) {
         self.0.admin.get_or_init(|| address);
     }
 
-    /// Where a node listens for operators, on its own machine; `None`: it does not, or has not told yet,
-    /// which may take ten seconds.
+    /// The admin address of a node, as bound on its own machine. `None` if it has none or has not
+    /// reported it yet, which can take ten seconds.
     #[must_use]
     pub fn admin_of(&self, node: NodeId) -> Option<SocketAddr> {
         let state = self.0.state.borrow();
         if state.node == Some(node) { self.0.admin.get() } else { state.admins.get(&node) }.copied()
     }
 
-    /// What this node has applied so far; `None`: it is in no cluster.
+    /// A summary of the applied state. `None` if this process is not in a cluster.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedLocks> {
         let replica = self.0.running()?.state_machine.latest().replica;
@@ -128,8 +127,8 @@ impl Cluster {
         Some(AppliedLocks { held: held_by_clients(&replica), last_token })
     }
 
-    /// How far the others are that this node has heard of; nobody, unless it leads. That is the part of
-    /// [`Cluster::status`] that may be asked for many times a second.
+    /// The progress of the other members that have responded. Empty unless this node is the leader.
+    /// Unlike [`Cluster::status`], this is cheap enough to call many times per second.
     #[must_use]
     pub fn progress(&self) -> Vec<MemberProgress> {
         let Some(running) = self.0.running() else { return Vec::new() };
@@ -138,15 +137,15 @@ impl Cluster {
         let applied = metrics.last_applied.as_ref().map_or(0, |last| last.index);
         let matched = |node| Some(metrics.replication.as_ref()?.get(node)?.as_ref()?.index);
         let others = metrics.heartbeat.iter().flatten().filter(|(node, _)| **node != running.node);
-        let progress = others.filter_map(|(node, heard)| {
-            let heard_ms_ago = millis(heard.as_ref()?.elapsed());
+        let progress = others.filter_map(|(node, last_ack)| {
+            let heard_ms_ago = millis(last_ack.as_ref()?.elapsed());
             let behind = applied.saturating_sub(matched(node).unwrap_or(0));
             Some(MemberProgress { node: *node, heard_ms_ago, behind })
         });
         progress.collect()
     }
 
-    /// This process and its cluster, now.
+    /// The current status of this process and its cluster.
     #[must_use]
     pub fn status(&self) -> Status {
         let inner = &self.0;
@@ -178,7 +177,7 @@ impl Cluster {
         let membership = metrics.membership_config.membership();
         let member = |node: NodeId| {
             let member = membership.get_node(&node)?;
-            let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(&node)?.as_ref());
+            let last_ack = metrics.heartbeat.as_ref().and_then(|last_ack| last_ack.get(&node)?.as_ref());
             let matched =
                 metrics.replication.as_ref().and_then(|matched| (*matched.get(&node)?)?.index.into());
             Some(MemberStatus {
@@ -186,7 +185,7 @@ impl Cluster {
                 slot: inner.config.slots.get(member.slot).map(|slot| slot.name.clone()).unwrap_or_default(),
                 peer: member.peer.clone(),
                 client: member.client.clone(),
-                heard_ms_ago: heard.map(|at| millis(at.elapsed())),
+                heard_ms_ago: last_ack.map(|at| millis(at.elapsed())),
                 matched,
                 release: state.releases.get(&node).cloned(),
             })

@@ -9,33 +9,40 @@ use crate::node::Running;
 use crate::types::raft::NodeId;
 
 impl Running {
-    /// Of the [heirs](Self::heirs) the one that has been a member for longest: clients may not yet have
-    /// found their way to one that has just come.
-    pub(crate) fn best_heir(&self) -> Option<NodeId> {
-        self.heirs().into_iter().min()
+    /// The [eligible target](Self::transfer_targets) that has been a member longest. Clients may
+    /// not have discovered a node that joined recently.
+    pub(crate) fn best_transfer_target(&self) -> Option<NodeId> {
+        self.transfer_targets().into_iter().min()
     }
 
-    /// The voters that are heard of and have the log, but for what is on its way.
-    pub(crate) fn heirs(&self) -> Vec<NodeId> {
-        self.known_heirs().unwrap_or_default()
+    /// The voters that are responsive and have the whole log, except for entries in flight.
+    pub(crate) fn transfer_targets(&self) -> Vec<NodeId> {
+        self.known_transfer_targets().unwrap_or_default()
     }
 
-    /// `None`: this node does not lead, or has heard of nobody yet.
-    fn known_heirs(&self) -> Option<Vec<NodeId>> {
-        const ON_ITS_WAY: u64 = 64;
-        // Longer behind the others, it may have died.
-        const SILENCE: Duration = Duration::from_millis(250);
+    /// Returns `None` if this node is not the leader or no voter has responded yet.
+    fn known_transfer_targets(&self) -> Option<Vec<NodeId>> {
+        const MAX_LAG: u64 = 64;
+        // A voter whose last response is this much older than the newest one may be down.
+        const MAX_SILENCE: Duration = Duration::from_millis(250);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
-        let heard = |id: NodeId| Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed());
+        let last_ack = |id: NodeId| Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed());
         let has = |id: NodeId| Some(replication.get(&id)?.as_ref()?.index);
         let voters = metrics.membership_config.membership().voter_ids().filter(|&id| id != self.node);
-        let voters = voters.filter_map(|id| Some((id, heard(id)?))).collect::<Vec<_>>();
+        let voters = voters.filter_map(|id| Some((id, last_ack(id)?))).collect::<Vec<_>>();
         let latest = voters.iter().map(|(_, ago)| *ago).min()?;
-        let heirs = voters.iter().filter(|(_, ago)| *ago <= latest + SILENCE).map(|(id, _)| *id);
-        let heirs = heirs.filter_map(|id| Some((id, has(id)?))).collect::<Vec<_>>();
-        let most = heirs.iter().map(|(_, index)| *index).max()?;
-        Some(heirs.into_iter().filter(|(_, index)| index + ON_ITS_WAY >= most).map(|(id, _)| id).collect())
+        let transfer_targets =
+            voters.iter().filter(|(_, ago)| *ago <= latest + MAX_SILENCE).map(|(id, _)| *id);
+        let transfer_targets = transfer_targets.filter_map(|id| Some((id, has(id)?))).collect::<Vec<_>>();
+        let highest = transfer_targets.iter().map(|(_, index)| *index).max()?;
+        Some(
+            transfer_targets
+                .into_iter()
+                .filter(|(_, index)| index + MAX_LAG >= highest)
+                .map(|(id, _)| id)
+                .collect(),
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! An operator moves the leadership.
+//! Leadership transfer on an operator's request.
 
 use std::time::Duration;
 
@@ -6,24 +6,24 @@ use tokio::time::{Instant, timeout};
 use tracing::info;
 
 use crate::node::{Cluster, Inner};
-use crate::types::calls::{NOT_KNOWN, encode, kind};
+use crate::types::calls::{UNKNOWN_KIND_SUFFIX, encode, kind};
 use crate::types::cluster_state::ClusterState;
 
-/// How long another node may take to lead.
-const TIME: Duration = Duration::from_secs(3);
+/// How long the target may take to become the leader.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a node may take to say that it is there.
-const PATIENCE_WITH_HEIR: Duration = Duration::from_millis(500);
+/// Timeout of the liveness probe of the target.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long the leader may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout of a request that is forwarded to the leader.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Has another node lead: this one, or whichever fits best. Nobody loses a lock or a place in a queue.
-    /// Any node can be asked; it asks the leader. Returns the name of the node that leads then.
+    /// Transfers leadership to the member `to`, or to the best candidate. Locks and queue positions
+    /// are preserved. Any node forwards this to the leader. Returns the name of the new leader.
     ///
     /// # Errors
-    /// Why not, in words: there is no such node, it lags behind, no leader.
+    /// A message for the operator: the member does not exist or lags behind, or there is no leader.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, String> {
         let slots = &self.0.config.slots;
         let find = |name: &str| {
@@ -39,39 +39,42 @@ impl Cluster {
             let is_there = to.map_or(before != Some(leader), |to| to == slot);
             is_there.then(|| slots.get(slot).map(|slot| slot.name.clone()))?
         };
-        let led = timeout(TIME, state.wait_for(|state| name(state).is_some())).await;
-        led.ok().and_then(|state| name(&*state.ok()?)).ok_or_else(|| "no other node leads yet".to_owned())
+        let led = timeout(TRANSFER_TIMEOUT, state.wait_for(|state| name(state).is_some())).await;
+        led.ok()
+            .and_then(|state| name(&*state.ok()?))
+            .ok_or_else(|| "the new leader is not known yet".to_owned())
     }
 }
 
 impl Inner {
-    /// Has the leader do something: `here`, if this node leads, or else by a call.
+    /// Runs an operation on the leader: `here` if this node is the leader, otherwise an RPC.
     pub(crate) async fn ask_leader(
         &self,
         kind: u8,
         body: Vec<u8>,
         here: impl AsyncFnOnce() -> Result<(), String>,
     ) -> Result<(), String> {
-        let running = self.running().ok_or("this process is in no cluster")?;
+        let running = self.running().ok_or("this process is not in a cluster")?;
         let leader = self.state.borrow().leader.clone().ok_or("no leader is known")?;
         if leader.node == running.node {
             return here().await;
         }
         let member = running.member(leader.node).ok_or("no leader is known")?;
-        let asked = running.peers.to(&member, leader.node).call(kind, body, Instant::now() + PATIENCE).await;
-        asked.map(drop).map_err(|error| match error.to_string() {
-            said if said.ends_with(NOT_KNOWN) => {
-                "the leader runs an earlier release, which cannot do that".to_owned()
+        let response =
+            running.peers.to(&member, leader.node).call(kind, body, Instant::now() + TIMEOUT).await;
+        response.map(drop).map_err(|error| match error.to_string() {
+            message if message.ends_with(UNKNOWN_KIND_SUFFIX) => {
+                "the leader runs an earlier release, which does not support this operation".to_owned()
             }
-            said => format!("the leader: {said}"),
+            message => format!("the leader: {message}"),
         })
     }
 
-    /// Has the node in this slot lead, or whichever fits best, in place of this one.
+    /// Transfers leadership from this node to the member `slot`, or to the best candidate.
     pub(crate) async fn hand_over_to(&self, slot: Option<u8>) -> Result<(), String> {
-        let running = self.running().ok_or("this process is in no cluster")?;
+        let running = self.running().ok_or("this process is not in a cluster")?;
         if !running.leads() {
-            return Err("this node does not lead".to_owned());
+            return Err("this node is not the leader".to_owned());
         }
         let fits = |node: &u64| {
             slot.is_none_or(|slot| running.member(*node).is_some_and(|member| member.slot == slot))
@@ -79,26 +82,25 @@ impl Inner {
         if slot.is_some() && fits(&running.node) {
             return Ok(());
         }
-        let heir = || running.heirs().into_iter().filter(&fits).min();
-        // One that has just died still counts as heard of.
-        let answers = async |node: u64| {
+        let target = || running.transfer_targets().into_iter().filter(&fits).min();
+        // Probe the target: a node that has just crashed still looks responsive in the metrics.
+        let probe = async |node: u64| {
             let peer = running.peers.to(&running.member(node)?, node);
-            let deadline = Instant::now() + PATIENCE_WITH_HEIR;
+            let deadline = Instant::now() + PROBE_TIMEOUT;
             peer.call(kind::HELLO, Vec::new(), deadline).await.ok().map(|_| node)
         };
-        let heir_that_answers = match heir() {
-            Some(node) => answers(node).await,
+        let live_target = match target() {
+            Some(node) => probe(node).await,
             None => None,
         };
-        let Some(node) = heir_that_answers else {
-            return Err(
-                "that node does not answer, or has not caught up: see `ticketing-server status`".to_owned()
-            );
+        let Some(node) = live_target else {
+            return Err("the target node is unreachable or has not caught up: see `ticketing-server status`"
+                .to_owned());
         };
         info!(node, "transferring leadership");
-        running.hand_over(TIME, heir).await;
+        running.hand_over(TRANSFER_TIMEOUT, target).await;
         if running.leads() {
-            return Err(format!("no other node has begun to lead within {} s", TIME.as_secs()));
+            return Err(format!("no other node became the leader within {} s", TRANSFER_TIMEOUT.as_secs()));
         }
         Ok(())
     }

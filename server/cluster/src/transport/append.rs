@@ -1,5 +1,5 @@
-//! Log entries on the wire, each batch with its age: the clocks of two nodes have nothing in
-//! common.
+//! The wire format of log entries. Each batch is sent with its age instead of a timestamp, because
+//! the clocks of different nodes are unrelated.
 
 use openraft::raft::AppendEntriesRequest;
 use serde::{Deserialize, Serialize};
@@ -8,36 +8,37 @@ use ticketing_engine::Nanos;
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Types, proposed_at_mut, weight};
 
-/// Entries on their way to another node, and how old they are.
+/// An append request with the ages of its batches.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
     request: AppendEntriesRequest<Types>,
-    /// Of each batch among them, in milliseconds: most are a byte long.
+    /// The age of each batch in milliseconds. Most encode to one byte.
     ages_ms: Vec<u32>,
 }
 
 impl Append {
-    /// As of `now`, when they are sent.
+    /// Computes the ages as of `now`, the time of sending.
     pub(crate) fn new(mut request: AppendEntriesRequest<Types>, now: Nanos) -> Self {
         let batches = request.entries.iter_mut().filter_map(proposed_at_mut);
         let ages_ms = batches.map(|proposed_at| proposed_at.age_ms(now)).collect();
         Self { request, ages_ms }
     }
 
-    /// As bytes. They may be many, and a buffer that had to grow would leave as many again behind.
+    /// Serializes the request. The buffer is preallocated, because growing it could double the
+    /// memory use of a large request.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let bytes = self.request.entries.iter().map(weight).sum();
         postcard::to_extend(self, Vec::with_capacity(bytes)).unwrap_or_default()
     }
 
-    /// As they are noted by a node to which they came at `now`.
+    /// Converts the ages to local proposal times, given that the request arrived at `now`.
     pub(crate) fn arrived(self, now: Nanos) -> Result<AppendEntriesRequest<Types>, String> {
         let Self { mut request, ages_ms } = self;
         let mut ages = ages_ms.iter();
         for proposed_at in request.entries.iter_mut().filter_map(proposed_at_mut) {
-            *proposed_at = ProposedAt::ago(now, *ages.next().ok_or("an entry comes without its age")?);
+            *proposed_at = ProposedAt::ago(now, *ages.next().ok_or("fewer ages than batches")?);
         }
-        if ages.next().is_some() { Err("an age comes without its entry".to_owned()) } else { Ok(request) }
+        if ages.next().is_some() { Err("more ages than batches".to_owned()) } else { Ok(request) }
     }
 }
 
@@ -67,7 +68,7 @@ mod tests {
         AppendEntriesRequest { vote: Vote::new(1, 1), prev_log_id: None, entries, leader_commit: None }
     }
 
-    /// Sent at one time of the sender's clock, arrived at one of the receiver's.
+    /// Sends entries at `from` on the sender's clock, and receives them at `to` on the receiver's.
     fn sent(entries: Vec<Entry>, from: Nanos, to: Nanos) -> Vec<Entry> {
         let bytes = Append::new(request(entries), from).encode();
         decode::<Append>(&bytes).unwrap().arrived(to).unwrap().entries
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_goes_along_whatever_stands_between() {
+    fn ages_match_their_batches_among_other_entries() {
         let epoch = Command::Epoch { term: 1, run: 1, first_token: 1 };
         let entries = vec![
             entry(1, None),
@@ -94,19 +95,19 @@ mod tests {
         assert_eq!(
             since(&mut entries[4], now),
             5_000 * SECOND,
-            "whose age nobody knows came into being there"
+            "a batch of unknown age counts from its arrival"
         );
     }
 
     #[test]
-    fn of_what_nobody_knows_a_lease_counts_from_now() {
+    fn a_lease_with_an_unknown_proposal_time_counts_from_now() {
         assert_eq!(ProposedAt::default().since(7), 7);
         assert_eq!(ProposedAt::at(5).since(7), 5);
         assert_eq!(ProposedAt::default().age_ms(u64::MAX - 1), 0);
     }
 
     #[test]
-    fn ages_that_do_not_fit_the_entries_are_refused() {
+    fn a_wrong_number_of_ages_is_rejected() {
         let entries = || vec![entry(1, None), batch(2, ProposedAt::at(1))];
         for (ages_ms, fits) in [(vec![], false), (vec![1], true), (vec![1, 2], false)] {
             let append = Append { request: request(entries()), ages_ms };
@@ -114,9 +115,9 @@ mod tests {
         }
     }
 
-    /// Where an entry is on the disk, or on the way, there is nothing of this node's clock in it.
+    /// A serialized entry, on disk or on the wire, contains no reading of this node's clock.
     #[test]
-    fn an_instant_never_leaves_its_node() {
+    fn proposal_times_are_never_serialized() {
         let (known, unknown) =
             (encode(&batch(1, ProposedAt::at(12_345))), encode(&batch(1, ProposedAt::default())));
         assert_eq!(known, unknown);
@@ -127,23 +128,23 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Over any number of nodes, none counts a lease from before its proposal, and
-        /// none from later than what passed on the way, and a millisecond for each node.
+        /// Across any number of hops, a lease never counts from before its proposal. It starts late
+        /// by at most the total transit time plus one millisecond per hop.
         #[test]
-        fn never_early_and_late_by_the_way_alone(
+        fn a_lease_is_never_early_and_late_only_by_transit_time(
             hops in prop::collection::vec((0..400 * SECOND, 0..3 * SECOND, 0..u64::MAX / 2), 1..6),
         ) {
-            // In true time; the clock of each node shows that and `shown` more.
+            // `now` is true time. The current node's clock is ahead of it by `shown`.
             let (mut now, mut shown, mut entries) = (1_000 * SECOND, 0, vec![batch(1, ProposedAt::at(1_000 * SECOND))]);
-            let mut ways = 0;
-            for (count, (kept, way, next_shown)) in hops.into_iter().enumerate() {
-                let leaves = now + kept;
-                now = leaves + way;
+            let mut total_transit = 0;
+            for (count, (residence, transit, next_shown)) in hops.into_iter().enumerate() {
+                let leaves = now + residence;
+                now = leaves + transit;
                 entries = sent(entries, leaves + shown, now + next_shown);
-                (shown, ways) = (next_shown, ways + way);
+                (shown, total_transit) = (next_shown, total_transit + transit);
                 let since = since(&mut entries[0], now + shown) - shown;
                 prop_assert!(since >= 1_000 * SECOND, "early by {}", 1_000 * SECOND - since);
-                prop_assert!(since <= 1_000 * SECOND + ways + (count as u64 + 1) * MILLISECOND);
+                prop_assert!(since <= 1_000 * SECOND + total_transit + (count as u64 + 1) * MILLISECOND);
             }
         }
     }

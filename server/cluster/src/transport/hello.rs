@@ -1,4 +1,4 @@
-//! Asks a process who it is.
+//! The `HELLO` call, which queries the identity and state of a peer.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 use crate::types::calls::{Hello, decode, kind};
 
-/// How long a peer may take to say who it is.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Timeout of the call.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who answers at this address.
+/// Queries the process at the peer's address.
 pub(crate) async fn hello(peer: &Peer) -> Result<Hello, CallError> {
-    let answer = peer.call(kind::HELLO, Vec::new(), Instant::now() + PATIENCE).await?;
-    decode(&answer).map_err(|problem| CallError::Failed(problem.into()))
+    let response = peer.call(kind::HELLO, Vec::new(), Instant::now() + TIMEOUT).await?;
+    decode(&response).map_err(|problem| CallError::Failed(problem.into()))
 }

@@ -1,4 +1,4 @@
-//! How openraft reaches the other nodes.
+//! The openraft network implementation.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,28 +29,28 @@ use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::append::Append;
 use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
-use crate::types::calls::{LogPosition, Piece, Received, decode, encode, kind};
+use crate::types::calls::{ChunkResponse, LogPosition, SnapshotChunk, decode, encode, kind};
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::timing::Timing;
 
-/// A piece of a snapshot may be long on its way, and the last one is answered when all of
-/// the snapshot is installed.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout of one snapshot chunk. A chunk can be slow to transfer, and the response to the last one
+/// waits until the snapshot is installed.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Messages with entries that one peer may owe an answer for.
+/// Maximum append requests in flight per peer.
 const PIPELINE: usize = 64;
 
-/// Each piece waits for the answer to the one before: over a long way large ones are quicker,
-/// and a line that carries ten kilobytes a second brings one within its time.
-const PIECE_BYTES: usize = 256 * 1024;
+/// The snapshot chunk size. Chunks are sent one at a time, so large ones are faster on a
+/// high-latency link. This size still meets the timeout at 10 kB/s.
+const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Makes the connections of one node.
+/// The connection factory of one node.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
     pub(crate) clock: fn() -> Nanos,
     pub(crate) timing: Timing,
-    /// Told when a peer says that this node is none any more.
+    /// Notified when a peer reports that this node has been replaced.
     pub(crate) superseded: Arc<Notify>,
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     /// This node requests no votes while its log lacks this committed entry.
@@ -63,8 +63,8 @@ impl Network {
             target,
             peer,
             clock: self.clock,
-            patience: self.timing.patience(),
-            pace: Pace::new(self.timing.patience()),
+            rpc_timeout: self.timing.rpc_timeout(),
+            append_timeout: AdaptiveTimeout::new(self.timing.rpc_timeout()),
             heartbeats: None,
             superseded: Arc::clone(&self.superseded),
             acknowledgements: Arc::clone(&self.acknowledgements),
@@ -90,51 +90,50 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-type Answer<A> = Result<A, RPCError<Types>>;
+type RpcResult<A> = Result<A, RPCError<Types>>;
 
-type Appended = Answer<StreamAppendResult<Types>>;
+type Appended = RpcResult<StreamAppendResult<Types>>;
 
-/// The way to one node.
+/// The client for one target node.
 pub(crate) struct Link {
     target: NodeId,
     peer: Peer,
     clock: fn() -> Nanos,
-    patience: Duration,
-    pace: Pace,
-    /// Those that have not been answered, the oldest first; `None`: it carries no heartbeats.
+    rpc_timeout: Duration,
+    append_timeout: AdaptiveTimeout,
+    /// The heartbeats in flight, oldest first. `None` if this link is not used for heartbeats.
     heartbeats: Option<VecDeque<Pin<Box<dyn Future<Output = Appended> + Send + Sync>>>>,
     superseded: Arc<Notify>,
     acknowledgements: Arc<Acknowledgements>,
     vote_floor: Option<LogId>,
 }
 
-/// How long a peer may take for each message with entries: longer and longer, as long as it
-/// can be reached and does not manage. So a follower behind a slow line catches up in the
-/// end, whatever the line carries.
+/// The timeout of append requests. It doubles whenever a reachable peer times out, so that a
+/// follower on an arbitrarily slow link eventually catches up.
 #[derive(Clone)]
-struct Pace {
-    least: Duration,
+struct AdaptiveTimeout {
+    min: Duration,
     millis: Arc<AtomicU64>,
 }
 
-impl Pace {
-    const LONGEST: Duration = Duration::from_secs(250);
+impl AdaptiveTimeout {
+    const MAX: Duration = Duration::from_secs(250);
 
-    fn new(least: Duration) -> Self {
-        Self { least, millis: Arc::default() }
+    fn new(min: Duration) -> Self {
+        Self { min, millis: Arc::default() }
     }
 
-    fn patience(&self) -> Duration {
-        Duration::from_millis(self.millis.load(Ordering::Relaxed)).clamp(self.least, Self::LONGEST)
+    fn rpc_timeout(&self) -> Duration {
+        Duration::from_millis(self.millis.load(Ordering::Relaxed)).clamp(self.min, Self::MAX)
     }
 
-    /// A message was not answered that had this long.
-    fn failed(&self, patience: Duration, error: &CallError) {
+    /// Adjusts the timeout after a request with the given timeout has failed.
+    fn failed(&self, rpc_timeout: Duration, error: &CallError) {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         if *error == CallError::TimedOut {
-            self.millis.fetch_max(millis(2 * patience), Ordering::Relaxed);
+            self.millis.fetch_max(millis(2 * rpc_timeout), Ordering::Relaxed);
         } else if matches!(error, CallError::Unreachable(_)) {
-            // The way is cut, not slow.
+            // The link is down rather than slow.
             self.millis.store(0, Ordering::Relaxed);
         }
     }
@@ -151,8 +150,8 @@ fn failed(error: &CallError, superseded: &Notify) -> RPCError<Types> {
     }
 }
 
-fn senseless(problem: &str) -> RPCError<Types> {
-    RPCError::Network(NetworkError::from_string(format!("the answer makes no sense: {problem}")))
+fn invalid_response(problem: &str) -> RPCError<Types> {
+    RPCError::Network(NetworkError::from_string(format!("invalid response: {problem}")))
 }
 
 /// An error after which openraft backs off.
@@ -161,21 +160,21 @@ fn unusable(problem: &str) -> RPCError<Types> {
 }
 
 impl Link {
-    async fn request_vote(&self, kind: u8, request: &VoteRequest<Types>) -> Answer<VoteResponse<Types>> {
+    async fn request_vote(&self, kind: u8, request: &VoteRequest<Types>) -> RpcResult<VoteResponse<Types>> {
         if request.last_log_id < self.vote_floor {
             return Err(unusable("this node lacks committed entries and cannot become the leader"));
         }
-        self.ask(kind, request).await
+        self.call(kind, request).await
     }
 
-    async fn ask<A: DeserializeOwned>(&self, kind: u8, message: &impl Serialize) -> Answer<A> {
-        let answer = self.peer.call(kind, encode(message), Instant::now() + self.patience);
-        let answer = answer.await.map_err(|error| failed(&error, &self.superseded))?;
-        decode(&answer).map_err(|problem| senseless(&problem))
+    async fn call<A: DeserializeOwned>(&self, kind: u8, message: &impl Serialize) -> RpcResult<A> {
+        let response = self.peer.call(kind, encode(message), Instant::now() + self.rpc_timeout);
+        let response = response.await.map_err(|error| failed(&error, &self.superseded))?;
+        decode(&response).map_err(|problem| invalid_response(&problem))
     }
 
-    /// Sends entries, or none. Messages are written in the order of these calls, not of the
-    /// awaits.
+    /// Sends an append request, which may be empty. Requests are sent in call order, regardless of
+    /// when their futures are awaited.
     fn append(
         &self,
         request: AppendEntriesRequest<Types>,
@@ -187,29 +186,29 @@ impl Link {
         // Read before sending: an acknowledgement that overtakes this append proves nothing about it.
         let acknowledged = acknowledgements.highest(target);
         let message = Append::new(request, (self.clock)()).encode();
-        let (pace, patience) = (self.pace.clone(), self.pace.patience());
-        let answer = self.peer.call_in_row(kind::APPEND, message, Instant::now() + patience);
+        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.append_timeout.rpc_timeout());
+        let response = self.peer.call_in_row(kind::APPEND, message, Instant::now() + rpc_timeout);
         let superseded = Arc::clone(&self.superseded);
         async move {
-            let answer = answer.await.map_err(|error| {
-                pace.failed(patience, &error);
+            let response = response.await.map_err(|error| {
+                append_timeout.failed(rpc_timeout, &error);
                 failed(&error, &superseded)
             })?;
-            match decode(&answer).map_err(|problem| senseless(&problem))? {
-                // Nothing comes before nothing, so nothing can conflict with it.
+            match decode(&response).map_err(|problem| invalid_response(&problem))? {
+                // A request without a preceding entry cannot conflict.
                 AppendEntriesResponse::Conflict if before.is_none() => {
-                    Err(senseless("a conflict with the beginning of the log"))
+                    Err(invalid_response("conflict at the start of the log"))
                 }
                 // openraft would count the follower as healthy and retry without a pause.
                 AppendEntriesResponse::Conflict if (LogPosition { term, last: before }) <= acknowledged => {
                     acknowledgements.record_regression(target);
                     Err(unusable("the follower has lost entries that it had acknowledged"))
                 }
-                answer @ (AppendEntriesResponse::Success
+                response @ (AppendEntriesResponse::Success
                 | AppendEntriesResponse::PartialSuccess(_)
                 | AppendEntriesResponse::Conflict
                 | AppendEntriesResponse::HigherVote(_)) => {
-                    let result = answer.into_stream_result(before, last);
+                    let result = response.into_stream_result(before, last);
                     if let Ok(last) = result {
                         acknowledgements.record_success(target, LogPosition { term, last });
                     }
@@ -219,56 +218,58 @@ impl Link {
         }
     }
 
-    /// Sends a heartbeat; returns when it, or one of those before it, has been answered.
+    /// Sends a heartbeat, and returns when it or an earlier one has a response.
     ///
-    /// openraft waits no longer for an answer than until the next heartbeat is due. Over a
-    /// longer way it comes after that, when others are on theirs: to throw it away then would
-    /// be never to hear from a distant node. The leader takes it for that of the last one, so
-    /// it believes itself in touch for one round trip longer than it is. No decision stands on
-    /// that belief: whatever is told has been committed.
-    async fn beat(&mut self, heartbeat: AppendEntriesRequest<Types>) -> Appended {
+    /// openraft waits for a response only until the next heartbeat is due. On a high-latency link
+    /// the response arrives later than that, and discarding it would make a distant node look
+    /// unreachable. The leader credits a late response to its latest heartbeat, so it overestimates
+    /// its contact by one round trip. Safety does not depend on that, because a result is reported
+    /// only after it has committed.
+    async fn heartbeat(&mut self, heartbeat: AppendEntriesRequest<Types>) -> Appended {
         let sent = Box::pin(self.append(heartbeat));
         let waiting = self.heartbeats.get_or_insert_default();
         waiting.push_back(sent);
         let mut last = None;
         while let Some(oldest) = waiting.front_mut() {
-            let answer = match &last {
-                // Whatever else has come by now is newer.
+            let response = match &last {
+                // Any other response that has already arrived is newer.
                 Some(Ok(_)) => oldest.now_or_never(),
                 Some(Err(_)) | None => Some(oldest.await),
             };
-            if answer.is_none() {
+            if response.is_none() {
                 break;
             }
-            last = answer;
+            last = response;
             waiting.pop_front();
         }
-        last.unwrap_or_else(|| Err(senseless("there was no heartbeat")))
+        last.unwrap_or_else(|| Err(invalid_response("no heartbeat in flight")))
     }
 
-    async fn send_pieces(&self, vote: Vote, snapshot: FullSnapshot) -> Answer<SnapshotResponse<Types>> {
+    async fn send_chunks(&self, vote: Vote, snapshot: FullSnapshot) -> RpcResult<SnapshotResponse<Types>> {
         let (image, clock) = (snapshot.snapshot, self.clock);
         let write = spawn_blocking(move || Bytes::from(image.write(clock())));
         let whole = write.await.map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let total = whole.len();
         let mut offset = 0;
         loop {
-            let end = (offset + PIECE_BYTES).min(total);
+            let end = (offset + CHUNK_BYTES).min(total);
             let bytes: Bytes = whole.slice(offset..end);
-            let piece = Piece {
+            let chunk = SnapshotChunk {
                 vote,
                 meta: snapshot.meta.clone(),
                 total: total as u64,
                 offset: offset as u64,
                 bytes,
             };
-            let answer = self.peer.call(kind::SNAPSHOT, encode(&piece), Instant::now() + SNAPSHOT_PATIENCE);
-            let answer = answer.await.map_err(|error| failed(&error, &self.superseded))?;
-            match decode(&answer).map_err(|problem| senseless(&problem))? {
-                Received::Whole(vote) => return Ok(SnapshotResponse::new(vote)),
-                Received::More if end < total => offset = end,
-                Received::More => return Err(senseless("more is asked for than there is")),
-                Received::Again(why) => {
+            let response = self.peer.call(kind::SNAPSHOT, encode(&chunk), Instant::now() + SNAPSHOT_TIMEOUT);
+            let response = response.await.map_err(|error| failed(&error, &self.superseded))?;
+            match decode(&response).map_err(|problem| invalid_response(&problem))? {
+                ChunkResponse::Whole(vote) => return Ok(SnapshotResponse::new(vote)),
+                ChunkResponse::More if end < total => offset = end,
+                ChunkResponse::More => {
+                    return Err(invalid_response("the peer requested data past the end of the snapshot"));
+                }
+                ChunkResponse::Again(why) => {
                     return Err(RPCError::Network(NetworkError::from_string(why)));
                 }
             }
@@ -283,7 +284,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Answer<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendEntriesResponse<Types>> {
         Ok(self.append(request).await?.into())
     }
 
@@ -291,27 +292,31 @@ impl RaftNetworkV2<Types> for Link {
         &'s mut self,
         requests: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Answer<BoxStream<'s, Appended>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, Appended>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        let answers: BoxStream<'s, _> = if self.heartbeats.is_some() {
+        let responses: BoxStream<'s, _> = if self.heartbeats.is_some() {
             Box::pin(stream::unfold((self, requests), |(link, mut requests)| async {
-                let answer = link.beat(requests.next().await?).await;
-                Some((answer, (link, requests)))
+                let response = link.heartbeat(requests.next().await?).await;
+                Some((response, (link, requests)))
             }))
         } else {
             let link = &*self;
             Box::pin(Piggyback::new(requests).map(|request| link.append(request)).buffered(PIPELINE))
         };
-        Box::pin(async move { Ok(answers) })
+        Box::pin(async move { Ok(responses) })
     }
 
-    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
+    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> RpcResult<VoteResponse<Types>> {
         self.request_vote(kind::VOTE, &request).await
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> RpcResult<VoteResponse<Types>> {
         self.request_vote(kind::PRE_VOTE, &request).await
     }
 
@@ -323,7 +328,7 @@ impl RaftNetworkV2<Types> for Link {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         tokio::select! {
-            sent = self.send_pieces(vote, snapshot) => sent.map_err(|error| match error {
+            sent = self.send_chunks(vote, snapshot) => sent.map_err(|error| match error {
                 RPCError::Timeout(error) => StreamingError::Timeout(error),
                 RPCError::Unreachable(error) => StreamingError::Unreachable(error),
                 RPCError::Network(error) => StreamingError::Network(error),
@@ -337,7 +342,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: TransferLeaderRequest<Types>,
         _option: RPCOption,
-    ) -> Answer<TransferLeaderResponse<Types>> {
-        self.ask(kind::TRANSFER, &request).await
+    ) -> RpcResult<TransferLeaderResponse<Types>> {
+        self.call(kind::TRANSFER, &request).await
     }
 }

@@ -1,4 +1,4 @@
-//! The connections to the other nodes: one to each, whoever uses it.
+//! The pool of connections to other nodes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +7,7 @@ use ticketing_peer::{Config, Party, Peer};
 
 use crate::types::raft::{Member, NodeId};
 
-/// The connections that this process opens under one name. Clones share them.
+/// The connections that this process opens under one identity. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Peers {
     me: Party,
@@ -15,15 +15,15 @@ pub(crate) struct Peers {
     open: Arc<Mutex<Open>>,
 }
 
-/// By address, node and use.
+/// Connections by address, node ID and purpose.
 type Open = HashMap<(String, NodeId, Use), Peer>;
 
-/// What a connection is for. A call that misses its deadline ends its connection,
-/// so what may take long has one of its own.
+/// The purpose of a connection. A call that times out closes its connection, so slow calls use a
+/// separate one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Use {
     Messages,
-    /// They must not wait behind entries on a slow line.
+    /// Heartbeats must not queue behind entries on a slow link.
     Heartbeats,
     Snapshots,
 }
@@ -33,18 +33,18 @@ impl Peers {
         Self { me, config, open: Arc::default() }
     }
 
-    /// To a node; whoever else answers there is not spoken to.
+    /// The connection to `node`. It fails if a different node responds at the address.
     pub(crate) fn to(&self, member: &Member, node: NodeId) -> Peer {
         self.connection(member, node, Use::Messages)
     }
 
-    /// The same, for one use.
+    /// Like [`Self::to`], for a specific purpose.
     pub(crate) fn connection(&self, member: &Member, node: NodeId, purpose: Use) -> Peer {
         self.open(&member.peer, Party { cluster: self.me.cluster, node }, purpose)
     }
 
-    /// To whoever answers at this address.
-    pub(crate) fn anybody_at(&self, address: &str) -> Peer {
+    /// The connection to any process at `address`.
+    pub(crate) fn at_address(&self, address: &str) -> Peer {
         self.open(address, Party::NOBODY, Use::Messages)
     }
 
@@ -54,8 +54,8 @@ impl Peers {
         open.entry((address.to_owned(), meant.node, purpose)).or_insert_with(make).clone()
     }
 
-    /// Closes the connections to nodes that are not wanted any more.
-    pub(crate) fn keep(&self, wanted: impl Fn(NodeId) -> bool) {
+    /// Closes the connections to nodes for which `wanted` returns false.
+    pub(crate) fn retain(&self, wanted: impl Fn(NodeId) -> bool) {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.retain(|(_, node, _), _| *node == 0 || wanted(*node));
     }

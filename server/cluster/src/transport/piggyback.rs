@@ -1,9 +1,9 @@
 //! Piggybacks the commit index on the next entries.
 //!
-//! As soon as a majority has an entry, openraft tells the followers that it is committed, in a
-//! message without entries. Under load that is every second message, and the next one with entries
-//! says the same and more. So a message without entries waits a moment for one with entries, which
-//! replaces it.
+//! As soon as an entry commits, openraft sends the new commit index to the followers in an empty
+//! append. Under load that is every second message, and the next append with entries carries the
+//! same information. An empty append is therefore delayed briefly, and dropped if one with entries
+//! follows.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,25 +15,24 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::types::raft::Types;
 
-/// How long a message without entries waits for one with them. The leader answers its
-/// clients without it; the others are behind for as long.
+/// The maximum delay of an empty append. It delays only the followers' commit index, not the
+/// leader's responses to clients.
 const WAIT: Duration = Duration::from_millis(5);
 
-/// The messages of one stream to one peer, but those without entries that the next
-/// one makes needless.
+/// The stream of appends to one peer, without the empty ones that the next append makes redundant.
 ///
-/// That one comes from the same leader and starts where they did, so the peer accepts
-/// it only if it would have accepted them; and openraft takes an answer as one to all
-/// messages up to what it acknowledges.
+/// Dropping them is safe. The next append has the same leader and the same preceding entry, so the
+/// peer accepts it only if it would have accepted them, and openraft treats acknowledgements as
+/// cumulative.
 pub(crate) struct Piggyback<S> {
     messages: Fuse<S>,
     waiting: Option<(AppendEntriesRequest<Types>, Instant)>,
-    alarm: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Piggyback<S> {
     pub(crate) fn new(messages: S) -> Self {
-        Self { messages: messages.fuse(), waiting: None, alarm: Box::pin(sleep_until(Instant::now())) }
+        Self { messages: messages.fuse(), waiting: None, timer: Box::pin(sleep_until(Instant::now())) }
     }
 }
 
@@ -51,19 +50,19 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Stream for Piggyback
                     self.waiting = None;
                     return Poll::Ready(Some(message));
                 }
-                // None comes behind it.
+                // The stream has ended, so flush the delayed append.
                 Poll::Ready(None) => return Poll::Ready(self.waiting.take().map(|(message, _)| message)),
                 Poll::Pending => break,
             }
         }
         let Some((_, since)) = &self.waiting else { return Poll::Pending };
         let until = *since + WAIT;
-        // An alarm that is early costs one look; to set it for each message costs more.
-        while self.alarm.as_mut().poll(cx).is_ready() {
+        // An early timer costs one extra poll, which is cheaper than resetting it for every message.
+        while self.timer.as_mut().poll(cx).is_ready() {
             if until <= Instant::now() {
                 return Poll::Ready(self.waiting.take().map(|(message, _)| message));
             }
-            self.alarm.as_mut().reset(until);
+            self.timer.as_mut().reset(until);
         }
         Poll::Pending
     }
@@ -78,7 +77,7 @@ mod tests {
     use super::*;
     use crate::types::raft::{Entry, LogId, Vote};
 
-    /// One with the entries after `before` up to `last`, when all up to `committed` is committed.
+    /// An append of the entries after `before` up to `last`, with the commit index `committed`.
     fn message(before: u64, last: u64, committed: u64) -> AppendEntriesRequest<Types> {
         let id = |index| LogId::new(1.into(), index);
         let entry = |index| Entry { log_id: id(index), payload: EntryPayload::Blank };
@@ -90,12 +89,12 @@ mod tests {
         }
     }
 
-    /// How many entries a message has, and what it says is committed.
-    fn gist(message: &AppendEntriesRequest<Types>) -> (usize, Option<u64>) {
+    /// The number of entries in an append, and its commit index.
+    fn summary(message: &AppendEntriesRequest<Types>) -> (usize, Option<u64>) {
         (message.entries.len(), message.leader_commit.map(|id| id.index))
     }
 
-    /// A stream, and what it is fed with.
+    /// A stream under test and its input.
     fn piggyback() -> (
         mpsc::UnboundedSender<AppendEntriesRequest<Types>>,
         impl Stream<Item = AppendEntriesRequest<Types>> + Unpin,
@@ -108,41 +107,41 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_of_a_commit_ride_with_entries() {
+    async fn the_commit_index_is_piggybacked_on_entries() {
         let (feed, mut piggyback) = piggyback();
         for (before, last, committed) in [(1, 3, 1), (3, 3, 2), (3, 3, 3), (3, 4, 3), (4, 5, 3)] {
             feed.send(message(before, last, committed)).unwrap();
         }
         let begun = Instant::now();
         for expected in [(2, Some(1)), (1, Some(3)), (1, Some(3))] {
-            assert_eq!(gist(&piggyback.next().await.unwrap()), expected);
+            assert_eq!(summary(&piggyback.next().await.unwrap()), expected);
         }
         assert_eq!(begun.elapsed(), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn they_go_alone_when_nothing_comes() {
+    async fn an_empty_append_is_sent_after_the_delay() {
         let (feed, mut piggyback) = piggyback();
         for round in 0..3 {
             let begun = Instant::now();
             feed.send(message(9, 9, 7)).unwrap();
             assert!(piggyback.next().now_or_never().is_none());
             tokio::time::advance(WAIT / 2).await;
-            // The later ones do not begin to wait anew.
+            // A later empty append does not restart the delay.
             feed.send(message(9, 9, 8)).unwrap();
-            assert_eq!(gist(&piggyback.next().await.unwrap()), (0, Some(8)));
+            assert_eq!(summary(&piggyback.next().await.unwrap()), (0, Some(8)));
             let waited = begun.elapsed();
             assert!(waited >= WAIT && waited < 2 * WAIT, "in round {round}: {waited:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_last_one_is_not_lost() {
+    async fn a_delayed_append_is_flushed_when_the_stream_ends() {
         let (feed, mut piggyback) = piggyback();
         feed.send(message(9, 9, 9)).unwrap();
         drop(feed);
         let begun = Instant::now();
-        assert_eq!(gist(&piggyback.next().await.unwrap()), (0, Some(9)));
+        assert_eq!(summary(&piggyback.next().await.unwrap()), (0, Some(9)));
         assert!(piggyback.next().await.is_none());
         assert_eq!(begun.elapsed(), Duration::ZERO);
     }

@@ -1,46 +1,46 @@
-//! What nodes say to each other beside what openraft has them say.
+//! Peer RPC kinds, and the messages that openraft does not define.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::types::raft::{LogId, Member, NodeId, SnapshotMeta, Vote};
 
-/// Kinds of calls.
+/// The kinds of peer calls.
 pub(crate) mod kind {
-    /// Who are you? To anybody.
+    /// Queries the identity and state of a process. To any process.
     pub(crate) const HELLO: u8 = 1;
-    /// Take part in a new cluster. To a blank process.
+    /// Makes the process a founder of a new cluster. To an uninitialized process.
     pub(crate) const FORM: u8 = 2;
-    /// Begin: every founder is there. To the first founder.
+    /// Starts the cluster once all founders have accepted. To the first founder.
     pub(crate) const BEGIN: u8 = 3;
-    /// Let me have my slot back. To the leader.
+    /// Requests admission as an existing member. To the leader.
     pub(crate) const JOIN: u8 = 4;
-    /// Let a new process take this slot while the old one still lives. To the leader.
+    /// Allows a member to be replaced while its node is alive. To the leader.
     pub(crate) const REPLACE: u8 = 5;
-    /// As [`FORM`], and how many seconds the new cluster grants nothing.
+    /// As [`FORM`], with the restart grace period in seconds.
     pub(crate) const FORM_IN_GRACE: u8 = 6;
-    /// How long a round trip were you told to expect? In milliseconds. To anybody.
+    /// Queries `--peer-round-trip`, in milliseconds. To any process.
     pub(crate) const ROUND_TRIP: u8 = 7;
-    /// Which records can you read, and is the upgrade of your cluster finished? A number, see
-    /// [`ClusterState`](crate::ClusterState), and yes or no. To anybody. The question holds the identity
-    /// of the cluster that it comes from if the upgrade is finished there, and else nothing.
+    /// Queries the highest supported feature level (see [`ClusterState`](crate::ClusterState)) and
+    /// whether the upgrade is finished. To any process. The request contains the caller's cluster
+    /// ID if the caller knows that the upgrade is finished, and is empty otherwise.
     pub(crate) const RECORDS: u8 = 8;
-    /// Hand the leadership to the node in this slot, or to whichever fits best. To the leader.
+    /// Transfers leadership to the given member, or to the best candidate. To the leader.
     pub(crate) const HAND_OVER: u8 = 9;
-    /// Which release are you? To anybody.
+    /// Queries the release. To any process.
     pub(crate) const RELEASE: u8 = 10;
-    /// Where do operators reach you? An address, or nothing. To anybody.
+    /// Queries the admin address, if there is one. To any process.
     pub(crate) const ADMIN: u8 = 11;
-    /// Raise the feature level to the highest that this release supports. To the leader.
+    /// Raises the feature level to the highest that this release supports. To the leader.
     pub(crate) const RAISE_LEVEL: u8 = 32;
-    /// Entries of the log.
+    /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
-    /// Will you vote for me?
+    /// Raft `RequestVote`.
     pub(crate) const VOTE: u8 = 17;
-    /// Would you?
+    /// Raft `PreVote`.
     pub(crate) const PRE_VOTE: u8 = 18;
-    /// A piece of a snapshot.
+    /// A snapshot chunk.
     pub(crate) const SNAPSHOT: u8 = 19;
-    /// Lead in my place.
+    /// Raft leadership transfer (`TimeoutNow`).
     pub(crate) const TRANSFER: u8 = 20;
     /// Queries what the calling node has [acknowledged](super::Acknowledged). To any node of its cluster.
     pub(crate) const ACKNOWLEDGED: u8 = 24;
@@ -52,55 +52,56 @@ pub(crate) mod kind {
     pub(crate) const FORCE_FORM: u8 = 27;
 }
 
-/// Ends what is said to a call that this version does not know. Older ones say it in the same
-/// words.
-pub(crate) const NOT_KNOWN: &str = "are not known here";
+/// The suffix of the error for an unsupported call kind. It is part of the peer protocol: earlier
+/// releases send the same text, and callers match on it.
+pub(crate) const UNKNOWN_KIND_SUFFIX: &str = "are not known here";
 
-/// What a process says of itself.
+/// The response to [`kind::HELLO`]: the identity and state of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
-    /// Zero: none.
+    /// Its cluster ID, or zero.
     pub(crate) cluster: u128,
-    /// Zero: none.
+    /// Its node ID, or zero.
     pub(crate) node: NodeId,
-    /// The slot that it fills, with the addresses that it was configured with.
+    /// Its member index and configured addresses.
     pub(crate) member: Option<Member>,
-    /// Drawn when it began: two processes never have the same.
+    /// A random identifier that is unique to the process.
     pub(crate) incarnation: u128,
-    /// Its identity has ended.
+    /// Whether its cluster is permanently lost.
     pub(crate) quorum_lost: bool,
-    /// Its cluster has begun.
+    /// Whether its cluster has started.
     pub(crate) begun: bool,
-    /// Where the leader is reached, if it knows.
+    /// The leader, if known.
     pub(crate) leader: Option<Member>,
-    /// The names of the slots that it was configured with.
+    /// The member names in its configuration.
     pub(crate) slots: Vec<String>,
-    /// To whom it says so is a node no more, as far as it knows.
+    /// Whether it knows that the caller has been replaced.
     pub(crate) retired: bool,
-    /// The identity that a process in its slot belonged to before; zero: none, or
-    /// nobody has noted it.
-    pub(crate) former: u128,
-    /// Of identities until now, no token above this one is known here.
+    /// The ID of the cluster that this member belonged to previously. Zero if there was none or it
+    /// was not recorded.
+    pub(crate) previous_cluster: u128,
+    /// An upper bound of all tokens that it knows to have been issued.
     pub(crate) token_floor: u64,
 }
 
-/// A new cluster.
+/// The initial configuration of a new cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Form {
     pub(crate) cluster: u128,
-    /// Tokens begin here.
+    /// The first fencing token.
     pub(crate) first_token: u64,
-    /// By slot; the node id of a founder is its slot + 1.
+    /// Ordered by member index. A founder's node ID is its index plus 1.
     pub(crate) founders: Vec<Founder>,
-    /// The identity that this one follows, which has ended; zero: none.
-    pub(crate) instead_of: u128,
-    /// Somebody has said that a new identity is to begin where there were others.
+    /// The ID of the lost cluster that this one replaces, or zero.
+    pub(crate) predecessor: u128,
+    /// Whether the operator passed `--new-identity`.
     pub(crate) new_identity: bool,
-    /// How many seconds nothing is granted; `None`: nobody has told this process. It is not part of
-    /// the message, which older nodes read too, nor of what is on disk: the log has it.
+    /// The restart grace period in seconds, or `None` if this process does not know it. It is not
+    /// serialized: earlier releases must be able to decode this message, and the log records the
+    /// grace period.
     #[serde(skip)]
     pub(crate) restart_grace_secs: Option<u8>,
-    /// An operator has declared the majority of `instead_of` lost. Neither sent nor stored.
+    /// An operator has declared the majority of `predecessor` lost. Neither sent nor stored.
     #[serde(skip)]
     pub(crate) is_forced: bool,
 }
@@ -112,21 +113,21 @@ pub(crate) struct Founder {
     pub(crate) member: Member,
 }
 
-/// Who asks for its slot.
+/// A join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Join {
+pub(crate) struct JoinRequest {
     pub(crate) incarnation: u128,
     pub(crate) member: Member,
 }
 
-/// The answer.
+/// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Joined {
-    /// You are this node of this cluster.
+pub(crate) enum JoinResponse {
+    /// The caller is admitted to this cluster under this node ID.
     Admitted { cluster: u128, node: NodeId },
-    /// Not here. The leader is there.
+    /// The responder is not the leader. Contains the leader, if known.
     NotLeader(Option<Member>),
-    /// Not now, because of this.
+    /// The request is rejected for this reason, and can be retried.
     NotNow(String),
 }
 
@@ -149,41 +150,41 @@ pub(crate) struct Acknowledged {
     pub(crate) committed: Option<LogId>,
 }
 
-/// A piece of a snapshot. Pieces come in order, on one connection.
+/// A snapshot chunk. Chunks are sent in order on one connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Piece {
+pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
-    /// Bytes of the whole.
+    /// The size of the whole snapshot in bytes.
     pub(crate) total: u64,
-    /// Where this piece begins.
+    /// The offset of this chunk.
     pub(crate) offset: u64,
     pub(crate) bytes: bytes::Bytes,
 }
 
-/// How far a snapshot has come.
+/// The response to a snapshot chunk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Received {
-    /// The next piece, please.
+pub(crate) enum ChunkResponse {
+    /// Send the next chunk.
     More,
-    /// It is installed, or refused for this greater vote.
+    /// The snapshot was installed, or rejected because this vote is higher.
     Whole(Vote),
-    /// Begin again.
+    /// Restart from the first chunk, for this reason.
     Again(String),
 }
 
-/// As bytes.
+/// Serializes a message.
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
-    // Writing to memory what derives its form cannot fail; an empty message is
-    // refused by whoever reads it.
+    // Serializing a derived type to memory cannot fail. If it did, the receiver would reject the
+    // empty message.
     postcard::to_allocvec(message).unwrap_or_default()
 }
 
-/// From bytes, all of them.
+/// Deserializes a message, rejecting trailing bytes.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match postcard::take_from_bytes(bytes) {
         Ok((message, [])) => Ok(message),
-        Ok((_, rest)) => Err(format!("{} bytes too many", rest.len())),
+        Ok((_, rest)) => Err(format!("{} trailing bytes", rest.len())),
         Err(error) => Err(error.to_string()),
     }
 }

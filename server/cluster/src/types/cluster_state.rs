@@ -1,4 +1,4 @@
-//! Where this process stands in its cluster, as the rest of the server sees it.
+//! The cluster state of this process, as published to the rest of the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,65 +8,63 @@ use ticketing_peer::ClusterId;
 
 use crate::types::degradation::Degradation;
 
-/// Number of a node. It belongs to one process and is never used again: a process
-/// that comes back without its memory comes back under another one.
+/// A Raft node ID. IDs are never reused: a member that loses its state rejoins under a new one.
 pub type NodeId = u64;
 
-/// What this process is at the moment.
+/// The lifecycle stage of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
-    /// It belongs to no cluster: nobody has initialised one, or it is about to
-    /// come back into one.
+    /// Not in a cluster: none has been initialized, or the process has not rejoined yet.
     #[default]
     Blank,
-    /// It has an identity and a node id; the cluster has not begun.
+    /// It has a cluster ID and a node ID, but the cluster has not started.
     Forming,
-    /// It takes part.
+    /// A running member of the cluster.
     Member,
-    /// The memory of a majority is lost: this identity has ended for good.
+    /// A majority has lost its state, so the cluster is permanently lost.
     QuorumLost,
-    /// Its slot has gone to another process. It must end.
+    /// Another process has replaced this node. It must exit.
     Superseded,
-    /// It found itself broken and must end.
+    /// A fatal error has occurred. It must exit.
     Broken,
 }
 
-// An older name, for programs that use it.
+// A former name, kept for compatibility.
 #[doc(hidden)]
-#[allow(non_upper_case_globals, reason = "it stands for a variant")]
+#[allow(non_upper_case_globals, reason = "an alias of a variant")]
 impl Stage {
     pub const Over: Self = Self::QuorumLost;
 }
 
-/// The node that leads, as far as this one knows.
+/// The leader, as known to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Its node id.
+    /// Its node ID.
     pub node: NodeId,
-    /// Where clients reach it, `host:port`.
+    /// Its client address, `host:port`.
     pub client: String,
 }
 
-/// Where this process stands.
+/// The cluster state of this process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterState {
-    /// What it is.
+    /// The lifecycle stage.
     pub stage: Stage,
-    /// Why a process that looks for its cluster is in none, in words; empty: it has not looked yet.
+    /// The reason why this process has not joined a cluster. Empty before the first discovery attempt.
     pub why_blank: String,
-    /// The cluster that it belongs to.
+    /// The cluster ID.
     pub identity: Option<ClusterId>,
-    /// Its number there.
+    /// The node ID.
     pub node: Option<NodeId>,
-    /// Who leads.
+    /// The leader.
     pub leader: Option<Leader>,
-    /// Whether its vote counts, and no earlier node of its slot has one: until then a majority may
-    /// need every other node.
+    /// Whether this node is a voter and the node that it replaces no longer is. Until then, the
+    /// quorum may need every other node.
     pub votes: bool,
-    /// Leases of a former cluster may still run: nothing is granted.
+    /// Whether the restart grace period is in effect, during which no locks are granted.
     pub in_grace: bool,
-    /// Set while this node may decide: everything that earlier leaders have left
-    /// is applied here.
+    /// Set while this node may decide on requests: it is the leader and has applied all entries of
+    /// earlier leaders.
     pub epoch: Option<Epoch>,
     /// The highest feature level that every member supports; see [`Readers`](crate::Readers).
     pub readable: u8,
@@ -76,9 +74,9 @@ pub struct ClusterState {
     pub gives_way: bool,
     /// The target of that transfer.
     pub successor: Option<Leader>,
-    /// The release of each node that has told it.
+    /// The release of each node that has reported one.
     pub releases: BTreeMap<NodeId, String>,
-    /// The admin address of each other node that has told it.
+    /// The admin address of each other node that has reported one.
     pub admins: BTreeMap<NodeId, SocketAddr>,
     /// The ways in which this node is degraded at the moment.
     pub degraded: BTreeSet<Degradation>,
@@ -87,7 +85,7 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// Whether the log may have places and renewals.
+    /// Whether the log may contain queue entries and renewals.
     #[must_use]
     pub const fn reads_places(&self) -> bool {
         self.records >= 2

@@ -1,4 +1,4 @@
-//! What a process of a cluster needs to know.
+//! The configuration of a cluster process.
 
 use std::path::PathBuf;
 
@@ -9,38 +9,38 @@ use crate::types::timing::Timing;
 #[cfg(feature = "raft")]
 use crate::types::{raft::Member, slots::Slot};
 
-/// What a log keeps after a snapshot, unless it is told otherwise.
+/// The default number of log bytes that are retained after a snapshot.
 pub const LOG_MEMORY: usize = 32 << 20;
 
-/// What a process of a cluster needs to know.
+/// The configuration of a cluster process.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// All slots.
+    /// All members.
     pub slots: Slots,
-    /// The index of the slot that this process fills.
+    /// The index of this member.
     pub slot: u8,
-    /// How it talks to its peers.
+    /// The peer transport configuration.
     pub peer: ticketing_peer::Config,
-    /// What follows from how far apart the nodes are.
+    /// The timeouts, derived from the round-trip time between nodes.
     pub timing: Timing,
-    /// A monotonic clock that goes on during suspend.
+    /// A monotonic clock that keeps running during suspend.
     pub clock: fn() -> Nanos,
-    /// Random: it keeps clients from choosing keys that collide in a table.
+    /// Random seed that prevents clients from choosing keys whose hashes collide.
     pub hash_seed: [u64; 2],
-    /// Where the node keeps what it must not forget, so that it comes back as itself;
-    /// `None`: it forgets everything when its process ends.
+    /// The data directory, which lets the node keep its state and node ID across restarts. With
+    /// `None`, all state is lost when the process exits.
     pub data_dir: Option<PathBuf>,
-    /// Where a slot notes which identity it was in, so that a second one is not begun
-    /// by mistake, and the tokens of one that is lie above the earlier ones.
+    /// The state directory, which records the last cluster ID and a token floor. It prevents
+    /// accidental reinitialization, and keeps tokens increasing after a deliberate one.
     pub state_dir: Option<PathBuf>,
-    /// Bytes of the log that stay in memory after a snapshot, so that a node that was
-    /// away for a moment catches up without one; [`LOG_MEMORY`] is a good measure.
+    /// Bytes of log retained in memory after a snapshot, so that a node can catch up from a short
+    /// outage without a snapshot. [`LOG_MEMORY`] is a good default.
     pub log_memory: usize,
 }
 
 #[cfg(feature = "raft")]
 impl Config {
-    /// Whoever fills a slot, as a member.
+    /// The Raft membership record of the member at index `slot`.
     pub(crate) fn member(&self, slot: u8) -> Option<Member> {
         let Slot { peer, client, .. } = self.slots.get(slot)?.clone();
         Some(Member { slot, peer, client })

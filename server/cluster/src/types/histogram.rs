@@ -1,10 +1,10 @@
-//! How long something takes, counted in buckets: without a lock, and without an allocation.
+//! A lock-free, allocation-free histogram of durations.
 
 use std::array::from_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The longest time that each bucket counts, in microseconds: from what a grant takes in memory to
+/// The inclusive upper bound of each bucket in microseconds. They range from an in-memory grant to
 /// the longest wait.
 const BOUNDS: [u64; 23] = [
     10,
@@ -32,8 +32,7 @@ const BOUNDS: [u64; 23] = [
     200_000_000,
 ];
 
-/// Times, each counted in the bucket that it falls into. The last one takes what is longer than every
-/// bound.
+/// A histogram of durations. The last bucket counts those that exceed every bound.
 #[derive(Debug, Default)]
 pub struct Histogram {
     counts: [AtomicU64; BOUNDS.len() + 1],
@@ -41,7 +40,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts one more. Threads may do so at the same time.
+    /// Records a duration. Safe to call concurrently.
     pub fn observe(&self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let bucket = BOUNDS.partition_point(|bound| bound * 1_000 < nanos);
@@ -51,7 +50,7 @@ impl Histogram {
         self.sum_nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 
-    /// What was counted so far.
+    /// The current counts.
     #[must_use]
     pub fn snapshot(&self) -> HistogramSnapshot {
         HistogramSnapshot {
@@ -63,7 +62,7 @@ impl Histogram {
     }
 }
 
-/// What a [`Histogram`] had counted at one moment, or between two.
+/// The counts of a [`Histogram`] at one moment, or the difference between two moments.
 ///
 /// ```
 /// use std::time::Duration;
@@ -84,7 +83,7 @@ pub struct HistogramSnapshot {
 }
 
 impl HistogramSnapshot {
-    /// What was counted after an earlier snapshot of the same histogram.
+    /// The observations made since an earlier snapshot of the same histogram.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let before = |bucket| earlier.counts.get(bucket).copied().unwrap_or(0);
@@ -96,19 +95,19 @@ impl HistogramSnapshot {
         Self { counts, sum_nanos: self.sum_nanos.saturating_sub(earlier.sum_nanos) }
     }
 
-    /// How many times were counted.
+    /// The number of observations.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// All of them together.
+    /// The sum of all observations.
     #[must_use]
     pub const fn sum(&self) -> Duration {
         Duration::from_nanos(self.sum_nanos)
     }
 
-    /// Each bound, and how many times were no longer than that.
+    /// Each bucket bound with the number of observations at or below it.
     pub fn cumulative(&self) -> impl Iterator<Item = (Duration, u64)> {
         let counts = self.counts.iter().scan(0, |sum, count| {
             *sum += count;
@@ -117,8 +116,8 @@ impl HistogramSnapshot {
         BOUNDS.into_iter().map(Duration::from_micros).zip(counts)
     }
 
-    /// The time that a share of them (0 to 1) did not exceed, by the straight line through the bucket in
-    /// which it lies, as Prometheus estimates it. `None`: nothing was counted.
+    /// Estimates the quantile `share` (0 to 1) by linear interpolation within its bucket, as
+    /// Prometheus does. Returns `None` if there are no observations.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let count = self.count();
@@ -134,7 +133,7 @@ impl HistogramSnapshot {
             }
             (lower, below) = (upper, upto);
         }
-        // Longer than every bound: at least this.
+        // The quantile exceeds every bound, so report the highest.
         Some(lower)
     }
 }
@@ -144,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_falls_into_the_bucket_that_reaches_up_to_it() {
+    fn bucket_bounds_are_inclusive() {
         let histogram = Histogram::default();
         let bound = Duration::from_millis(1);
         for time in [bound, bound + Duration::from_nanos(1), Duration::ZERO, Duration::MAX] {
@@ -166,6 +165,6 @@ mod tests {
         assert_eq!(quantile(0.0), Duration::from_micros(10));
         assert_eq!(quantile(0.45), Duration::from_micros(15));
         assert_eq!(quantile(0.9), Duration::from_micros(20));
-        assert_eq!(quantile(0.99), Duration::from_secs(200), "no bucket reaches that far");
+        assert_eq!(quantile(0.99), Duration::from_secs(200), "capped at the highest bound");
     }
 }

@@ -1,20 +1,19 @@
-//! Since when a lease counts, on nodes whose clocks have nothing in common.
+//! Lease start times on nodes with unrelated clocks.
 //!
-//! A lease counts from the proposal of its grant, as the end that its client is told
-//! does. The node that makes a batch notes when, on its own clock. Whoever is sent the
-//! entry is told how old it is, and notes the moment at which it came less that age.
-//! What passes on the way is not in the age: there the lease ends later by as much,
-//! and never earlier.
+//! A lease counts from the proposal of its grant, as does the expiry time reported to the client.
+//! The leader records the proposal time on its own clock and replicates each entry with its age.
+//! The receiver subtracts that age from the arrival time. The age excludes the transit time, so on
+//! the receiver the lease expires that much later, and never earlier.
 
 use ticketing_engine::Nanos;
 
 pub(crate) const MILLISECOND: Nanos = 1_000_000;
 
-/// When a batch was proposed, on the clock of this node; or later, never earlier.
+/// An upper bound of a batch's proposal time, on this node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProposedAt(Nanos);
 
-/// Nobody knows: now, whenever that is.
+/// An unknown proposal time, which always evaluates to the current time.
 impl Default for ProposedAt {
     fn default() -> Self {
         Self(Nanos::MAX)
@@ -30,13 +29,13 @@ impl ProposedAt {
         Self(now.saturating_sub(age_ms as Nanos * MILLISECOND))
     }
 
-    /// Rounded down.
+    /// The age in milliseconds, rounded down.
     pub(crate) fn age_ms(self, now: Nanos) -> u32 {
-        let too_much = if fault!(TellsThatEntriesAreOlder) { 250_000 } else { 0 };
+        let too_much = if fault!(OverstatesEntryAges) { 250_000 } else { 0 };
         u32::try_from(too_much + now.saturating_sub(self.0) / MILLISECOND).unwrap_or(u32::MAX)
     }
 
-    /// Since when its leases count, as of `now`.
+    /// The start time of the batch's leases, which is at most `now`.
     pub(crate) fn since(self, now: Nanos) -> Nanos {
         self.0.min(now)
     }

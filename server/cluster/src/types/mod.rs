@@ -1,4 +1,4 @@
-//! Plain values: what the log holds, what nodes say to each other, what a process is told.
+//! Plain data types: log entries, peer messages and configuration.
 
 #[cfg(feature = "raft")]
 pub(crate) mod calls;

@@ -1,5 +1,4 @@
-//! The types that the log and its replication are made of. This crate alone
-//! names a type of openraft.
+//! The openraft type configuration and the log's commands. No other crate uses openraft types.
 
 use std::fmt;
 
@@ -15,22 +14,22 @@ pub(crate) use crate::types::cluster_state::NodeId;
 use crate::types::lease_age::ProposedAt;
 use crate::types::report::Report;
 
-/// The first node ids, those of the founders, are 1 to 5. All others are greater.
-pub(crate) const FIRST_LATER_ID: NodeId = 1 << 32;
+/// The first node ID issued to a replacement. Founders have the IDs 1 to 5.
+pub(crate) const FIRST_REPLACEMENT_ID: NodeId = 1 << 32;
 
-/// Where a node is reached.
+/// The Raft membership record of a node.
 #[cfg_attr(test, derive(Default))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
-    /// Index of the slot that it fills.
+    /// Its index in the member list.
     pub(crate) slot: u8,
-    /// Where its peers reach it, `host:port`.
+    /// Its peer address, `host:port`.
     pub(crate) peer: String,
-    /// Where clients reach it, `host:port`.
+    /// Its client address, `host:port`.
     pub(crate) client: String,
 }
 
-/// What an entry of the log says.
+/// The payload of a log entry.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Command {
     /// The effects of one batch, decided by the engine of this epoch.
@@ -39,32 +38,32 @@ pub(crate) enum Command {
         run: u64,
         seq: u64,
         record: Bytes,
-        /// Means nothing to another node, nor to another life of this one.
+        /// Not serialized, because it is meaningful only on the clock of this process.
         #[serde(skip)]
         proposed_at: ProposedAt,
     },
-    /// A leader begins an epoch: what comes before is all that earlier ones have left.
-    /// No token below the first is given out.
+    /// Starts a leadership epoch. No batch of an earlier epoch takes effect after it, and no token
+    /// below `first_token` is issued.
     Epoch { term: u64, run: u64, first_token: u64 },
-    /// The process that calls itself `incarnation` gets a node id and this slot.
+    /// Admits the process `incarnation` as `member`, under a new node ID.
     Admit { incarnation: u128, member: Member },
     /// The feature level is at least this from now on. Releases below level 3 cannot decode it.
     Level { level: u8 },
 }
 
-/// What applying a command came to.
+/// The result of applying a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Applied {
-    /// It was done.
+    /// The command took effect.
     Done,
-    /// It was of an epoch that has ended, or not the next of its epoch, and did nothing.
+    /// The command had no effect: its epoch has ended, or it is out of sequence.
     Skipped,
-    /// This node id was given out.
+    /// This node ID was issued.
     Admitted(NodeId),
 }
 
 impl Command {
-    /// Roughly how much memory it takes.
+    /// Approximate memory use in bytes.
     pub(crate) fn weight(&self) -> usize {
         size_of::<Self>()
             + match self {
@@ -81,21 +80,21 @@ impl fmt::Display for Command {
             Self::Batch { term, run, seq, record, .. } => {
                 write!(f, "batch {seq} of epoch {term}.{run}, {} bytes", record.len())
             }
-            Self::Epoch { term, run, .. } => write!(f, "epoch {term}.{run} begins"),
-            Self::Admit { member, .. } => write!(f, "a node is admitted to slot {}", member.slot),
+            Self::Epoch { term, run, .. } => write!(f, "start of epoch {term}.{run}"),
+            Self::Admit { member, .. } => write!(f, "admission of member {}", member.slot),
             Self::Level { level } => write!(f, "feature level {level}"),
         }
     }
 }
 
-// Keys are the users' business.
+// Omits the record, because keys are user data.
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// The bundle of types that openraft works with.
+/// The openraft type configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Types;
 
@@ -105,7 +104,7 @@ impl RaftTypeConfig for Types {
     type NodeId = NodeId;
     type Node = Member;
     type Term = u64;
-    // One leader a term, so that a term names the leader.
+    // Standard Raft: at most one leader per term, so a term identifies its leader.
     type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = EntryPayload<Command, NodeId, Member>;
@@ -128,12 +127,12 @@ pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 
-/// Roughly how much memory an entry takes.
+/// Approximate memory use of an entry, in bytes.
 pub(crate) fn weight(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Blank => size_of::<Entry>(),
         EntryPayload::Normal(command) => size_of::<Entry>() + command.weight(),
-        // A handful of members with their addresses.
+        // A few members with their addresses.
         EntryPayload::Membership(_) => size_of::<Entry>() + 1024,
     }
 }
@@ -143,7 +142,7 @@ pub(crate) fn term(entry: &Entry) -> u64 {
     *entry.log_id.leader_id
 }
 
-/// Since when the leases of an entry count; `None`: it has none.
+/// The time from which an entry's leases count, or `None` if it is not a batch.
 pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
     match &entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(*proposed_at),
@@ -153,7 +152,7 @@ pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
     }
 }
 
-/// The same, to be changed.
+/// Like [`proposed_at`], but mutable.
 pub(crate) const fn proposed_at_mut(entry: &mut Entry) -> Option<&mut ProposedAt> {
     match &mut entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(proposed_at),

@@ -7,8 +7,7 @@ use openraft::raft::responder::Responder;
 
 type Callback<T> = Box<dyn FnOnce(Option<T>) + Send + Sync>;
 
-/// Calls back exactly once: with the result, or with `None` when whoever should
-/// have known it is gone.
+/// Invokes its callback exactly once: with the result, or with `None` if it is dropped without one.
 pub(crate) struct Report<T>(Option<Callback<T>>);
 
 impl<T> Report<T> {
@@ -47,7 +46,7 @@ mod tests {
     use crate::types::raft::Types;
 
     #[test]
-    fn it_is_called_once_whatever_happens() {
+    fn the_callback_runs_once_on_completion_or_drop() {
         let (sender, calls) = mpsc::channel();
         let report = |name: &'static str| {
             let sender = sender.clone();

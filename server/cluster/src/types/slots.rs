@@ -1,25 +1,25 @@
-//! The slots of a cluster: its configured members.
+//! The configured members (slots) of a cluster.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-/// The most bytes of an address: with it a greeting that names it is never too long.
+/// The maximum length of an address in bytes. It ensures that a greeting with an address fits its size limit.
 pub const MAX_ADDRESS_BYTES: usize = 128;
 
-/// One configured member: it stays, whichever process fills it.
+/// A configured member. It remains the same when its node is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slot {
-    /// Its name, for people.
+    /// The member name.
     pub name: String,
-    /// Where the node that fills it is reached by its peers, `host:port`.
+    /// The peer address, `host:port`.
     pub peer: String,
-    /// Where it is reached by clients, `host:port`.
+    /// The client address, `host:port`.
     pub client: String,
 }
 
-/// All slots of a cluster, 3 or 5. (A server alone is a cluster of one.)
+/// The 3 or 5 members of a cluster. Internally, a standalone server is a cluster of one.
 ///
 /// ```
 /// use ticketing_cluster::Slots;
@@ -32,41 +32,41 @@ pub struct Slot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slots(Vec<Slot>);
 
-/// Why a list of slots cannot be used.
+/// The reason why a member list is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSlots {
-    /// Only 3 and 5 voters survive the loss of a minority at no wasted cost.
-    #[error(
-        "{0} nodes are named; a cluster has 3 or 5 (with any other number it would not survive more failures)"
-    )]
+    /// The cluster size is not 3 or 5. An even size tolerates no more failures than the odd size below it.
+    #[error("{0} nodes are listed, but a cluster must have 3 or 5 (an even number adds no fault tolerance)")]
     Number(usize),
-    /// A part that is not `name=peer@client`.
+    /// An element does not have the form `name=peer@client`.
     #[error("{0:?}: expected NAME=PEER_HOST:PORT@CLIENT_HOST:PORT")]
     Form(String),
-    /// A name that cannot be one.
-    #[error("{0:?} is no name for a node: 1 to 32 letters, digits, '-', '_' or '.'")]
+    /// A member name is invalid.
+    #[error("{0:?} is not a valid member name: use 1 to 32 letters, digits, '-', '_' or '.'")]
     Name(String),
-    /// An address that cannot be one.
-    #[error("node {name}: {address:?} is no address: expected HOST:PORT with a port from 1 to 65535")]
+    /// An address is invalid.
+    #[error(
+        "node {name}: {address:?} is not a valid address: expected HOST:PORT with a port from 1 to 65535"
+    )]
     Address {
-        /// The node.
+        /// The member name.
         name: String,
-        /// What stands there.
+        /// The invalid address.
         address: String,
     },
-    /// One name twice.
-    #[error("{0:?} is named twice: every node needs a name of its own")]
+    /// A member name is duplicated.
+    #[error("{0:?} is named twice: member names must be unique")]
     NameTwice(String),
-    /// One address twice.
-    #[error("{0} is used twice: every node needs a peer address and a client address of its own")]
+    /// An address is duplicated.
+    #[error("{0} is used twice: peer and client addresses must be unique")]
     AddressTwice(String),
 }
 
 impl Slots {
-    /// Checks and takes a list of slots.
+    /// Validates a member list.
     ///
     /// # Errors
-    /// [`BadSlots`] says what is wrong.
+    /// [`BadSlots`] if the list is invalid.
     pub fn new(slots: Vec<Slot>) -> Result<Self, BadSlots> {
         if !matches!(slots.len(), 3 | 5) {
             return Err(BadSlots::Number(slots.len()));
@@ -83,7 +83,7 @@ impl Slots {
                 if !is_address(address) {
                     return Err(BadSlots::Address { name: name.clone(), address: address.clone() });
                 }
-                if !addresses.insert(in_one_writing(address)) {
+                if !addresses.insert(normalize(address)) {
                     return Err(BadSlots::AddressTwice(address.clone()));
                 }
             }
@@ -91,60 +91,59 @@ impl Slots {
         Ok(Self(slots))
     }
 
-    /// The only slot of a server alone.
-    pub(crate) fn alone(client: String) -> Self {
+    /// The member list of a standalone server.
+    pub(crate) fn standalone(client: String) -> Self {
         Self(vec![Slot { name: "single".to_owned(), peer: "nowhere".to_owned(), client }])
     }
 
-    /// How many there are.
+    /// The number of members.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Never: there are 3 or 5.
+    /// Always false.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Their names, in order.
+    /// The member names, in order.
     pub(crate) fn names(&self) -> Vec<String> {
         self.0.iter().map(|slot| slot.name.clone()).collect()
     }
 
-    /// The slot of this name.
+    /// The index of the member with this name.
     #[must_use]
     pub fn index_of(&self, name: &str) -> Option<u8> {
         self.iter().find(|(_, slot)| slot.name == name).map(|(index, _)| index)
     }
 
-    /// The slot of this index.
+    /// The member at this index.
     #[must_use]
     pub fn get(&self, index: u8) -> Option<&Slot> {
         self.0.get(usize::from(index))
     }
 
-    /// All of them, with their indices.
+    /// All members with their indices.
     pub fn iter(&self) -> impl Iterator<Item = (u8, &Slot)> {
         (0..).zip(&self.0)
     }
 
-    /// How many make a majority.
+    /// The quorum size.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.0.len() / 2 + 1
     }
 }
 
-/// Whether a node can have this name.
+/// Whether `text` is a valid member name.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
-    (1..=32).contains(&text.len()) && text.chars().all(is_part_of_a_name)
+    (1..=32).contains(&text.len()) && text.chars().all(is_name_char)
 }
 
-/// Whether clients and nodes can be told this address: `host:port`, an IPv6
-/// address in brackets.
+/// Whether `text` is a valid address to advertise: `host:port`, with an IPv6 address in brackets.
 ///
 /// ```
 /// use ticketing_cluster::is_address;
@@ -158,22 +157,22 @@ pub fn is_address(text: &str) -> bool {
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let is_host = match bracketed {
         Some(host) => host.parse::<Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.chars().all(is_part_of_a_name),
+        None => !host.is_empty() && host.chars().all(is_name_char),
     };
     let digits = port.bytes().all(|byte| byte.is_ascii_digit());
     is_host && digits && text.len() <= MAX_ADDRESS_BYTES && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
 
-/// The same text for the same address: IP addresses can be written in many ways, and
-/// names do not mind case.
-fn in_one_writing(address: &str) -> String {
+/// Normalizes an address for comparison. An IP address has many spellings, and host names are
+/// case-insensitive.
+fn normalize(address: &str) -> String {
     match address.parse::<SocketAddr>() {
         Ok(address) => SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(),
         Err(_) => address.to_ascii_lowercase(),
     }
 }
 
-fn is_part_of_a_name(char: char) -> bool {
+fn is_name_char(char: char) -> bool {
     char.is_ascii_alphanumeric() || matches!(char, '-' | '_' | '.')
 }
 
@@ -208,20 +207,20 @@ mod tests {
     const THREE: &str = "a=h1:1@h1:2,b=h2:1@h2:2,c=[::1]:1@[::1]:2";
 
     #[test]
-    fn a_list_is_read_and_written() {
+    fn a_member_list_round_trips() {
         let slots = THREE.parse::<Slots>().unwrap();
         assert_eq!((slots.len(), slots.majority(), slots.index_of("c")), (3, 2, Some(2)));
         assert_eq!(slots.to_string(), THREE);
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_their_cause() {
         let wrong = |text: &str| text.parse::<Slots>().unwrap_err().to_string();
         for number in ["", "a=h:1@h:2", "a=h:1@h:2,b=h:3@h:4", "a=h:1@h:2,b=h:3@h:4,c=h:5@h:6,d=h:7@h:8"] {
             assert!(wrong(number).contains("3 or 5"), "{number}");
         }
         assert!(wrong("a=h:1,b=h:3@h:4,c=h:5@h:6").contains("expected NAME=PEER"));
-        assert!(wrong("a b=h:1@h:2,b=h:3@h:4,c=h:5@h:6").contains("no name"));
+        assert!(wrong("a b=h:1@h:2,b=h:3@h:4,c=h:5@h:6").contains("not a valid member name"));
         assert!(wrong("a=h:1@h:2,a=h:3@h:4,c=h:5@h:6").contains("named twice"));
         assert!(wrong("a=h:1@h:2,b=h:3@h:1,c=h:5@h:6").contains("h:1 is used twice"));
         assert!(wrong("a=h:1@h:1,b=h:3@h:4,c=h:5@h:6").contains("h:1 is used twice"));
@@ -236,7 +235,7 @@ mod tests {
         }
         for address in ["h", "h:0", "h:65536", ":1", "::1:5", "[]:1", "h:x", "h h:1"] {
             let text = format!("a={address}@h:2,b=h:3@h:4,c=h:5@h:6");
-            assert!(wrong(&text).contains("no address"), "{address}");
+            assert!(wrong(&text).contains("not a valid address"), "{address}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! How often a leader is heard, how soon it is missed, and how long an answer may take: all
-//! of it follows from how far apart the nodes are.
+//! The heartbeat interval, and the election and RPC timeouts that are derived from the round-trip
+//! time between nodes.
 
 #[cfg(feature = "raft")]
 use std::sync::Arc;
@@ -9,58 +9,54 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 use ticketing_peer::Limits;
 
-/// The least and the greatest round trip that a cluster can be set up for, in milliseconds.
-const SHORTEST: u16 = 150;
-const LONGEST: u16 = 500;
+/// The valid range of the configured round-trip time, in milliseconds.
+const MIN_ROUND_TRIP_MS: u16 = 150;
+const MAX_ROUND_TRIP_MS: u16 = 500;
 
-/// Between two heartbeats of the leader. They need not be answered before the next one, so
-/// this is the same at any distance.
+/// The heartbeat interval. Heartbeats are pipelined, so it does not depend on the round-trip time.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 
-/// How much longer than the way there and back the other side may take to answer, as a node
-/// that is short of processor time, or writes to a slow disk, does.
+/// Processing time allowed on top of the round trip, for a peer that is short of CPU or has a slow disk.
 const SLACK: Duration = Duration::from_millis(100);
 
-/// How many seconds a new cluster grants nothing, if nobody says which lease was the longest
-/// in the former one: none is longer.
+/// The default restart grace period in seconds, which is the longest possible lease.
 pub const RESTART_GRACE_SECS: u8 = 250;
 
-/// What follows from the distance between the nodes.
+/// The timeouts for a given maximum round-trip time between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Milliseconds.
     round_trip: u16,
 }
 
-/// A distance that no cluster can be set up for, in milliseconds there and back.
+/// A round-trip time outside the supported range, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRoundTrip {
-    /// A leader would lose its leadership whenever it is busy.
+    /// Too low: a busy leader would be deposed.
     #[error(
-        "{0}: at least {SHORTEST}, however close the nodes are: with less, a leader that is only busy for a moment would be replaced"
+        "{0}: must be at least {MIN_ROUND_TRIP_MS}, even on a fast network, or a briefly busy leader would be deposed"
     )]
     Short(u16),
-    /// Nobody would miss a dead leader in time.
+    /// Too high: a leader failure would be detected too late.
     #[error(
-        "{0}: at most {LONGEST}: with more, clients would wait for seconds whenever a leader dies. Put the nodes closer to each other"
+        "{0}: must be at most {MAX_ROUND_TRIP_MS}, or clients would wait for seconds after a leader failure. Move the nodes closer together"
     )]
     Long(u16),
 }
 
 impl Default for Timing {
-    /// For nodes that are up to 150 ms apart, there and back: as far as continents that are
-    /// neighbours. On two shared cores a dead leader is replaced within a second, and a busy one
-    /// is not unseated.
+    /// For a round-trip time of up to 150 ms, as between neighbouring continents. On two shared
+    /// cores, a failed leader is replaced within a second and a busy one is not deposed.
     fn default() -> Self {
-        Self { round_trip: SHORTEST }
+        Self { round_trip: MIN_ROUND_TRIP_MS }
     }
 }
 
 impl Timing {
-    /// For nodes that are up to so many milliseconds apart, there and back.
+    /// The timeouts for a maximum round-trip time of `millis` milliseconds.
     ///
     /// # Errors
-    /// [`BadRoundTrip`] says why no cluster can work with that.
+    /// [`BadRoundTrip`] if the value is outside the supported range.
     ///
     /// ```
     /// use ticketing_cluster::{BadRoundTrip, Timing};
@@ -70,18 +66,18 @@ impl Timing {
     /// ```
     pub fn of_round_trip(millis: u16) -> Result<Self, BadRoundTrip> {
         match millis {
-            ..SHORTEST => Err(BadRoundTrip::Short(millis)),
-            SHORTEST..=LONGEST => Ok(Self { round_trip: millis }),
+            ..MIN_ROUND_TRIP_MS => Err(BadRoundTrip::Short(millis)),
+            MIN_ROUND_TRIP_MS..=MAX_ROUND_TRIP_MS => Ok(Self { round_trip: millis }),
             _ => Err(BadRoundTrip::Long(millis)),
         }
     }
 
-    /// For whoever does not know how far apart the nodes are.
+    /// The longest timeouts, for a caller that does not know the round-trip time.
     pub(crate) const fn widest() -> Self {
-        Self { round_trip: LONGEST }
+        Self { round_trip: MAX_ROUND_TRIP_MS }
     }
 
-    /// How far apart the nodes are at most, in milliseconds there and back.
+    /// The maximum round-trip time in milliseconds.
     pub(crate) const fn round_trip_millis(self) -> u16 {
         self.round_trip
     }
@@ -90,33 +86,33 @@ impl Timing {
         Duration::from_millis(self.round_trip.into())
     }
 
-    /// The same settings, with connections that have the time that they need.
+    /// Raises the connection timeouts in `config` to suit the round-trip time.
     pub(crate) fn peer(self, config: ticketing_peer::Config) -> ticketing_peer::Config {
         ticketing_peer::Config { limits: self.limits(config.limits), ..config }
     }
 
-    /// A follower that has not heard of a leader waits for the longest time, and then for a
-    /// time between these two, before it stands for election.
+    /// The minimum and maximum election timeout. A follower that has not heard from a leader waits
+    /// for the maximum (the leader lease) plus a random time in this range, and then starts an
+    /// election.
     ///
-    /// A vote has the shortest to come. Between the two lies more than the way from one node to
-    /// another, or those who stand would keep getting in each other's way.
+    /// A vote must arrive within the minimum. The range is wider than the one-way latency, or
+    /// candidates would keep splitting the vote.
     fn election(self) -> (Duration, Duration) {
         let shortest = self.round_trip() + SLACK;
         (shortest, 2 * shortest)
     }
 
-    /// A node that has acknowledged a message of its leader votes for nobody else for so long.
+    /// After acknowledging its leader, a node rejects other candidates for this long.
     pub(crate) fn leader_lease(self) -> Duration {
         self.election().1
     }
 
-    /// A peer that has not answered for this long is not waited for: its connection is
-    /// dropped, and the next message tries another one.
-    pub(crate) fn patience(self) -> Duration {
+    /// The RPC timeout. When it expires, the connection is closed and the next message opens a new one.
+    pub(crate) fn rpc_timeout(self) -> Duration {
         2 * (self.round_trip() + SLACK)
     }
 
-    /// The bounds of connections between nodes. To open one takes up to six round trips.
+    /// The connection limits. Opening a connection takes up to six round trips.
     fn limits(self, limits: Limits) -> Limits {
         let opened = 6 * self.round_trip() + SLACK;
         Limits {
@@ -126,7 +122,7 @@ impl Timing {
         }
     }
 
-    /// What openraft is told.
+    /// The openraft configuration.
     #[cfg(feature = "raft")]
     pub(crate) fn config(self) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -136,17 +132,18 @@ impl Timing {
             heartbeat_interval: millis(HEARTBEAT),
             election_timeout_min: millis(shortest),
             election_timeout_max: millis(longest),
-            // A node that was cut off and comes back does not unseat a healthy leader.
+            // A node that returns from a partition must not depose a healthy leader.
             enable_pre_vote: Some(true),
-            // A leader that only a bridge can hear gives way.
+            // A leader that can reach only a bridge node in a partial partition must step down.
             quorum_loss_probe_interval: Some(millis(2 * longest)),
-            // Nodes forget when they end: what they once had is no reason to trust them.
+            // In-memory nodes lose their state on exit, so an earlier log position or leadership
+            // proves nothing.
             allow_log_reversion: Some(false),
             enable_leader_restore: Some(false),
             broadcast_submitted_on_append: Some(false),
             max_payload_entries: 1024,
             install_snapshot_timeout: 30_000,
-            // By size, which openraft does not know: the housekeeper sees to it.
+            // The compaction task triggers snapshots by log size, which openraft does not track.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
@@ -162,15 +159,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_follows_from_a_distance_works_together() {
-        for millis in SHORTEST..=LONGEST {
+    fn derived_timeouts_are_consistent_for_every_round_trip_time() {
+        for millis in MIN_ROUND_TRIP_MS..=MAX_ROUND_TRIP_MS {
             let timing = Timing::of_round_trip(millis).unwrap();
             let millis = u64::from(millis);
             let config = timing.config().unwrap();
             let (shortest, longest) = (config.election_timeout_min, config.election_timeout_max);
-            assert!(shortest > millis, "a vote can come");
-            assert!(longest - shortest > millis / 2, "who stands first is heard by who stands next");
-            assert!(timing.patience() > timing.round_trip());
+            assert!(shortest > millis, "a vote arrives within the election timeout");
+            assert!(longest - shortest > millis / 2, "candidates can avoid a split vote");
+            assert!(timing.rpc_timeout() > timing.round_trip());
         }
     }
 }

@@ -1,5 +1,4 @@
-//! A disk that is full: the server ends and says why, and all that was acknowledged
-//! is there when there is room again.
+//! A full disk. The server stops with an error, and recovers all acknowledged writes once space is available.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,17 +6,14 @@ use std::process::Command;
 use ticketing_cluster::Stage;
 use ticketing_engine::{Effect, Fate};
 
-use crate::lab::{Node, fate, grant};
+use crate::harness::{Node, grant, outcome_of};
 
-const FOLDER: &str = "TICKETING_TEST_FOLDER";
+const DIRECTORY: &str = "TICKETING_TEST_DIRECTORY";
 
-/// A server alone that writes until it cannot, and says what was applied.
-#[test]
-#[ignore = "it is run by another test, as a process of its own"]
-fn the_server_whose_disk_is_full() {
-    let folder = std::env::var(FOLDER).expect("it is run by another test");
-    let node = Node::alone(Path::new(&folder)).unwrap();
-    let epoch = node.in_epoch();
+/// The child process: a standalone server that writes until the disk is full, and prints each applied grant.
+fn write_until_full(directory: &str) {
+    let node = Node::standalone(Path::new(directory)).unwrap();
+    let epoch = node.wait_for_epoch();
     let mut token = node.cluster.replica().unwrap().progress().first_token;
     let long = [b'k'; 200];
     for seq in 1.. {
@@ -29,7 +25,7 @@ fn the_server_whose_disk_is_full() {
         }
         let key = token.to_string();
         effects.push(grant(key.as_bytes(), token));
-        if fate(&node.propose(epoch, seq, &effects)) != Fate::Applied {
+        if outcome_of(&node.propose(epoch, seq, &effects)) != Fate::Applied {
             break;
         }
         println!("\ngranted {token}");
@@ -43,24 +39,31 @@ fn the_server_whose_disk_is_full() {
 #[test]
 #[cfg(unix)]
 fn nothing_that_was_acknowledged_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    // Files of this process may not become larger than a few megabytes; to try is an
-    // error, as on a full disk.
+    if let Ok(directory) = std::env::var(DIRECTORY) {
+        return write_until_full(&directory);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    // Limit the child's files to a few megabytes. A write beyond that fails, as on a full disk.
     let limited = "trap '' XFSZ; ulimit -f 16000; exec \"$0\" \"$@\"";
     let mut command = Command::new("sh");
     command.args(["-c", limited]).arg(std::env::current_exe().unwrap());
-    command.args(["--exact", "full::the_server_whose_disk_is_full", "--ignored", "--nocapture"]);
-    let output = command.env(FOLDER, folder.path()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.contains("\nended"), "{said}");
-    let granted = said.lines().filter_map(|line| line.strip_prefix("granted ")).collect::<Vec<_>>();
-    assert!(granted.len() > 5, "{said}");
-    let node = Node::alone(folder.path()).unwrap();
-    node.in_epoch();
+    command.args([
+        "--exact",
+        "full::nothing_that_was_acknowledged_is_lost",
+        "--include-ignored",
+        "--nocapture",
+    ]);
+    let output = command.env(DIRECTORY, directory.path()).output().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && stdout.contains("\nended"), "{stdout}");
+    let granted = stdout.lines().filter_map(|line| line.strip_prefix("granted ")).collect::<Vec<_>>();
+    assert!(granted.len() > 5, "{stdout}");
+    let node = Node::standalone(directory.path()).unwrap();
+    node.wait_for_epoch();
     let replica = node.cluster.replica().unwrap();
     for token in &granted {
         assert!(replica.table().get(token.as_bytes()).is_some(), "the grant of {token} is lost");
     }
-    // The one that was under way may be there, or not.
+    // The grant that was in flight may or may not have been persisted.
     assert!(replica.table().held() <= granted.len() + 1);
 }

@@ -1,5 +1,5 @@
-//! All nodes of a cluster are killed by SIGKILL while they are at work, again and
-//! again: whatever was acknowledged is there when they come back.
+//! All nodes of a cluster are repeatedly killed with SIGKILL under load. Every acknowledged batch
+//! must be recovered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -9,58 +9,55 @@ use std::process::{Child, Command, Stdio};
 use ticketing_cluster::Slots;
 use ticketing_engine::{Effect, Fate};
 
-use crate::lab::{Lab, fate, free_slots, grant};
+use crate::harness::{Harness, free_slots, grant, outcome_of};
 
-const FOLDER: &str = "TICKETING_TEST_FOLDER";
+const DIRECTORY: &str = "TICKETING_TEST_DIRECTORY";
 const SLOTS: &str = "TICKETING_TEST_SLOTS";
 
-/// Batches that are under way at a time.
+/// The number of batches in flight.
 const WINDOW: u64 = 20;
 
-/// Three nodes in one process. It says what it is about to do and what was done.
-#[test]
-#[ignore = "it is run by another test, as a process of its own"]
-fn the_cluster_that_is_killed() {
-    let folder = std::env::var(FOLDER).expect("it is run by another test");
+/// The child process: runs three nodes, and prints each release before proposing it and each applied batch.
+fn run_until_killed(directory: &str) {
     let slots = std::env::var(SLOTS).unwrap().parse::<Slots>().unwrap();
-    let lab = Lab::found(slots, Path::new(&folder));
-    // Only the first time.
-    let _ = lab.init(false);
-    let say = |what: &str, token: u64| {
+    let harness = Harness::found(slots, Path::new(directory));
+    // This succeeds only in the first run.
+    let _ = harness.init(false);
+    let report = |what: &str, token: u64| {
         let mut out = std::io::stdout().lock();
         writeln!(out, "\n{what} {token}").unwrap();
         out.flush().unwrap();
     };
     loop {
-        let (leader, epoch) = lab.leader();
-        let node = lab.node(leader);
+        let (leader, epoch) = harness.leader();
+        let node = harness.node(leader);
         let replica = node.cluster.replica().unwrap();
         let progress = replica.progress();
         let next = progress.first_token.max(replica.table().next_token());
         let (mut seq, mut held) = (progress.batches, Vec::new());
         // Until the epoch ends.
         'epoch: for window in 0.. {
-            let mut told = Vec::new();
+            let mut pending = Vec::new();
             let first = next + window * WINDOW;
             for token in first..first + WINDOW {
                 seq += 1;
                 let key = token.to_string();
-                told.push(("granted", token, node.propose(epoch, seq, &[grant(key.as_bytes(), token)])));
+                pending.push(("granted", token, node.propose(epoch, seq, &[grant(key.as_bytes(), token)])));
                 if token % 3 == 0
                     && let Some(token) = held.pop()
                 {
                     seq += 1;
-                    say("releasing", token);
+                    report("releasing", token);
                     let key = token.to_string();
                     let release = Effect::Release { key: key.as_bytes(), token };
-                    told.push(("released", token, node.propose(epoch, seq, &[release])));
+                    pending.push(("released", token, node.propose(epoch, seq, &[release])));
                 }
             }
-            for (what, token, told) in told {
-                if fate(&told) != Fate::Applied {
+            for (what, token, pending) in pending {
+                if outcome_of(&pending) != Fate::Applied {
                     break 'epoch;
                 }
-                say(what, token);
+                report(what, token);
                 if what == "granted" {
                     held.push(token);
                 }
@@ -69,16 +66,16 @@ fn the_cluster_that_is_killed() {
     }
 }
 
-/// What it has said. A key is the text of the token of its only grant.
+/// The child's output. Each key is the decimal token of its only grant.
 #[derive(Debug, Default)]
-struct Promises {
+struct Acknowledged {
     granted: BTreeSet<u64>,
     released: BTreeSet<u64>,
     releasing: BTreeSet<u64>,
 }
 
-impl Promises {
-    fn hear(&mut self, line: &str) {
+impl Acknowledged {
+    fn record(&mut self, line: &str) {
         let Some((what, Ok(token))) = line.split_once(' ').map(|(what, token)| (what, token.parse())) else {
             return;
         };
@@ -90,8 +87,8 @@ impl Promises {
         };
     }
 
-    fn check(&self, lab: &Lab) {
-        for node in lab.up() {
+    fn check(&self, harness: &Harness) {
+        for node in harness.up() {
             let replica = node.cluster.replica().unwrap();
             let held = replica.table().locks().map(|held| (held.key.to_vec(), held.token));
             let held = held.collect::<BTreeMap<_, _>>();
@@ -107,38 +104,47 @@ impl Promises {
     }
 }
 
-fn start(folder: &Path, slots: &Slots) -> Child {
+fn start(directory: &Path, slots: &Slots) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "killed::the_cluster_that_is_killed", "--ignored", "--nocapture"]);
-    command.env(FOLDER, folder).env(SLOTS, slots.to_string());
+    command.args([
+        "--exact",
+        "killed::nothing_that_was_acknowledged_is_lost",
+        "--include-ignored",
+        "--nocapture",
+    ]);
+    command.env(DIRECTORY, directory).env(SLOTS, slots.to_string());
     command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap()
 }
 
 #[test]
+#[ignore = "slow: kills and recovers a three-node cluster eight times"]
 fn nothing_that_was_acknowledged_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
+    if let Ok(directory) = std::env::var(DIRECTORY) {
+        return run_until_killed(&directory);
+    }
+    let directory = tempfile::tempdir().unwrap();
     let (slots, listeners) = free_slots(3);
     drop(listeners);
-    let mut promises = Promises::default();
+    let mut acknowledged = Acknowledged::default();
     let mut identity = None;
     for kill in 0..8 {
-        let mut child = start(folder.path(), &slots);
+        let mut child = start(directory.path(), &slots);
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let enough = promises.granted.len() + 30 + 37 * kill;
-        while promises.granted.len() < enough {
-            promises.hear(&lines.next().unwrap().unwrap());
+        let enough = acknowledged.granted.len() + 30 + 37 * kill;
+        while acknowledged.granted.len() < enough {
+            acknowledged.record(&lines.next().unwrap().unwrap());
         }
         child.kill().unwrap();
-        // What it said before it was killed counts.
-        lines.map_while(Result::ok).for_each(|line| promises.hear(&line));
+        // Also count the lines that the child printed before it was killed.
+        lines.map_while(Result::ok).for_each(|line| acknowledged.record(&line));
         child.wait().unwrap();
-        let lab = Lab::found(slots.clone(), folder.path());
-        lab.leader();
-        let status = lab.wait_for_agreement();
+        let harness = Harness::found(slots.clone(), directory.path());
+        harness.leader();
+        let status = harness.wait_for_agreement();
         assert_eq!(status.voters.iter().map(|voter| voter.node).collect::<Vec<_>>(), [1, 2, 3]);
         assert_eq!(*identity.get_or_insert(status.identity.clone()), status.identity);
-        promises.check(&lab);
+        acknowledged.check(&harness);
     }
-    println!("{} grants, {} releases", promises.granted.len(), promises.released.len());
-    assert!(promises.released.len() > 50);
+    println!("{} grants, {} releases", acknowledged.granted.len(), acknowledged.released.len());
+    assert!(acknowledged.released.len() > 50);
 }

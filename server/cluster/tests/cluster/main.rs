@@ -1,17 +1,16 @@
-//! Clusters of nodes in one process, each with a runtime of its own; to drop that
-//! runtime is to kill the node.
+//! Tests of in-process clusters. Each node has its own runtime, and dropping that runtime kills the node.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
-mod alone;
-mod distance;
 mod durable;
 mod forced;
 mod full;
 mod grace;
+mod harness;
+mod in_memory;
 mod killed;
-mod lab;
 mod leases;
 mod marker;
 mod regression;
-mod volatile;
+mod round_trip;
+mod standalone;

@@ -1,90 +1,96 @@
-//! A client, one request at a time, and a server in few lines around the real decider
-//! at whichever node decides. What it is told is written down.
+//! A sequential client, and a minimal server that runs the real decider on the current leader. The
+//! client records every result in a history.
 
 use std::time::{Duration, Instant};
 
 use ticketing_engine::{Answer, Config, ConnId, Decider, Engine, Epoch, Fate, Input, Request};
 use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Violation, check};
 
-use crate::lab::{CLOCKS, Lab, Node, clock};
+use crate::harness::{CLOCKS, Harness, Node, clock};
 
 const CONNECTION: ConnId = ConnId(1);
 
-/// What a client asks for.
+/// A client request.
 #[derive(Clone, Copy)]
-enum Ask {
+enum Operation {
     Acquire { lease_secs: u8 },
     Release { token: u64 },
 }
 
-/// Asks whoever decides.
+/// A client that sends each request to the current leader.
 pub(crate) struct Client {
     history: History,
-    /// Who decides, and where.
+    /// The decider of the current epoch, and the member on which it runs.
     decider: Decider,
     slot: usize,
     last: Option<Epoch>,
-    /// How long it waits for an answer, and for somebody to ask.
-    pub(crate) patience: Duration,
+    /// The timeout for finding a leader and receiving a response.
+    pub(crate) timeout: Duration,
 }
 
 impl Client {
     pub(crate) fn new() -> Self {
-        let patience = Duration::from_secs(10);
+        let timeout = Duration::from_secs(10);
         let decider = Decider::new(Config::default());
-        Self { history: History::default(), decider, slot: 0, last: None, patience }
+        Self { history: History::default(), decider, slot: 0, last: None, timeout }
     }
 
-    /// The token of an acquire that does not wait.
-    pub(crate) fn acquire(&mut self, lab: &Lab, key: &str, lease_secs: u8) -> Option<u64> {
+    /// Acquires without waiting, and returns the token if the lock was granted.
+    pub(crate) fn acquire(&mut self, harness: &Harness, key: &str, lease_secs: u8) -> Option<u64> {
         let call = Call::acquire(0, lease_secs);
-        let outcome = self.ask(lab, key, call, Ask::Acquire { lease_secs });
+        let outcome = self.execute(harness, key, call, Operation::Acquire { lease_secs });
         if let Outcome::Granted { token, .. } = outcome { Some(token) } else { None }
     }
 
-    pub(crate) fn release(&mut self, lab: &Lab, key: &str, token: u64) {
-        self.ask(lab, key, Call::Release { token }, Ask::Release { token });
+    pub(crate) fn release(&mut self, harness: &Harness, key: &str, token: u64) {
+        self.execute(harness, key, Call::Release { token }, Operation::Release { token });
     }
 
-    /// The cluster has lost who holds what, and begins anew.
-    pub(crate) fn everything_is_forgotten(&mut self, from: u64) {
+    /// Records that the cluster has lost all locks and was reinitialized.
+    pub(crate) fn record_state_loss(&mut self, from: u64) {
         (self.decider, self.last) = (Decider::new(Config::default()), None);
         self.history.notes.push(Note { from, to: clock(), event: Event::Forgot });
     }
 
-    /// What was promised to it and not kept.
-    pub(crate) fn judge(mut self) -> Vec<Violation> {
+    /// Runs the history checker.
+    pub(crate) fn check_history(mut self) -> Vec<Violation> {
         let now = clock();
         self.history.notes.push(Note { from: now, to: now, event: Event::End });
         check(&self.history, &Rules { busy: true, ..Rules::default() })
     }
 
-    fn ask(&mut self, lab: &Lab, key: &str, call: Call, ask: Ask) -> Outcome {
+    fn execute(&mut self, harness: &Harness, key: &str, call: Call, execute: Operation) -> Outcome {
         let id = self.history.ops.len() as u64;
         let (key, invoked) = (key.to_owned(), clock());
-        let outcome = self.outcome(lab, key.as_bytes(), ask, (id, invoked));
+        let outcome = self.outcome(harness, key.as_bytes(), execute, (id, invoked));
         let returned = Some(Returned { at: clock(), outcome });
         self.history.ops.push(Op { id, process: 1, sent: None, key, call, invoked, returned });
         outcome
     }
 
-    fn outcome(&mut self, lab: &Lab, key: &[u8], ask: Ask, (owner, invoked): (u64, u64)) -> Outcome {
-        let until = Instant::now() + self.patience;
-        let Some(node) = self.find_leader(lab, until) else { return Outcome::NotSent };
+    fn outcome(
+        &mut self,
+        harness: &Harness,
+        key: &[u8],
+        execute: Operation,
+        (owner, invoked): (u64, u64),
+    ) -> Outcome {
+        let until = Instant::now() + self.timeout;
+        let Some(node) = self.find_leader(harness, until) else { return Outcome::NotSent };
         let clock = CLOCKS[self.slot];
         let now = clock();
         self.decider.handle(now, Input::Tick);
-        let request = match ask {
-            Ask::Acquire { lease_secs } => {
+        let request = match execute {
+            Operation::Acquire { lease_secs } => {
                 Request::Acquire { wait_secs: 0, lease_secs, owner, key, received: now, keeps_place: false }
             }
-            Ask::Release { token } => Request::Release { token, key },
+            Operation::Release { token } => Request::Release { token, key },
         };
         self.decider.handle(now, Input::Request(CONNECTION, request));
         while let Some((epoch, batch)) = self.decider.seal() {
-            let told = node.propose(epoch, batch.seq(), &batch.effects().collect::<Vec<_>>());
+            let pending = node.propose(epoch, batch.seq(), &batch.effects().collect::<Vec<_>>());
             let left = until.saturating_duration_since(Instant::now());
-            let fate = told.recv_timeout(left).unwrap_or(Fate::Unknown);
+            let fate = pending.recv_timeout(left).unwrap_or(Fate::Unknown);
             self.decider.settle(clock(), epoch, batch.seq(), fate);
             if fate != Fate::Applied {
                 node.cluster.abandon_epoch(epoch);
@@ -116,10 +122,10 @@ impl Client {
         outcome
     }
 
-    /// A node that decides, with a decider for its epoch.
-    fn find_leader<'l>(&mut self, lab: &'l Lab, until: Instant) -> Option<&'l Node> {
+    /// Finds the serving leader, and creates a decider if its epoch is new.
+    fn find_leader<'l>(&mut self, harness: &'l Harness, until: Instant) -> Option<&'l Node> {
         loop {
-            let nodes = lab.nodes.iter().enumerate();
+            let nodes = harness.nodes.iter().enumerate();
             let mut leaders = nodes.filter_map(|(slot, node)| Some((slot, node.as_ref()?)));
             let found = leaders.find_map(|(slot, node)| Some((slot, node, node.epoch()?)));
             match found {

@@ -1,44 +1,44 @@
-//! Mistakes that are put into the nodes of real clusters, one after the other: each is
-//! seen by a judge who knows nothing but what a client was told.
+//! Injects bugs into real clusters, one at a time. The history checker must detect each of them
+//! from the client's history alone.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod client;
 #[expect(dead_code, reason = "other tests use more of it")]
-#[path = "../cluster/lab.rs"]
-mod lab;
-mod stories;
+#[path = "../cluster/harness.rs"]
+mod harness;
+mod scenarios;
 
 use std::time::Instant;
 
 use ticketing_cluster::fault::Fault;
 use ticketing_history::Rule;
 
-use stories::Story;
+use scenarios::Scenario;
 
-/// The story that shows it, and what it breaks, whatever else it breaks with it.
-const fn expected(fault: Fault) -> (Story, Rule) {
+/// The scenario that exposes a fault, and one rule that it must violate.
+const fn expected(fault: Fault) -> (Scenario, Rule) {
     match fault {
-        Fault::ComesBackWithoutItsLastEntries => (stories::of_disks, Rule::Exclusion),
-        Fault::TellsBeforeTheMajority => (stories::of_a_minority, Rule::UniqueToken),
-        Fault::AppliesNothingOfSomeBatches => (stories::of_a_minority, Rule::Exclusion),
-        Fault::TellsThatEntriesAreOlder => (stories::of_an_heir, Rule::Exclusion),
-        Fault::SnapshotsHoldNothing => (stories::of_snapshots, Rule::Exclusion),
-        Fault::NewIdentityBeginsAtOne => (stories::of_an_end, Rule::TokenOrder),
+        Fault::LosesLogTailOnRecovery => (scenarios::power_loss, Rule::Exclusion),
+        Fault::AcknowledgesBeforeCommit => (scenarios::isolated_leader, Rule::UniqueToken),
+        Fault::SkipsSomeBatches => (scenarios::isolated_leader, Rule::Exclusion),
+        Fault::OverstatesEntryAges => (scenarios::leader_crash, Rule::Exclusion),
+        Fault::EmptySnapshots => (scenarios::rejoin_by_snapshot, Rule::Exclusion),
+        Fault::NewClusterReusesTokens => (scenarios::total_state_loss, Rule::TokenOrder),
     }
 }
 
 #[test]
-fn every_fault_of_a_node_is_caught() {
-    for story in stories::ALL {
-        assert_eq!(story(), [], "without any fault");
+fn every_injected_fault_is_detected() {
+    for scenario in scenarios::ALL {
+        assert_eq!(scenario(), [], "without any fault");
     }
     let mut escaped = Vec::new();
     for &fault in Fault::ALL {
         Fault::seed(Some(fault));
         let began = Instant::now();
-        let (story, rule) = expected(fault);
-        let broken = story();
+        let (scenario, rule) = expected(fault);
+        let broken = scenario();
         println!("{fault:?}: {:?}", broken.iter().map(|violation| violation.rule).collect::<Vec<_>>());
         match broken.iter().find(|violation| violation.rule == rule) {
             Some(violation) => println!("{}, after {:?}", violation.seen, began.elapsed()),

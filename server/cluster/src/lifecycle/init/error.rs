@@ -1,105 +1,105 @@
-//! Why a cluster was not initialised.
+//! Errors of cluster initialization.
 
 use ticketing_peer::ClusterId;
 
-use crate::types::tokens::HIGHEST_FLOOR;
+use crate::types::tokens::MAX_TOKEN_FLOOR;
 
-/// Why a cluster was not initialised.
+/// The reason why cluster initialization failed.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    /// There would soon be no tokens left.
-    #[error("no tokens are left above {0}: the token floor is at most {HIGHEST_FLOOR}")]
+    /// The token floor leaves too few fencing tokens.
+    #[error("token floor {0} is too high: the maximum is {MAX_TOKEN_FLOOR}")]
     TokenFloor(u64),
-    /// Somebody does not answer.
+    /// A member is unreachable.
     #[error(
-        "node {name} does not answer at {address}: {problem}. A server must run there already, with the same peer secret and TLS settings"
+        "node {name} is unreachable at {address}: {problem}. It must already be running, with the same peer secret and TLS settings"
     )]
     Unreachable {
-        /// The node.
+        /// The member name.
         name: String,
-        /// Where it was looked for.
+        /// Its peer address.
         address: String,
-        /// What happened.
+        /// The connection error.
         problem: String,
     },
-    /// Somebody was configured otherwise.
-    #[error("node {name} was configured with other nodes ({theirs}): give every server the same --cluster")]
+    /// A member has a different member list.
+    #[error("node {name} has a different member list ({theirs}): give every server the same --cluster")]
     OtherSlots {
-        /// The node.
+        /// The member name.
         name: String,
-        /// The names that it knows.
+        /// The member names in its configuration.
         theirs: String,
     },
-    /// A process that fills another slot answers.
+    /// A different member responded at this address.
     #[error(
-        "{address} is meant to be node {name}, but another one answers there: check --cluster and --slot"
+        "expected node {name} at {address}, but a different member responded: check --cluster and --slot"
     )]
     OtherSlot {
-        /// The node.
+        /// The expected member name.
         name: String,
-        /// The address.
+        /// The peer address.
         address: String,
     },
-    /// It would be looked for where it is not.
+    /// A member is configured with different addresses for itself.
     #[error(
         "node {name} was configured with the addresses {peer}@{client}: give every server, and this command, the same --cluster"
     )]
     OtherAddresses {
-        /// The node.
+        /// The member name.
         name: String,
-        /// What it takes for the address of its peers.
+        /// The peer address in its configuration.
         peer: String,
-        /// What it takes for that of its clients.
+        /// The client address in its configuration.
         client: String,
     },
-    /// There is a cluster already.
+    /// A cluster already exists.
     #[error(
-        "node {name} is in cluster {identity} already: nothing was changed. Only if a majority of its machines is lost \
-         for good, --new-identity --force sets the surviving data aside and creates a new cluster"
+        "node {name} is in cluster {identity} already: nothing was changed. If a majority of its machines is permanently \
+         lost, --new-identity --force sets the surviving data aside and creates a new cluster"
     )]
     Exists {
-        /// The node.
+        /// The member name.
         name: String,
-        /// Its cluster.
+        /// Its cluster ID.
         identity: ClusterId,
     },
-    /// There was one, and it has ended.
+    /// The existing cluster is permanently lost.
     #[error(
-        "cluster {identity} has ended, as the memory of a majority is lost; --new-identity begins a new one in its place"
+        "cluster {identity} is permanently lost: a majority of its nodes lost their state. Use --new-identity to replace it"
     )]
     Ended {
-        /// The cluster.
+        /// The cluster ID.
         identity: ClusterId,
     },
-    /// There was one, as somebody has noted.
+    /// A member has a record of a previous cluster.
     #[error(
-        "node {name} was in cluster {identity}, whose state its process has forgotten. If the others have forgotten it too, that \
-         cluster has ended: --new-identity begins a new one in its place"
+        "node {name} was in cluster {identity} but has lost its state. If the other nodes have too, that cluster is \
+         permanently lost: use --new-identity to replace it"
     )]
     Used {
-        /// The node.
+        /// The member name.
         name: String,
-        /// The cluster.
+        /// The previous cluster ID.
         identity: ClusterId,
     },
-    /// Somebody would grant locks too early.
+    /// A member runs a release that does not support the restart grace period.
     #[error(
-        "node {name} runs an older version, which grants locks at once although leases of a former cluster may still run: upgrade \
-         it first. If none can run any more, say so with --restart-grace 0"
+        "node {name} runs an older version, which would grant locks before the previous cluster's leases expire: upgrade \
+         it first, or pass --restart-grace 0 if all leases have expired"
     )]
     NoGrace {
-        /// The node.
+        /// The member name.
         name: String,
     },
-    /// Somebody does not take part.
-    #[error("node {name} does not take part: {problem}")]
+    /// A member rejected the request.
+    #[error("node {name} cannot be initialized: {problem}")]
     Refused {
-        /// The node.
+        /// The member name.
         name: String,
-        /// Why.
+        /// The reason.
         problem: String,
     },
-    /// No random bytes.
-    #[error("the system gives no random bytes: {0}")]
+    /// The system's random number generator failed.
+    #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
 }

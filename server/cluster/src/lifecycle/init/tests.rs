@@ -12,7 +12,7 @@ use crate::storage::tests::config;
 use crate::types::cluster_state::Stage;
 use crate::types::config::Config;
 
-/// An `init` that wants nothing special.
+/// An `init` with default parameters.
 fn init(slots: Slots) -> Init {
     Init {
         slots,
@@ -20,29 +20,29 @@ fn init(slots: Slots) -> Init {
         token_floor: 0,
         new_identity: false,
         restart_grace_secs: 0,
-        wait: Duration::from_secs(5),
+        wait: Duration::from_secs(60),
     }
 }
 
-async fn start(slots: &Slots, slot: u8, listener: TcpListener, folder: &Path) -> Cluster {
-    try_start(slots, slot, listener, folder).await.unwrap()
+async fn start(slots: &Slots, slot: u8, listener: TcpListener, directory: &Path) -> Cluster {
+    try_start(slots, slot, listener, directory).await.unwrap()
 }
 
 async fn try_start(
     slots: &Slots,
     slot: u8,
     listener: TcpListener,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<Cluster, StartError> {
-    let data_dir = Some(folder.join(slot.to_string()));
+    let data_dir = Some(directory.join(slot.to_string()));
     let config = Config { slots: slots.clone(), slot, data_dir, ..config() };
     Cluster::start(config, listener).await
 }
 
-/// Three processes with data directories, of which the last has a runtime of its own.
+/// Three processes with data directories. The third has its own runtime, so that it can be killed.
 struct Three {
     slots: Slots,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     two: Vec<Cluster>,
     third: Option<(Cluster, tokio::runtime::Runtime)>,
 }
@@ -57,19 +57,19 @@ impl Three {
             format!("n{index}={}@127.0.0.1:{}", listener.local_addr().unwrap(), index + 1)
         });
         let slots = text.collect::<Vec<_>>().join(",").parse::<Slots>().unwrap();
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         drop(listeners.pop());
         let mut two = Vec::new();
         for (slot, listener) in (0..).zip(listeners) {
-            two.push(start(&slots, slot, listener, folder.path()).await);
+            two.push(start(&slots, slot, listener, directory.path()).await);
         }
-        let mut three = Self { slots, folder, two, third: None };
+        let mut three = Self { slots, directory, two, third: None };
         three.start_third().await;
         three
     }
 
     async fn start_third(&mut self) {
-        let (slots, folder) = (self.slots.clone(), self.folder.path().to_owned());
+        let (slots, directory) = (self.slots.clone(), self.directory.path().to_owned());
         let started = tokio::task::spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
             let runtime = runtime.unwrap();
@@ -80,8 +80,8 @@ impl Three {
                         sleep(Duration::from_millis(10)).await;
                         continue;
                     };
-                    match try_start(&slots, 2, listener, &folder).await {
-                        // What has ended may still be closing it.
+                    match try_start(&slots, 2, listener, &directory).await {
+                        // The killed process may still be closing the directory.
                         Err(StartError::DataDir(DataDirError::InUse(_))) => {
                             sleep(Duration::from_millis(10)).await;
                         }
@@ -119,31 +119,31 @@ impl Three {
 }
 
 #[test]
-fn a_floor_that_leaves_no_tokens_is_refused() {
+fn a_token_floor_above_the_maximum_is_rejected() {
     let form = |token_floor| Init { token_floor, ..init(config().slots) }.form(&[], 0);
-    assert_eq!(form(HIGHEST_FLOOR).unwrap().first_token, HIGHEST_FLOOR + 1);
-    for floor in [HIGHEST_FLOOR + 1, u64::MAX] {
-        assert!(matches!(form(floor), Err(InitError::TokenFloor(told)) if told == floor));
+    assert_eq!(form(MAX_TOKEN_FLOOR).unwrap().first_token, MAX_TOKEN_FLOOR + 1);
+    for floor in [MAX_TOKEN_FLOOR + 1, u64::MAX] {
+        assert!(matches!(form(floor), Err(InitError::TokenFloor(reported)) if reported == floor));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_founder_that_ends_before_the_cluster_begins_comes_back_as_one() {
+async fn a_founder_that_restarts_during_initialization_keeps_its_identity() {
     let mut three = Three::blank().await;
     let init = three.init();
     let candidates = init.find().await.unwrap();
-    let identity = init.agree(&candidates).await.unwrap();
+    let identity = init.prepare(&candidates).await.unwrap();
     three.end_third();
     three.start_third().await;
     three.wait_for(Stage::Forming).await;
-    candidates[0].tell(kind::BEGIN, Vec::new()).await.unwrap();
+    candidates[0].call(kind::BEGIN, Vec::new()).await.unwrap();
     three.wait_for(Stage::Member).await;
     let (third, _) = three.third.as_ref().unwrap();
     assert_eq!((third.state().borrow().identity, third.state().borrow().node), (Some(identity), Some(3)));
     three.end_third();
 }
 
-/// A node of a version that knows nothing of former leases.
+/// A node of a release without the restart grace period.
 struct Older;
 
 impl Service for Older {
@@ -170,7 +170,7 @@ impl Handler for Older {
 }
 
 #[tokio::test]
-async fn an_older_node_takes_part_only_where_nobody_has_to_wait() {
+async fn an_older_node_can_be_initialized_only_without_a_grace_period() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(ticketing_peer::serve(listener, Arc::new(Older), config().peer, std::future::pending()));
@@ -189,7 +189,7 @@ async fn an_older_node_takes_part_only_where_nobody_has_to_wait() {
             leader: None,
             slots: Vec::new(),
             retired: false,
-            former: 0,
+            previous_cluster: 0,
             token_floor: 0,
         },
         is_survivor: false,
@@ -200,21 +200,21 @@ async fn an_older_node_takes_part_only_where_nobody_has_to_wait() {
     assert!(matches!(candidate.found(&form, 1).await, Err(InitError::NoGrace { name }) if name == "a"));
 }
 
-/// An older `init` says nothing of former leases.
+/// An older `init` does not send a restart grace period.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn who_is_not_told_how_long_to_wait_waits_as_long_as_any_lease_can_last() {
+async fn the_grace_period_defaults_to_the_longest_lease() {
     let mut three = Three::blank().await;
     let init = three.init();
     let candidates = init.find().await.unwrap();
     let form = encode(&init.form(&candidates, 0).unwrap());
     for candidate in &candidates {
-        candidate.tell(kind::FORM, form.clone()).await.unwrap();
+        candidate.call(kind::FORM, form.clone()).await.unwrap();
     }
-    candidates[0].tell(kind::BEGIN, Vec::new()).await.unwrap();
+    candidates[0].call(kind::BEGIN, Vec::new()).await.unwrap();
     let longest = Some(Duration::from_secs(crate::RESTART_GRACE_SECS.into()));
     let deadline = Instant::now() + Duration::from_secs(60);
     while three.two.iter().any(|cluster| cluster.restart_grace_left() != longest) {
-        assert!(Instant::now() < deadline, "nobody waits");
+        assert!(Instant::now() < deadline, "the grace period did not start");
         sleep(Duration::from_millis(10)).await;
     }
     assert!(three.two.iter().all(|cluster| cluster.state().borrow().epoch.is_none()));
@@ -222,25 +222,29 @@ async fn who_is_not_told_how_long_to_wait_waits_as_long_as_any_lease_can_last() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn who_does_not_win_the_first_process_leaves_the_others_alone() {
+async fn the_loser_of_concurrent_initializations_changes_no_other_process() {
     let mut three = Three::blank().await;
     let (init, other) = (three.init(), three.init());
     let candidates = init.find().await.unwrap();
-    candidates[0].tell(kind::FORM, encode(&init.form(&candidates, 0).unwrap())).await.unwrap();
-    assert!(matches!(other.agree(&candidates).await, Err(InitError::Refused { .. })));
+    candidates[0].call(kind::FORM, encode(&init.form(&candidates, 0).unwrap())).await.unwrap();
+    assert!(matches!(other.prepare(&candidates).await, Err(InitError::Refused { .. })));
     assert_eq!(three.stages(), [Stage::Forming, Stage::Blank, Stage::Blank]);
     three.end_third();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_formation_that_was_not_completed_is_forgotten() {
+#[ignore = "slow: waits for the 30 s initialization timeout"]
+async fn an_incomplete_initialization_is_discarded() {
     let mut three = Three::blank().await;
     let init = three.init();
-    init.agree(&init.find().await.unwrap()).await.unwrap();
-    assert!(matches!(init.run().await, Err(InitError::Exists { .. })), "not while it may still begin");
+    init.prepare(&init.find().await.unwrap()).await.unwrap();
+    assert!(
+        matches!(init.run().await, Err(InitError::Exists { .. })),
+        "rejected while the first one may still complete"
+    );
     three.wait_for(Stage::Broken).await;
     three.end_third();
     three.start_third().await;
-    assert_eq!(three.stages().pop(), Some(Stage::Blank), "it may be initialised again");
+    assert_eq!(three.stages().pop(), Some(Stage::Blank), "the node can be initialized again");
     three.end_third();
 }

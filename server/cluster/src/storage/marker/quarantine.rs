@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use crate::storage::folder::sync;
+use crate::storage::directory::sync;
 
 const NAME: &str = "regressed";
 

@@ -1,4 +1,4 @@
-//! A disk that can be slow, full, or broken, and whose crash states can be listed.
+//! A simulated disk that can be slow, full or broken, and that enumerates its possible crash states.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,29 +11,29 @@ use redb::StorageBackend;
 
 use super::{clock, identity, same};
 use crate::storage::checkpoint::{Checkpoint, Problem, builder};
+use crate::storage::directory::{Directory, Output};
 use crate::storage::error::DataDirError;
-use crate::storage::folder::{Folder, Output};
 use crate::storage::identity::Identity;
-use crate::storage::store::{Kept, Place, Store};
+use crate::storage::store::{RecoveredState, StorageFiles, Store};
 use crate::storage::watermark::Watermark;
 
 const LOG: &str = "log.redb";
 
-/// Hardware writes this much or nothing.
+/// The unit that the hardware writes atomically.
 const SECTOR: usize = 512;
 
-/// What is in the files of a folder.
+/// The contents of a directory's files, by name.
 pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
-/// A disk in memory, with one folder. Clones are the same disk.
+/// An in-memory disk with one directory. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// What whoever reads sees.
+    /// The contents that reads return (the page cache).
     seen: Files,
-    /// What a loss of power leaves for certain; and files that were removed, which it may bring back.
+    /// The contents that survive a power loss. It includes removed files, which a power loss can bring back.
     synced: Files,
     since: Vec<(String, Change)>,
     syncs: Vec<Sync>,
@@ -41,23 +41,23 @@ struct State {
     sync_takes: Duration,
     sync_fails: bool,
     is_held: bool,
-    most: Option<u64>,
+    capacity: Option<u64>,
 }
 
-/// A file on it.
+/// A file on the simulated disk.
 #[derive(Debug)]
 pub(super) struct DiskFile(Disk, String);
 
-/// What a sync had to do.
+/// A record of one fsync.
 #[derive(Clone, Debug)]
 pub(super) struct Sync {
     before: Files,
     /// Files that had been removed by then.
     removed: Vec<String>,
-    /// Of this file.
+    /// The file that was synced.
     name: String,
     changes: Vec<Change>,
-    /// What had been acknowledged by then, as the test counts.
+    /// The test's count of acknowledged commits at that time.
     pub(super) acknowledged: u64,
 }
 
@@ -102,7 +102,7 @@ impl Disk {
         self.lock().seen.clone()
     }
 
-    /// Notes how much has been acknowledged.
+    /// Records the count of acknowledged commits.
     pub(super) fn acknowledge(&self, acknowledged: u64) {
         self.lock().acknowledged = acknowledged;
     }
@@ -116,14 +116,14 @@ impl Disk {
         (state.sync_takes, state.sync_fails) = (takes, fails);
     }
 
-    /// Syncs do not end until this is taken back.
+    /// Blocks or unblocks all syncs.
     pub(super) fn hold(&self, is_held: bool) {
         self.lock().is_held = is_held;
     }
 
-    /// No more than this fits on it.
-    pub(super) fn set_most(&self, most: Option<u64>) {
-        self.lock().most = most;
+    /// Sets the disk's capacity in bytes.
+    pub(super) fn set_capacity(&self, capacity: Option<u64>) {
+        self.lock().capacity = capacity;
     }
 }
 
@@ -132,7 +132,7 @@ impl DiskFile {
         let mut state = self.0.lock();
         let others = state.seen.iter().filter(|(name, _)| **name != self.1);
         let taken = others.map(|(_, bytes)| bytes.len() as u64).sum::<u64>();
-        if state.most.is_some_and(|most| taken + end > most) || end > 1 << 32 {
+        if state.capacity.is_some_and(|capacity| taken + end > capacity) || end > 1 << 32 {
             return Err(io::ErrorKind::StorageFull.into());
         }
         change.to(state.seen.entry(self.1.clone()).or_default());
@@ -200,7 +200,7 @@ impl Output for DiskFile {
     }
 }
 
-impl Folder for Disk {
+impl Directory for Disk {
     fn path(&self, name: &str) -> PathBuf {
         name.into()
     }
@@ -223,7 +223,7 @@ impl Folder for Disk {
 
     fn rewrite(&self, name: &str) -> Result<(), io::Error> {
         let file = self.file(name);
-        StorageBackend::write(&file, 0, &Folder::read(self, name)?)?;
+        StorageBackend::write(&file, 0, &Directory::read(self, name)?)?;
         file.sync_data()
     }
 
@@ -233,13 +233,12 @@ impl Folder for Disk {
 }
 
 impl Sync {
-    /// What a crash can leave that cuts the writes short, in the order in which they
-    /// were made: at every byte of the journal at which that makes a difference, and at every
-    /// twentieth of the database, which has pages full of them.
-    pub(super) fn cut_short(&self, mut look: impl FnMut(&Files)) {
+    /// Enumerates the states after a crash that interrupts the writes in order: at every changed
+    /// byte of the WAL, and at every twentieth changed byte of the database, which has many more.
+    pub(super) fn torn_states(&self, mut visit: impl FnMut(&Files)) {
         let mut files = self.before.clone();
         let mut differences = 0;
-        look(&files);
+        visit(&files);
         for change in &self.changes {
             let mut data = &[][..];
             let mut start = 0;
@@ -252,20 +251,20 @@ impl Sync {
                 Change::Length(_) => change.to(bytes),
                 Change::Write(..) => bytes.resize(len, 0),
             }
-            look(&files);
+            visit(&files);
             for (at, &byte) in (start..).zip(data) {
                 if files[&self.name][at] != byte {
                     files.get_mut(&self.name).unwrap()[at] = byte;
                     differences += 1;
                     if self.name != LOG || differences % 20 == 0 {
-                        look(&files);
+                        visit(&files);
                     }
                 }
             }
         }
     }
 
-    /// What a crash can leave of it if the disk writes sectors in whatever order.
+    /// A state after a crash if the disk writes sectors in arbitrary order.
     pub(super) fn scrambled(&self, mut chance: impl FnMut() -> bool) -> Files {
         let mut files = self.before.clone();
         files.retain(|name, _| !self.removed.contains(name) || chance());
@@ -285,20 +284,23 @@ impl Sync {
     }
 }
 
-/// One that nobody reads.
+/// A watermark that is never read.
 fn watermark() -> Watermark {
     Watermark(Box::new(Disk::default().file("acknowledged")))
 }
 
-/// Makes a node on this disk.
-pub(super) fn begin(disk: &Disk) -> Store {
+/// Creates a node on this disk.
+pub(super) fn initialize(disk: &Disk) -> Store {
     let database = builder().create_with_backend(disk.file(LOG)).unwrap();
-    Checkpoint::of(database, Path::new(LOG)).begin(&identity()).unwrap();
+    Checkpoint::of(database, Path::new(LOG)).initialize(&identity()).unwrap();
     open(disk, None).unwrap().0
 }
 
-/// The node on this disk, if so many commits were acknowledged.
-pub(super) fn open(disk: &Disk, acknowledged: Option<u64>) -> Result<(Store, Identity, Kept), DataDirError> {
+/// Opens the node on this disk with the given watermark value.
+pub(super) fn open(
+    disk: &Disk,
+    acknowledged: Option<u64>,
+) -> Result<(Store, Identity, RecoveredState), DataDirError> {
     open_with(disk, watermark(), acknowledged)
 }
 
@@ -307,22 +309,25 @@ pub(super) fn open_with(
     disk: &Disk,
     watermark: Watermark,
     acknowledged: Option<u64>,
-) -> Result<(Store, Identity, Kept), DataDirError> {
+) -> Result<(Store, Identity, RecoveredState), DataDirError> {
     let path = Path::new(LOG);
     let database = builder().create_with_backend(disk.file(LOG));
     let database = database.map_err(|error| Problem::from(error).at(path, "open"))?;
-    let (checkpoint, folder) = (Checkpoint::of(database, path), Box::new(disk.clone()));
-    let place = Place { checkpoint, folder, watermark, acknowledged };
-    Store::open(place, clock, || None)
+    let (checkpoint, directory) = (Checkpoint::of(database, path), Box::new(disk.clone()));
+    let files = StorageFiles { checkpoint, directory, watermark, acknowledged };
+    Store::open(files, clock, || None)
 }
 
-/// What a node finds on a disk that holds this, if so many commits were acknowledged.
-pub(super) fn find(files: Files, acknowledged: Option<u64>) -> Result<(Identity, Kept), DataDirError> {
-    let (_, identity, kept) = open(&Disk::holding(files), acknowledged)?;
-    Ok((identity, kept))
+/// Recovers a node from `files` with the given watermark value.
+pub(super) fn find(
+    files: Files,
+    acknowledged: Option<u64>,
+) -> Result<(Identity, RecoveredState), DataDirError> {
+    let (_, identity, recovered) = open(&Disk::holding(files), acknowledged)?;
+    Ok((identity, recovered))
 }
 
-pub(super) fn same_kept(left: &Kept, right: &Kept) -> bool {
-    let rest = |kept: &Kept| (kept.purged, kept.vote, kept.committed);
+pub(super) fn same_state(left: &RecoveredState, right: &RecoveredState) -> bool {
+    let rest = |recovered: &RecoveredState| (recovered.purged, recovered.vote, recovered.committed);
     same(&left.entries, &right.entries) && rest(left) == rest(right)
 }

@@ -9,9 +9,9 @@ use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
 use ticketing_engine::{Nanos, SECOND};
 
 use super::ages::{compact, granted};
-use super::torn::Dice;
+use super::torn::Rng;
 use super::{all, append, config, copy_directory, entry, identity, runtime};
-use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::data_dir::{DataDir, OpenedNode};
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Uptime;
 use crate::types::config::Config;
@@ -23,10 +23,10 @@ struct Machine {
     true_time: Nanos,
     /// The true time of the last boot.
     booted: Nanos,
-    dice: Dice,
+    rng: Rng,
 }
 
-static MACHINE: Mutex<Machine> = Mutex::new(Machine { true_time: 0, booted: 0, dice: Dice(1) });
+static MACHINE: Mutex<Machine> = Mutex::new(Machine { true_time: 0, booted: 0, rng: Rng(1) });
 
 fn machine() -> MutexGuard<'static, Machine> {
     MACHINE.lock().unwrap()
@@ -35,7 +35,7 @@ fn machine() -> MutexGuard<'static, Machine> {
 impl Machine {
     /// Half of the delays are zero, so that one error is not always hidden by another.
     fn delay(&mut self) {
-        self.true_time += self.dice.below(2) * self.dice.below(5 * SECOND);
+        self.true_time += self.rng.below(2) * self.rng.below(5 * SECOND);
     }
 
     fn read_uptime(&mut self) -> Nanos {
@@ -64,8 +64,8 @@ fn true_time(time: Nanos) -> Nanos {
     time + machine().booted - AT_BOOT
 }
 
-/// When the lease starts according to the snapshot and to the log, whichever has it.
-fn lease_starts(opened: &mut Opened) -> Vec<Nanos> {
+/// The lease's start time according to the snapshot and the log, for each that contains it.
+fn lease_starts(opened: &mut OpenedNode) -> Vec<Nanos> {
     let in_snapshot = opened.state_machine.latest().replica.table().get(b"key").map(|held| held.since);
     let entries = runtime().block_on(all(&mut opened.log));
     let in_log = entries.iter().filter(|entry| entry.log_id.index == 1).find_map(proposed_at);
@@ -73,14 +73,15 @@ fn lease_starts(opened: &mut Opened) -> Vec<Nanos> {
 }
 
 fn scenario(seed: u64, config: &Config, identity: &Identity) {
-    let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    *machine() = Machine { true_time: AT_BOOT, booted: AT_BOOT, dice: Dice(dice.below(u64::MAX) | 1) };
-    let mut folder = tempfile::tempdir().unwrap();
+    let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    *machine() = Machine { true_time: AT_BOOT, booted: AT_BOOT, rng: Rng(rng.below(u64::MAX) | 1) };
+    let mut directory = tempfile::tempdir().unwrap();
     let (mut proposed, mut has_snapshot) = (0, false);
     for run in 0..5 {
-        let mut dir = DataDir::take(folder.path()).unwrap();
+        let mut dir = DataDir::take(directory.path()).unwrap();
         dir.uptime = uptime;
-        let mut opened = dir.find(config).unwrap().unwrap_or_else(|| dir.begin(identity, config).unwrap());
+        let mut opened =
+            dir.find(config).unwrap().unwrap_or_else(|| dir.create_node(identity, config).unwrap());
         if run == 0 {
             let (now, mut entries) = (clock(), granted(0));
             *proposed_at_mut(&mut entries[1]).unwrap() = ProposedAt::at(now);
@@ -92,7 +93,7 @@ fn scenario(seed: u64, config: &Config, identity: &Identity) {
             let early = proposed.saturating_sub(starts.into_iter().map(true_time).min().unwrap());
             assert_eq!(early, 0, "seed {seed}, run {run}: the lease expires {early} ns early");
         }
-        match (dice.below(3), has_snapshot) {
+        match (rng.below(3), has_snapshot) {
             (0, false) => {
                 compact(&mut opened);
                 has_snapshot = true;
@@ -104,12 +105,12 @@ fn scenario(seed: u64, config: &Config, identity: &Identity) {
         }
         runtime().block_on(append(&mut opened.log, [entry(2, 2 + run)]));
 
-        let killed = (dice.below(2) == 0).then(|| copy_directory(folder.path()));
+        let killed = (rng.below(2) == 0).then(|| copy_directory(directory.path()));
         drop((opened, dir));
-        folder = killed.unwrap_or(folder);
+        directory = killed.unwrap_or(directory);
         let mut machine = machine();
         machine.delay();
-        if dice.below(6) == 0 {
+        if rng.below(6) == 0 {
             machine.booted = machine.true_time;
         }
     }
@@ -119,7 +120,7 @@ fn scenario(seed: u64, config: &Config, identity: &Identity) {
 #[test]
 fn no_delay_shortens_a_lease() {
     let member = Config { clock, ..config() };
-    let standalone = Config { slots: Slots::alone("h:1".to_owned()), slot: 0, ..member.clone() };
+    let standalone = Config { slots: Slots::standalone("h:1".to_owned()), slot: 0, ..member.clone() };
     let standalone_identity =
         Identity { member: standalone.member(0).unwrap(), slots: standalone.slots.names(), ..identity() };
     for seed in 1..=12 {

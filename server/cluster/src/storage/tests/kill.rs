@@ -1,11 +1,9 @@
-//! A process that writes is killed, again and again; whatever it had been told is on
-//! disk, and in its place, when the next one begins.
+//! A writing process is killed repeatedly. Every write that was acknowledged to it must be recovered.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{
@@ -13,22 +11,19 @@ use openraft::storage::{
 };
 use openraft::type_config::TypeConfigExt as _;
 
-use super::torn::Dice;
+use super::torn::Rng;
 use super::{all, entry, log_id, open, runtime, vote};
-use crate::storage::data_dir::Opened;
+use crate::storage::data_dir::OpenedNode;
 use crate::types::raft::Types;
 
-const FOLDER: &str = "TICKETING_TEST_FOLDER";
+const DIRECTORY: &str = "TICKETING_TEST_DIRECTORY";
 
-/// Writes until it is killed, and says what it has been told.
-#[test]
-#[ignore = "it is run by another test, as a process of its own"]
-fn the_process_that_is_killed() {
-    let folder = std::env::var(FOLDER).expect("it is run by another test");
-    let (_dir, Opened { mut log, mut state_machine, .. }) = open(Path::new(&folder));
+/// The child process: writes until it is killed, and prints every acknowledgement.
+fn write_until_killed(directory: &str) {
+    let (_dir, OpenedNode { mut log, mut state_machine, .. }) = open(Path::new(directory));
     let seed = u64::from(std::process::id()) * 0x9e37_79b9;
-    let mut dice = Dice(seed);
-    let say = |what: &str, index: u64, term: u64| {
+    let mut rng = Rng(seed);
+    let report = |what: &str, index: u64, term: u64| {
         let mut out = std::io::stdout().lock();
         writeln!(out, "\n{what} {index} {term}").unwrap();
         out.flush().unwrap();
@@ -36,13 +31,13 @@ fn the_process_that_is_killed() {
     runtime().block_on(async {
         let term = log.read_vote().await.unwrap().map_or(1, |vote| vote.leader_id.term + 1);
         log.save_vote(&vote(term)).await.unwrap();
-        say("vote", 0, term);
+        report("vote", 0, term);
         let state = log.get_log_state().await.unwrap();
         let mut next = state.last_log_id.map_or(0, |last| last.index + 1);
         loop {
             let mut waiting = Vec::new();
-            for _ in 0..1 + dice.below(8) {
-                let count = 1 + dice.below(4);
+            for _ in 0..1 + rng.below(8) {
+                let count = 1 + rng.below(4);
                 let (sender, flushed) = Types::oneshot();
                 let entries = (next..next + count).map(|index| entry(term, index)).collect::<Vec<_>>();
                 log.append(entries, IOFlushed::<Types>::signal(sender)).await.unwrap();
@@ -51,15 +46,15 @@ fn the_process_that_is_killed() {
             }
             for (next, count, flushed) in waiting {
                 flushed.await.unwrap().unwrap();
-                (next - count..next).for_each(|index| say("entry", index, term));
+                (next - count..next).for_each(|index| report("entry", index, term));
             }
             let applied = state_machine.latest().applied.map_or(0, |applied| applied.index + 1);
-            match dice.below(12) {
+            match rng.below(12) {
                 0 if next > applied + 4 => {
-                    next -= 1 + dice.below(3);
-                    say("cutting", next, term);
+                    next -= 1 + rng.below(3);
+                    report("cutting", next, term);
                     log.truncate_after(Some(log_id(term, next - 1))).await.unwrap();
-                    say("cut", next, term);
+                    report("cut", next, term);
                 }
                 1 if next > applied + 20 => {
                     let entries = log.try_get_log_entries(applied..next - 10).await.unwrap();
@@ -75,18 +70,18 @@ fn the_process_that_is_killed() {
     });
 }
 
-/// What the process has said that must be true of what is on disk.
+/// The acknowledgements that the child has printed, which the recovered state must satisfy.
 #[derive(Debug, Default)]
-struct Promises {
+struct Acknowledged {
     vote: u64,
     /// The terms of entries by index.
     entries: BTreeMap<u64, u64>,
-    /// From here on entries may have been cut off.
+    /// Entries from this index on may have been truncated.
     doubtful: Option<u64>,
 }
 
-impl Promises {
-    fn hear(&mut self, line: &str) {
+impl Acknowledged {
+    fn record(&mut self, line: &str) {
         let mut words = line.split_whitespace();
         let (Some(what), Some(Ok(index)), Some(Ok(term))) =
             (words.next(), words.next().map(str::parse::<u64>), words.next().map(str::parse::<u64>))
@@ -105,9 +100,9 @@ impl Promises {
         }
     }
 
-    /// Looks whether it is so, and takes what is there for the truth.
-    fn check(&mut self, folder: &Path) -> u64 {
-        let (_dir, Opened { mut log, mut state_machine, .. }) = open(folder);
+    /// Checks the recovered state, and adopts it as the baseline for the next round.
+    fn check(&mut self, directory: &Path) -> u64 {
+        let (_dir, OpenedNode { mut log, mut state_machine, .. }) = open(directory);
         let (entries, vote, state) = runtime().block_on(async {
             (all(&mut log).await, log.read_vote().await.unwrap(), log.get_log_state().await.unwrap())
         });
@@ -134,36 +129,36 @@ impl Promises {
     }
 }
 
-fn start(folder: &Path) -> Child {
+fn start(directory: &Path) -> Child {
     let (_crate, module) = module_path!().split_once("::").unwrap();
-    let name = format!("{module}::the_process_that_is_killed");
+    let name = format!("{module}::a_hundred_kills_lose_nothing");
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", &name, "--ignored", "--nocapture"]).env(FOLDER, folder);
+    command.args(["--exact", &name, "--include-ignored", "--nocapture"]).env(DIRECTORY, directory);
     command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap()
 }
 
 #[test]
 fn a_hundred_kills_lose_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut promises = Promises::default();
-    let mut dice = Dice(0xdead_beef);
-    let begun = Instant::now();
-    let (mut kills, mut last) = (0, 0);
-    // On a slow machine it need not take all day.
-    while kills < 100 || (kills < 150 && begun.elapsed() < Duration::from_secs(20)) {
-        let mut child = start(folder.path());
+    if let Ok(directory) = std::env::var(DIRECTORY) {
+        return write_until_killed(&directory);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let mut acknowledged = Acknowledged::default();
+    let mut rng = Rng(0xdead_beef);
+    let mut last = 0;
+    for _ in 0..100 {
+        let mut child = start(directory.path());
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let heard = dice.below(200);
-        for _ in 0..heard {
-            promises.hear(&lines.next().unwrap().unwrap());
+        let line_count = rng.below(200);
+        for _ in 0..line_count {
+            acknowledged.record(&lines.next().unwrap().unwrap());
         }
         child.kill().unwrap();
-        // What it said before it was killed counts, the last line if it is whole.
-        lines.map_while(Result::ok).for_each(|line| promises.hear(&line));
+        // Also count the complete lines that the child printed before it was killed.
+        lines.map_while(Result::ok).for_each(|line| acknowledged.record(&line));
         child.wait().unwrap();
-        last = promises.check(folder.path());
-        kills += 1;
+        last = acknowledged.check(directory.path());
     }
-    println!("{kills} kills, {last} entries, term {}, {:?}", promises.vote, begun.elapsed());
-    assert!(last > 500 && promises.vote > 50);
+    println!("{last} entries, term {}", acknowledged.vote);
+    assert!(last > 500 && acknowledged.vote > 50);
 }

@@ -14,17 +14,17 @@ use super::backend::{self, Disk};
 use super::{
     all, append, assert_says, config, copy_directory, entry, files, identity, log_id, open, runtime, vote,
 };
-use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::data_dir::{DataDir, OpenedNode};
 use crate::storage::store::Write;
 use crate::storage::watermark::Watermark;
 use crate::types::raft::{LogId, Vote};
 
 #[test]
 fn a_commit_recovered_after_a_failed_fsync_survives_a_power_loss() {
-    // Enough for the failure to hit the first and the last record of a journal file.
+    // Enough for the failure to hit the first and the last record of a WAL file.
     for acknowledged in 1..30 {
         let disk = Disk::default();
-        let mut store = backend::begin(&disk);
+        let mut store = backend::initialize(&disk);
         let append = |index| [Write::Append(vec![entry(1, index)])];
         for index in 0..acknowledged {
             store.commit(&append(index), None).unwrap();
@@ -43,11 +43,11 @@ fn a_commit_recovered_after_a_failed_fsync_survives_a_power_loss() {
     }
 }
 
-/// A power loss takes the watermark back to its last sync. That must still be in the newest journal file.
+/// A power loss takes the watermark back to its last sync. That must still be in the newest WAL file.
 #[test]
-fn the_durable_watermark_covers_every_journal_file() {
+fn the_durable_watermark_covers_every_wal_file() {
     let (disk, mark_disk) = (Disk::default(), Disk::default());
-    drop(backend::begin(&disk));
+    drop(backend::initialize(&disk));
     let watermark = Watermark(Box::new(mark_disk.file("mark")));
     let mut store = backend::open_with(&disk, watermark, None).unwrap().0;
     let copy = tempfile::NamedTempFile::new().unwrap();
@@ -73,7 +73,7 @@ enum Snapshot {
 }
 
 /// The vote, the last entry that the snapshot or the log has, and whether the two leave no gap.
-fn state(opened: &mut Opened) -> (Option<Vote>, Option<LogId>, bool) {
+fn state(opened: &mut OpenedNode) -> (Option<Vote>, Option<LogId>, bool) {
     let applied = opened.state_machine.latest().applied;
     runtime().block_on(async {
         let entries = all(&mut opened.log).await;
@@ -84,19 +84,19 @@ fn state(opened: &mut Opened) -> (Option<Vote>, Option<LogId>, bool) {
     })
 }
 
-/// Three runs, each of which starts a journal file; all but the last one are killed.
-fn directory(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
-    let mut folder = tempfile::tempdir().unwrap();
+/// Three runs, each of which starts a WAL file; all but the last one are killed.
+fn populate(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
+    let mut directory = tempfile::tempdir().unwrap();
     for run in 0..3 {
-        let (dir, Opened { mut log, mut state_machine, .. }) = open(folder.path());
+        let (dir, OpenedNode { mut log, mut state_machine, .. }) = open(directory.path());
         runtime().block_on(async {
             log.save_vote(&vote(run + 1)).await.unwrap();
             append(&mut log, (3 * run..3 * run + 3).map(|index| entry(1, index))).await;
             if run < 2 || snapshot == Snapshot::None {
                 return;
             }
-            let leader_folder = tempfile::tempdir().unwrap();
-            let (_dir, leader) = open(leader_folder.path());
+            let leader_directory = tempfile::tempdir().unwrap();
+            let (_dir, leader) = open(leader_directory.path());
             let is_installed = snapshot == Snapshot::Installed;
             let mut source = if is_installed { leader.state_machine } else { state_machine.clone() };
             let entries = (0..if is_installed { 20 } else { 5 }).map(|index| Ok((entry(1, index), None)));
@@ -110,30 +110,30 @@ fn directory(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
             }
             log.save_vote(&vote(3)).await.unwrap();
         });
-        let killed = (run < 2 || is_killed).then(|| copy_directory(folder.path()));
+        let killed = (run < 2 || is_killed).then(|| copy_directory(directory.path()));
         drop((log, state_machine, dir));
-        folder = killed.unwrap_or(folder);
+        directory = killed.unwrap_or(directory);
     }
-    (folder, log_id(1, if snapshot == Snapshot::Installed { 19 } else { 8 }))
+    (directory, log_id(1, if snapshot == Snapshot::Installed { 19 } else { 8 }))
 }
 
 fn check_without(original: &Path, missing: &[&PathBuf], keeps_subdirectory: bool, last: LogId) {
-    let folder = copy_directory(original);
-    missing.iter().for_each(|file| fs::remove_file(folder.path().join(file)).unwrap());
-    if !keeps_subdirectory && fs::remove_dir(folder.path().join("node")).is_err() {
+    let directory = copy_directory(original);
+    missing.iter().for_each(|file| fs::remove_file(directory.path().join(file)).unwrap());
+    if !keeps_subdirectory && fs::remove_dir(directory.path().join("node")).is_err() {
         return;
     }
-    let is_empty = fs::read_dir(folder.path()).unwrap().next().is_none();
+    let is_empty = fs::read_dir(directory.path()).unwrap().next().is_none();
     // A rejected start must not make the next one succeed.
     for _ in 0..2 {
-        match DataDir::take(folder.path()).unwrap().find(&config()) {
+        match DataDir::take(directory.path()).unwrap().find(&config()) {
             Ok(None) => assert!(is_empty, "a new node without {missing:?}"),
             Ok(Some(mut opened)) => {
                 assert_eq!(state(&mut opened), (Some(vote(3)), Some(last), true), "without {missing:?}");
             }
             Err(error) => {
                 assert!(!is_empty && missing.iter().any(|file| !file.ends_with("lock")), "{error}");
-                assert_says(&error, &[folder.path().to_str().unwrap()]);
+                assert_says(&error, &[directory.path().to_str().unwrap()]);
             }
         }
     }
@@ -141,7 +141,7 @@ fn check_without(original: &Path, missing: &[&PathBuf], keeps_subdirectory: bool
 
 fn check_all_subsets(is_killed: bool) {
     for snapshot in [Snapshot::None, Snapshot::Built, Snapshot::Purged, Snapshot::Installed] {
-        let (original, last) = directory(snapshot, is_killed);
+        let (original, last) = populate(snapshot, is_killed);
         let files = files(original.path());
         for subset in 0..1_u32 << files.len() {
             let missing = files.iter().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1);
@@ -165,26 +165,26 @@ fn any_subset_of_files_is_missing_after_a_graceful_shutdown() {
 }
 
 #[test]
-fn an_empty_watermark_does_not_hide_a_missing_journal() {
-    let (folder, _) = directory(Snapshot::None, true);
-    let find = || DataDir::take(folder.path()).unwrap().find(&config()).map(drop);
-    for file in files(folder.path()).iter().filter(|file| file.to_str().unwrap().contains("journal-")) {
-        fs::remove_file(folder.path().join(file)).unwrap();
+fn an_empty_watermark_does_not_hide_a_missing_wal() {
+    let (directory, _) = populate(Snapshot::None, true);
+    let find = || DataDir::take(directory.path()).unwrap().find(&config()).map(drop);
+    for file in files(directory.path()).iter().filter(|file| file.to_str().unwrap().contains("journal-")) {
+        fs::remove_file(directory.path().join(file)).unwrap();
     }
-    fs::write(folder.path().join("node/acknowledged"), "").unwrap();
-    assert_says(&find().unwrap_err(), &["journal files are missing"]);
+    fs::write(directory.path().join("node/acknowledged"), "").unwrap();
+    assert_says(&find().unwrap_err(), &["WAL files (journal-N) are missing", "move the data directory away"]);
 }
 
 #[test]
-fn a_node_that_was_set_aside_is_not_missed() {
-    let folder = tempfile::tempdir().unwrap();
-    let (dir, opened) = open(folder.path());
+fn a_node_that_was_set_aside_is_not_reported_as_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (dir, opened) = open(directory.path());
     drop(opened);
     assert!(dir.set_aside("retired").unwrap().join("log.redb").exists());
     drop(dir);
-    let dir = DataDir::take(folder.path()).unwrap();
+    let dir = DataDir::take(directory.path()).unwrap();
     assert!(dir.find(&config()).unwrap().is_none());
-    drop(dir.begin(&identity(), &config()).unwrap());
-    fs::remove_dir_all(folder.path().join("node")).unwrap();
+    drop(dir.create_node(&identity(), &config()).unwrap());
+    fs::remove_dir_all(directory.path().join("node")).unwrap();
     assert_says(&dir.find(&config()).unwrap_err(), &["`node` is missing"]);
 }

@@ -1,4 +1,4 @@
-//! The log on disk under everything that can happen to it.
+//! Tests of the durable log under crashes, corruption and I/O faults.
 
 mod ages;
 mod backend;
@@ -17,7 +17,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftLogStorageE
 
 use crate::node::Cluster;
 use crate::storage::checkpoint;
-use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::data_dir::{DataDir, OpenedNode};
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::types::config::Config;
@@ -30,7 +30,7 @@ pub(crate) fn clock() -> u64 {
     5_000_000_000_000
 }
 
-/// The configuration of the process in the second slot.
+/// The configuration of the second member.
 pub(crate) fn config() -> Config {
     let secret = ticketing_peer::Secret::new(b"a secret for the tests").unwrap();
     Config {
@@ -59,7 +59,7 @@ fn vote(term: u64) -> Vote {
     Vote::new(term, 1)
 }
 
-/// An entry that can be told from all others.
+/// An entry whose content is unique to its term and index.
 fn entry(term: u64, index: u64) -> Entry {
     let record = format!("entry {index} of term {term}").into_bytes().into();
     let command = Command::Batch { term, run: 1, seq: index, record, proposed_at: ProposedAt::default() };
@@ -71,7 +71,7 @@ fn same(left: &[Entry], right: &[Entry]) -> bool {
     bytes(left) == bytes(right)
 }
 
-/// Fails unless the error says all of this.
+/// Asserts that the error message contains all of `wanted`.
 #[track_caller]
 fn assert_says(error: &impl ToString, wanted: &[&str]) {
     let error = error.to_string();
@@ -82,31 +82,31 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// The node in this folder, which becomes one if it is none.
-fn open(folder: &Path) -> (DataDir, Opened) {
-    let dir = DataDir::take(folder).unwrap();
+/// Opens the node in this directory, creating it if necessary.
+fn open(directory: &Path) -> (DataDir, OpenedNode) {
+    let dir = DataDir::take(directory).unwrap();
     let opened = match dir.find(&config()).unwrap() {
         Some(found) => found,
-        None => dir.begin(&identity(), &config()).unwrap(),
+        None => dir.create_node(&identity(), &config()).unwrap(),
     };
     (dir, opened)
 }
 
 /// The files of a data directory, relative to it.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let in_node = std::fs::read_dir(folder.join("node")).unwrap();
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let in_node = std::fs::read_dir(directory.join("node")).unwrap();
     in_node.map(|file| Path::new("node").join(file.unwrap().file_name())).chain(["lock".into()]).collect()
 }
 
 /// A copy of a data directory. If the original is open, the copy is what a kill would leave.
-fn copy_directory(folder: &Path) -> tempfile::TempDir {
+fn copy_directory(directory: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     std::fs::create_dir(copy.path().join("node")).unwrap();
-    // The writer commits a clock reading every second. The watermark must not get ahead of the journal.
-    let copy_file = |file: &Path| std::fs::copy(folder.join(file), copy.path().join(file));
+    // The writer commits a clock reading every second. The watermark must not get ahead of the WAL.
+    let copy_file = |file: &Path| std::fs::copy(directory.join(file), copy.path().join(file));
     let watermark = Path::new("node/acknowledged");
     copy_file(watermark).unwrap();
-    for file in files(folder).iter().filter(|file| *file != watermark) {
+    for file in files(directory).iter().filter(|file| *file != watermark) {
         copy_file(file).unwrap();
     }
     copy
@@ -121,24 +121,24 @@ async fn all(log: &mut Log) -> Vec<Entry> {
     log.try_get_log_entries(..).await.unwrap()
 }
 
-/// A node that says that it is none counts as one that has lost its memory.
+/// Peers would treat a node that reports no identity as one that has lost its state.
 #[tokio::test]
-async fn it_says_who_it_is_from_the_first_moment() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(open(folder.path()));
-    let config = Config { data_dir: Some(folder.path().to_owned()), ..config() };
+async fn a_recovered_node_reports_its_identity_immediately() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path()));
+    let config = Config { data_dir: Some(directory.path().to_owned()), ..config() };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let cluster = Cluster::start(config, listener).await.unwrap();
-    // On a runtime of one thread, nothing has run yet but this.
+    // The runtime is single-threaded, so no spawned task has run yet.
     assert_eq!(cluster.0.hello().cluster, 0xabc);
     assert_eq!((cluster.0.hello().node, cluster.0.hello().incarnation), (2, 77));
 }
 
 #[test]
-fn a_node_comes_back_with_all_that_it_had() {
-    let folder = tempfile::tempdir().unwrap();
+fn a_node_recovers_its_whole_state() {
+    let directory = tempfile::tempdir().unwrap();
     let runtime = runtime();
-    let (dir, Opened { mut log, identity, .. }) = open(folder.path());
+    let (dir, OpenedNode { mut log, identity, .. }) = open(directory.path());
     assert_eq!(identity, super::tests::identity());
     assert!(log.is_pristine());
     let before = runtime.block_on(async {
@@ -151,58 +151,58 @@ fn a_node_comes_back_with_all_that_it_had() {
         all(&mut log).await
     });
     drop((log, dir));
-    let (dir, Opened { mut log, identity, .. }) = open(folder.path());
+    let (dir, OpenedNode { mut log, identity, .. }) = open(directory.path());
     assert_eq!(identity, super::tests::identity());
     assert!(!log.is_pristine());
     runtime.block_on(async {
         assert!(same(&all(&mut log).await, &before));
         assert_eq!(before.len(), 30);
         assert_eq!(log.read_vote().await.unwrap(), Some(vote(3)));
-        assert_eq!(log.read_committed().await.unwrap(), Some(log_id(3, 20)), "with the end of the process");
+        assert_eq!(log.read_committed().await.unwrap(), Some(log_id(3, 20)), "persisted on close");
         log.truncate_after(Some(log_id(3, 24))).await.unwrap();
     });
     drop((log, dir));
-    let (_dir, Opened { mut log, .. }) = open(folder.path());
+    let (_dir, OpenedNode { mut log, .. }) = open(directory.path());
     runtime.block_on(async {
-        assert!(same(&all(&mut log).await, &before[..25]), "what was cut off is gone");
+        assert!(same(&all(&mut log).await, &before[..25]), "truncated entries stay removed");
     });
 }
 
-/// An earlier release opens what a server has left that was stopped, and nothing else.
+/// An earlier release can open a directory only after a graceful shutdown.
 #[test]
-fn the_journal_is_gone_when_the_server_was_stopped() {
-    let folder = tempfile::tempdir().unwrap();
-    let journals = || {
-        let names = std::fs::read_dir(folder.path().join("node")).unwrap();
+fn a_graceful_shutdown_checkpoints_and_removes_the_wal() {
+    let directory = tempfile::tempdir().unwrap();
+    let wal_files = || {
+        let names = std::fs::read_dir(directory.path().join("node")).unwrap();
         let names = names.map(|name| name.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with("journal-")).count()
     };
-    let has_journal = || {
-        let checkpoint = checkpoint::Checkpoint::open(&folder.path().join("node/log.redb")).unwrap();
-        checkpoint.read().unwrap().has_journal
+    let has_wal = || {
+        let checkpoint = checkpoint::Checkpoint::open(&directory.path().join("node/log.redb")).unwrap();
+        checkpoint.read().unwrap().has_wal
     };
-    let (dir, Opened { mut log, .. }) = open(folder.path());
+    let (dir, OpenedNode { mut log, .. }) = open(directory.path());
     runtime().block_on(append(&mut log, (0..100).map(|index| entry(1, index))));
-    assert!(journals() > 0);
+    assert!(wal_files() > 0);
     drop((log, dir));
-    assert_eq!((journals(), has_journal()), (0, false));
+    assert_eq!((wal_files(), has_wal()), (0, false));
 
-    // As after a crash: nobody has ended the journal.
+    // Simulate a crash, which leaves the WAL in place.
     let copy = tempfile::tempdir().unwrap();
-    let (dir, Opened { mut log, .. }) = open(folder.path());
+    let (dir, OpenedNode { mut log, .. }) = open(directory.path());
     runtime().block_on(append(&mut log, (100..200).map(|index| entry(1, index))));
     std::fs::create_dir(copy.path().join("node")).unwrap();
-    for file in std::fs::read_dir(folder.path().join("node")).unwrap() {
+    for file in std::fs::read_dir(directory.path().join("node")).unwrap() {
         let file = file.unwrap();
         std::fs::copy(file.path(), copy.path().join("node").join(file.file_name())).unwrap();
     }
     drop((log, dir));
-    std::fs::remove_dir_all(folder.path().join("node")).unwrap();
-    std::fs::rename(copy.path().join("node"), folder.path().join("node")).unwrap();
-    assert!(has_journal());
-    let (dir, Opened { mut log, .. }) = open(folder.path());
+    std::fs::remove_dir_all(directory.path().join("node")).unwrap();
+    std::fs::rename(copy.path().join("node"), directory.path().join("node")).unwrap();
+    assert!(has_wal());
+    let (dir, OpenedNode { mut log, .. }) = open(directory.path());
     assert_eq!(runtime().block_on(all(&mut log)).len(), 200);
-    // Nothing was written.
+    // The WAL is checkpointed even though this run wrote nothing.
     drop((log, dir));
-    assert_eq!((journals(), has_journal()), (0, false));
+    assert_eq!((wal_files(), has_wal()), (0, false));
 }

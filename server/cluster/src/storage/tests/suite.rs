@@ -1,11 +1,11 @@
-//! What openraft itself asks of a storage.
+//! openraft's storage conformance suite.
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::{clock, open};
-use crate::storage::data_dir::{DataDir, Opened};
+use crate::storage::data_dir::{DataDir, OpenedNode};
 use crate::storage::log::Log;
 use crate::storage::state_machine::StateMachine;
 use crate::types::raft::Types;
@@ -22,18 +22,18 @@ struct OnDisk;
 
 impl StoreBuilder<Types, Log, StateMachine, (DataDir, TempDir)> for OnDisk {
     async fn build(&self) -> Result<((DataDir, TempDir), Log, StateMachine), StorageError<Types>> {
-        let folder = tempfile::tempdir().unwrap();
-        let (dir, Opened { log, state_machine, .. }) = open(folder.path());
-        Ok(((dir, folder), log, state_machine))
+        let directory = tempfile::tempdir().unwrap();
+        let (dir, OpenedNode { log, state_machine, .. }) = open(directory.path());
+        Ok(((dir, directory), log, state_machine))
     }
 }
 
 #[tokio::test]
-async fn a_node_that_forgets() {
+async fn in_memory() {
     Suite::test_all(InMemory).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_node_that_remembers() {
+async fn on_disk() {
     Suite::test_all(OnDisk).await.unwrap();
 }

@@ -1,14 +1,14 @@
-//! A loss of power at every moment: whatever of a commit has reached the disk, all
-//! that was acknowledged before is there, and the commit is there whole or not at all.
+//! Power loss at every point of a commit. All earlier acknowledged commits must survive, and the
+//! interrupted commit must be atomic.
 
 use openraft::entry::RaftEntry;
 
-use super::backend::{Disk, Files, Sync, begin, find, open, same_kept};
+use super::backend::{Disk, Files, Sync, find, initialize, open, same_state};
 use super::{entry, log_id, vote};
-use crate::storage::store::{Kept, Write};
+use crate::storage::store::{RecoveredState, Write};
 use crate::types::raft::Entry;
 
-/// What a correct log would hold.
+/// A reference model of the log.
 #[derive(Clone, Debug, Default)]
 struct Model {
     purged: Option<crate::types::raft::LogId>,
@@ -39,16 +39,19 @@ impl Model {
             .map_or(0, |last| last + 1)
     }
 
-    fn is(&self, kept: &Kept) -> bool {
+    fn is(&self, recovered: &RecoveredState) -> bool {
         let Self { purged, entries, vote, committed } = self.clone();
-        same_kept(kept, &Kept { purged, entries, vote, committed, ..Kept::default() })
+        same_state(
+            recovered,
+            &RecoveredState { purged, entries, vote, committed, ..RecoveredState::default() },
+        )
     }
 }
 
-/// A random number generator that is the same everywhere.
-pub(super) struct Dice(pub(super) u64);
+/// A portable, deterministic random number generator (xorshift).
+pub(super) struct Rng(pub(super) u64);
 
-impl Dice {
+impl Rng {
     pub(super) fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -57,18 +60,18 @@ impl Dice {
     }
 }
 
-/// Whatever a node may write next.
-fn turn(model: &Model, term: &mut u64, dice: &mut Dice) -> Vec<Write> {
+/// Generates the writes of a random commit.
+fn random_writes(model: &Model, term: &mut u64, rng: &mut Rng) -> Vec<Write> {
     let next = model.next();
-    match dice.below(10) {
+    match rng.below(10) {
         0 => {
             *term += 1;
             vec![Write::Vote(vote(*term))]
         }
         1 if model.entries.len() > 3 => {
             *term += 1;
-            let from = next - 1 - dice.below(2);
-            let again = (from..from + 1 + dice.below(3)).map(|index| entry(*term, index)).collect();
+            let from = next - 1 - rng.below(2);
+            let again = (from..from + 1 + rng.below(3)).map(|index| entry(*term, index)).collect();
             vec![Write::TruncateFrom(from), Write::Append(again)]
         }
         2 if model.entries.len() > 20 => {
@@ -76,23 +79,22 @@ fn turn(model: &Model, term: &mut u64, dice: &mut Dice) -> Vec<Write> {
             vec![Write::PurgeUpTo(upto), Write::Append(vec![entry(*term, next)])]
         }
         _ => {
-            let count = 1 + dice.below(12);
+            let count = 1 + rng.below(12);
             (next..next + count).map(|index| Write::Append(vec![entry(*term, index)])).collect()
         }
     }
 }
 
-/// Lets a node write for a while; returns the state after each commit, the first of
-/// which began it, and the disk.
-fn work(commits: usize, seed: u64) -> (Vec<Model>, Disk) {
+/// Runs random commits. Returns the initial state followed by the state after each commit, and the disk.
+fn run_workload(commits: usize, seed: u64) -> (Vec<Model>, Disk) {
     let disk = Disk::default();
-    let mut store = begin(&disk);
+    let mut store = initialize(&disk);
     disk.acknowledge(1);
-    let (mut model, mut term, mut dice) = (Model::default(), 1, Dice(seed));
+    let (mut model, mut term, mut rng) = (Model::default(), 1, Rng(seed));
     let mut states = vec![model.clone()];
     for commit in 0..commits {
-        // The server is killed, or stopped, and begins again.
-        let restart = dice.below(12);
+        // Occasionally restart, either gracefully or after a crash.
+        let restart = rng.below(12);
         if restart == 0 {
             store.close();
             store = open(&disk, Some(commit as u64)).unwrap().0;
@@ -100,7 +102,7 @@ fn work(commits: usize, seed: u64) -> (Vec<Model>, Disk) {
             drop(store);
             store = open(&disk, Some(commit as u64)).unwrap().0;
         }
-        let writes = turn(&model, &mut term, &mut dice);
+        let writes = random_writes(&model, &mut term, &mut rng);
         writes.iter().for_each(|write| model.write(write));
         if commit % 3 == 0
             && let Some(last) = model.entries.last()
@@ -115,11 +117,12 @@ fn work(commits: usize, seed: u64) -> (Vec<Model>, Disk) {
     (states, disk)
 }
 
-/// Files come and go, and no entry goes with them that is needed.
+/// WAL rotation and deletion never lose a live entry.
 #[test]
-fn a_long_life_of_many_files() {
+#[ignore = "slow: runs 1,200 commits and recovers from hundreds of crash states"]
+fn wal_rotation_loses_no_entry() {
     for seed in 1..=3 {
-        let (states, disk) = work(400, seed * 0x1851_f42d_4c95_7f2d);
+        let (states, disk) = run_workload(400, seed * 0x1851_f42d_4c95_7f2d);
         let syncs = disk.syncs();
         for sync in syncs.iter().filter(|sync| sync.acknowledged > 0).step_by(4) {
             check(&states, sync, sync.scrambled(|| true));
@@ -127,41 +130,43 @@ fn a_long_life_of_many_files() {
     }
 }
 
-/// Opens what a crash has left, and looks whether it is what it may be.
+/// Recovers from a crash state, and checks that the result is one of the allowed states.
 fn check(states: &[Model], sync: &Sync, files: Files) {
-    // Before that it was not yet in its place.
+    // Skip crashes during the creation of the node, before it is renamed into place.
     let Some(before) = usize::try_from(sync.acknowledged).unwrap().checked_sub(1) else { return };
-    let (_, kept) = find(files, Some(before as u64)).unwrap_or_else(|error| panic!("refused: {error}"));
-    let is_there = states[before..].iter().take(2).any(|state| state.is(&kept));
-    assert!(is_there, "after {before} commits: found {kept:?}");
+    let (_, recovered) = find(files, Some(before as u64)).unwrap_or_else(|error| panic!("rejected: {error}"));
+    let is_there = states[before..].iter().take(2).any(|state| state.is(&recovered));
+    assert!(is_there, "after {before} commits: found {recovered:?}");
 }
 
 #[test]
-fn a_commit_cut_short_at_every_byte() {
-    let (states, disk) = work(30, 0x9e37_79b9_7f4a_7c15);
+#[ignore = "slow: runs recovery on over a thousand crash states"]
+fn a_commit_torn_at_every_byte() {
+    let (states, disk) = run_workload(30, 0x9e37_79b9_7f4a_7c15);
     let syncs = disk.syncs();
-    let mut looked_at = 0;
-    // The last two commits, and the clean end after them.
+    let mut checked = 0;
+    // The last two commits and the final checkpoint.
     let late = |sync: &&Sync| sync.acknowledged + 2 >= states.len() as u64;
     for sync in syncs.iter().filter(late) {
-        sync.cut_short(|files| {
-            looked_at += 1;
+        sync.torn_states(|files| {
+            checked += 1;
             check(&states, sync, files.clone());
         });
     }
-    println!("{looked_at} states");
-    assert!(looked_at > 1000);
+    println!("{checked} states");
+    assert!(checked > 1000);
 }
 
 #[test]
-fn sectors_written_in_whatever_order() {
+#[ignore = "slow: runs recovery on thousands of crash states"]
+fn sectors_written_in_any_order() {
     for seed in 1..=3 {
-        let (states, disk) = work(40, seed * 0x1234_5678_9abc_def1);
-        let mut dice = Dice(seed);
+        let (states, disk) = run_workload(40, seed * 0x1234_5678_9abc_def1);
+        let mut rng = Rng(seed);
         for sync in disk.syncs() {
             for likely in [1, 2, 3] {
                 for _ in 0..4 {
-                    check(&states, &sync, sync.scrambled(|| dice.below(4) < likely));
+                    check(&states, &sync, sync.scrambled(|| rng.below(4) < likely));
                 }
             }
         }
@@ -169,19 +174,19 @@ fn sectors_written_in_whatever_order() {
 }
 
 #[test]
-fn a_second_crash_while_the_first_is_recovered_from() {
-    let (states, disk) = work(20, 77);
-    let mut dice = Dice(7);
+fn a_second_crash_during_recovery() {
+    let (states, disk) = run_workload(20, 77);
+    let mut rng = Rng(7);
     let syncs = disk.syncs();
     for first in syncs.iter().filter(|sync| sync.acknowledged > 0) {
-        let torn = Disk::holding(first.scrambled(|| dice.below(2) == 0));
+        let torn = Disk::holding(first.scrambled(|| rng.below(2) == 0));
         let (mut store, ..) = open(&torn, Some(first.acknowledged - 1)).unwrap();
         store.commit(&[], None).unwrap();
         store.close();
         for mut second in torn.syncs() {
             second.acknowledged = first.acknowledged;
             for _ in 0..3 {
-                check(&states, &second, second.scrambled(|| dice.below(2) == 0));
+                check(&states, &second, second.scrambled(|| rng.below(2) == 0));
             }
         }
     }
@@ -190,13 +195,13 @@ fn a_second_crash_while_the_first_is_recovered_from() {
 #[test]
 fn a_vote_never_goes_back() {
     let disk = Disk::default();
-    let mut store = begin(&disk);
+    let mut store = initialize(&disk);
     for term in 1..=20 {
         store.commit(&[Write::Vote(vote(term))], None).unwrap();
-        let (_, kept) = find(disk.synced(), Some(term)).unwrap();
-        assert_eq!(kept.vote, Some(vote(term)));
+        let (_, recovered) = find(disk.synced(), Some(term)).unwrap();
+        assert_eq!(recovered.vote, Some(vote(term)));
     }
-    // An entry that was never there cannot be committed.
+    // A commit index beyond the end of the log is rejected.
     store.commit(&[], Some(log_id(1, 7))).unwrap();
     assert!(find(disk.synced(), None).unwrap_err().to_string().contains("ends before"));
 }

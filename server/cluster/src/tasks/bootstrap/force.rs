@@ -61,7 +61,7 @@ impl Inner {
             return true;
         }
         let Some(member) = running.member(node) else { return false };
-        let Ok(hello) = hello(&self.anonymous_peers.anybody_at(&member.peer)).await else { return false };
+        let Ok(hello) = hello(&self.anonymous_peers.at_address(&member.peer)).await else { return false };
         // Another node ID there can be a replacement that this node has missed. One that it knows of is
         // still a learner.
         let is_learner = hello.node != node && running.member(hello.node).is_some();

@@ -1,26 +1,27 @@
-//! Clusters of nodes in one process.
+//! A test harness that runs a cluster in one process.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tempfile::TempDir;
 use ticketing_cluster::{
-    Alone, Cluster, Config, DataDirError, Init, InitError, LOG_MEMORY, Slots, Stage, StartError, Status,
-    Timing,
+    Cluster, Config, DataDirError, Init, InitError, LOG_MEMORY, Slots, Stage, StandaloneConfig, StartError,
+    Status, Timing,
 };
 use ticketing_engine::{Effect, Epoch, Fate, record};
 use ticketing_peer::Secret;
 use ticketing_test_support::free_addr;
 use tokio::runtime::Runtime;
 
-/// How long anything may take, on a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout for any condition. It allows for a heavily loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The time, as nobody here knows it but the tests.
+/// The true time, which only the tests know.
 pub(crate) fn clock() -> u64 {
     use std::sync::OnceLock;
     static START: OnceLock<Instant> = OnceLock::new();
@@ -28,19 +29,37 @@ pub(crate) fn clock() -> u64 {
     1_000_000_000_000 + u64::try_from(since.as_nanos()).unwrap()
 }
 
-/// What the clock of a node shows beyond that: clocks of nodes have nothing in common.
-const fn beyond(slot: u64) -> u64 {
+/// The offset of a node's clock from the true time. Node clocks are unrelated.
+const fn clock_offset(slot: u64) -> u64 {
     slot * 7_000_000_000_000
 }
 
-fn clock_of<const SLOT: u64>() -> u64 {
-    beyond(SLOT) + clock()
+/// A set of node clocks. A test that advances time needs its own set, because tests can share a process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Clock {
+    Real,
+    Grace,
+    LateJoin,
+    Restart,
 }
 
-pub(crate) const CLOCKS: [fn() -> u64; 5] =
-    [clock_of::<0>, clock_of::<1>, clock_of::<2>, clock_of::<3>, clock_of::<4>];
+/// How far each [`Clock`] has been advanced, in nanoseconds.
+static ADVANCED: [AtomicU64; 4] = [const { AtomicU64::new(0) }; 4];
 
-/// A node that forgets everything when its process ends.
+fn clock_of<const SET: usize, const SLOT: u64>() -> u64 {
+    clock_offset(SLOT) + clock() + ADVANCED[SET].load(Ordering::SeqCst)
+}
+
+const fn clocks<const SET: usize>() -> [fn() -> u64; 5] {
+    [clock_of::<SET, 0>, clock_of::<SET, 1>, clock_of::<SET, 2>, clock_of::<SET, 3>, clock_of::<SET, 4>]
+}
+
+const CLOCK_SETS: [[fn() -> u64; 5]; 4] = [clocks::<0>(), clocks::<1>(), clocks::<2>(), clocks::<3>()];
+
+/// The clock of each node under [`Clock::Real`].
+pub(crate) const CLOCKS: [fn() -> u64; 5] = CLOCK_SETS[Clock::Real as usize];
+
+/// The configuration of an in-memory node.
 pub(crate) fn config(slots: &Slots, slot: u8) -> Config {
     let secret = Secret::new(b"a secret for the tests").unwrap();
     Config {
@@ -56,7 +75,7 @@ pub(crate) fn config(slots: &Slots, slot: u8) -> Config {
     }
 }
 
-/// An `init` that wants nothing special.
+/// An `init` with default parameters.
 pub(crate) fn init(slots: &Slots) -> Init {
     Init {
         slots: slots.clone(),
@@ -64,18 +83,18 @@ pub(crate) fn init(slots: &Slots) -> Init {
         token_floor: 0,
         new_identity: false,
         restart_grace_secs: 0,
-        wait: Duration::from_secs(5),
+        wait: TIMEOUT,
     }
 }
 
-/// What a node remembers when its process ends.
+/// The state that a node keeps across restarts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Memory {
     /// Nothing.
     Nothing,
-    /// Which identity its slot was in.
+    /// The marker in the state directory.
     Marker,
-    /// Everything.
+    /// The whole log, in a data directory.
     Log,
 }
 
@@ -85,21 +104,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    fn start(
-        slots: &Slots,
-        slot: u8,
-        listener: TcpListener,
-        memory: Memory,
-        folder: &Path,
-        log_memory: usize,
-    ) -> Result<Self, StartError> {
+    fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
         let runtime = runtime();
-        let config = Config {
-            data_dir: (memory == Memory::Log).then(|| folder.to_owned()),
-            log_memory,
-            state_dir: (memory == Memory::Marker).then(|| folder.to_owned()),
-            ..config(slots, slot)
-        };
         let cluster = runtime.block_on(async {
             listener.set_nonblocking(true).unwrap();
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
@@ -108,25 +114,25 @@ impl Node {
         Ok(Self { cluster, runtime: Some(runtime) })
     }
 
-    /// A server alone.
-    pub(crate) fn alone(folder: &Path) -> Result<Self, StartError> {
+    /// Starts a standalone server.
+    pub(crate) fn standalone(directory: &Path) -> Result<Self, StartError> {
         let runtime = runtime();
-        let (data_dir, client) = (folder.to_owned(), "127.0.0.1:1".to_owned());
-        let alone = Alone { data_dir, client, clock, hash_seed: [3, 4] };
-        let cluster = runtime.block_on(Cluster::alone(alone))?;
+        let (data_dir, client) = (directory.to_owned(), "127.0.0.1:1".to_owned());
+        let standalone = StandaloneConfig { data_dir, client, clock, hash_seed: [3, 4] };
+        let cluster = runtime.block_on(Cluster::standalone(standalone))?;
         Ok(Self { cluster, runtime: Some(runtime) })
     }
 
-    /// The same, in the directory of one that has just ended and may still be closing it.
-    pub(crate) fn alone_again(folder: &Path) -> Result<Self, StartError> {
-        eventually("its directory is free again", || {
-            Self::alone(folder).map_or_else(unless_in_use, |node| Some(Ok(node)))
+    /// Like [`Self::standalone`], but waits until a killed server has released the directory.
+    pub(crate) fn reopen_standalone(directory: &Path) -> Result<Self, StartError> {
+        eventually("the data directory is unlocked", || {
+            Self::standalone(directory).map_or_else(unless_in_use, |node| Some(Ok(node)))
         })
     }
 
-    /// The epoch that it comes to.
-    pub(crate) fn in_epoch(&self) -> Epoch {
-        eventually("it has an epoch", || self.epoch())
+    /// Waits until this node has an epoch.
+    pub(crate) fn wait_for_epoch(&self) -> Epoch {
+        eventually("the node has an epoch", || self.epoch())
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -144,26 +150,26 @@ impl Node {
     pub(crate) fn propose(&self, epoch: Epoch, seq: u64, effects: &[Effect<'_>]) -> mpsc::Receiver<Fate> {
         let mut bytes = Vec::new();
         record::encode(effects.iter().copied(), &mut bytes);
-        let (sender, told) = mpsc::channel();
+        let (sender, pending) = mpsc::channel();
         let runtime = self.runtime.as_ref().unwrap();
-        let proposed = self.cluster.propose(epoch, seq, Bytes::from(bytes), move |fate| {
-            let _ = sender.send(fate);
+        let proposed = self.cluster.propose(epoch, seq, Bytes::from(bytes), move |outcome_of| {
+            let _ = sender.send(outcome_of);
         });
         runtime.block_on(proposed);
-        told
+        pending
     }
 }
 
-/// Which keys must be held, by which token.
+/// The expected locks and their tokens.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct ExpectedLocks {
     tokens: BTreeMap<String, u64>,
-    /// Nobody knows what became of these.
-    doubtful: BTreeMap<String, u64>,
+    /// Grants with an unknown outcome.
+    indeterminate: BTreeMap<String, u64>,
     keys: u64,
 }
 
-impl Held {
+impl ExpectedLocks {
     pub(crate) fn assert_is_held_by(&self, node: &Node) {
         let replica = node.cluster.replica().unwrap();
         let table = replica.table();
@@ -173,7 +179,7 @@ impl Held {
         }
         for held in table.locks() {
             let key = std::str::from_utf8(held.key).unwrap();
-            let token = self.tokens.get(key).or(self.doubtful.get(key));
+            let token = self.tokens.get(key).or(self.indeterminate.get(key));
             assert_eq!(token, Some(&held.token), "{key} should be free");
         }
         assert!(self.tokens.values().all(|token| *token < table.next_token()));
@@ -181,14 +187,13 @@ impl Held {
 }
 
 impl Node {
-    /// Proposes many batches of grants and releases at the same time; returns how
-    /// many of them were applied.
-    pub(crate) fn fill(&self, held: &mut Held, batches: u64) -> u64 {
-        let epoch = self.in_epoch();
+    /// Proposes concurrent batches of grants and releases. Returns how many were applied.
+    pub(crate) fn fill(&self, held: &mut ExpectedLocks, batches: u64) -> u64 {
+        let epoch = self.wait_for_epoch();
         let replica = self.cluster.replica().unwrap();
         let progress = replica.progress();
         let next = progress.first_token.max(replica.table().next_token());
-        let mut under_way = Vec::new();
+        let mut in_flight = Vec::new();
         for batch in 0..batches {
             let (key, token) = (format!("key {}", held.keys), next + batch);
             held.keys += 1;
@@ -197,18 +202,18 @@ impl Node {
             if is_released {
                 effects.push(Effect::Release { key: key.as_bytes(), token });
             }
-            let told = self.propose(epoch, progress.batches + batch + 1, &effects);
-            under_way.push((key, token, is_released, told));
+            let pending = self.propose(epoch, progress.batches + batch + 1, &effects);
+            in_flight.push((key, token, is_released, pending));
         }
         let mut applied = 0;
-        for (key, token, is_released, told) in under_way {
-            match fate(&told) {
+        for (key, token, is_released, pending) in in_flight {
+            match outcome_of(&pending) {
                 Fate::Applied if is_released => applied += 1,
                 Fate::Applied => {
                     applied += 1;
                     held.tokens.insert(key, token);
                 }
-                Fate::Unknown if !is_released => drop(held.doubtful.insert(key, token)),
+                Fate::Unknown if !is_released => drop(held.indeterminate.insert(key, token)),
                 Fate::Refused | Fate::Unknown => {}
             }
         }
@@ -222,70 +227,97 @@ impl Drop for Node {
     }
 }
 
-pub(crate) struct Lab {
+pub(crate) struct Harness {
     pub(crate) slots: Slots,
     pub(crate) nodes: Vec<Option<Node>>,
     memory: Memory,
-    folder: PathBuf,
+    directory: PathBuf,
     log_memory: usize,
+    clock: Clock,
     _temporary: Option<TempDir>,
 }
 
-impl Lab {
-    pub(crate) fn blank(count: usize) -> Self {
+impl Harness {
+    pub(crate) fn uninitialized(count: usize) -> Self {
         Self::with(count, Memory::Nothing)
     }
 
     pub(crate) fn with(count: usize, memory: Memory) -> Self {
-        Self::keeping(count, memory, LOG_MEMORY)
+        Self::with_log_memory(count, memory, LOG_MEMORY)
     }
 
-    /// One whose nodes keep so many bytes of the log behind a snapshot.
-    pub(crate) fn keeping(count: usize, memory: Memory, log_memory: usize) -> Self {
+    /// A cluster whose nodes retain `log_memory` bytes of log after a snapshot.
+    pub(crate) fn with_log_memory(count: usize, memory: Memory, log_memory: usize) -> Self {
+        Self::new(count, memory, log_memory, Clock::Real)
+    }
+
+    /// A cluster whose clocks the test can [advance](Self::advance).
+    pub(crate) fn with_clock(count: usize, memory: Memory, clock: Clock) -> Self {
+        Self::new(count, memory, LOG_MEMORY, clock)
+    }
+
+    /// The true time, including all advances.
+    pub(crate) fn now(&self) -> u64 {
+        clock() + ADVANCED[self.clock as usize].load(Ordering::SeqCst)
+    }
+
+    /// Advances the lease clocks of all nodes. Raft timers are unaffected.
+    pub(crate) fn advance(&self, time: Duration) {
+        assert!(!matches!(self.clock, Clock::Real), "other tests share this clock");
+        ADVANCED[self.clock as usize].fetch_add(u64::try_from(time.as_nanos()).unwrap(), Ordering::SeqCst);
+    }
+
+    fn new(count: usize, memory: Memory, log_memory: usize, clock: Clock) -> Self {
         let (slots, listeners) = free_slots(count);
         let temporary = tempfile::tempdir().unwrap();
-        let folder = temporary.path().to_owned();
+        let directory = temporary.path().to_owned();
         let _temporary = Some(temporary);
-        let mut lab = Self { slots, nodes: Vec::new(), memory, folder, log_memory, _temporary };
+        let mut harness = Self { slots, nodes: Vec::new(), memory, directory, log_memory, clock, _temporary };
         for (slot, listener) in listeners.into_iter().enumerate() {
-            let node = lab.start(slot, listener).unwrap();
-            lab.nodes.push(Some(node));
+            let node = harness.start(slot, listener).unwrap();
+            harness.nodes.push(Some(node));
         }
-        lab
+        harness
     }
 
-    /// The cluster that was left in this folder.
-    pub(crate) fn found(slots: Slots, folder: &Path) -> Self {
+    /// Recovers the cluster in this directory.
+    pub(crate) fn found(slots: Slots, directory: &Path) -> Self {
         let nodes = slots.iter().map(|_| None).collect();
-        let folder = folder.to_owned();
+        let directory = directory.to_owned();
         let (memory, log_memory) = (Memory::Log, LOG_MEMORY);
-        let mut lab = Self { slots, nodes, memory, folder, log_memory, _temporary: None };
-        lab.restart_all();
-        lab
+        let mut harness =
+            Self { slots, nodes, memory, directory, log_memory, clock: Clock::Real, _temporary: None };
+        harness.restart_all();
+        harness
     }
 
     fn start(&self, slot: usize, listener: TcpListener) -> Result<Node, StartError> {
-        let folder = self.folder(slot);
-        let slot = u8::try_from(slot).unwrap();
-        Node::start(&self.slots, slot, listener, self.memory, &folder, self.log_memory)
+        let config = Config {
+            data_dir: (self.memory == Memory::Log).then(|| self.directory(slot)),
+            state_dir: (self.memory == Memory::Marker).then(|| self.directory(slot)),
+            log_memory: self.log_memory,
+            clock: CLOCK_SETS[self.clock as usize][slot],
+            ..config(&self.slots, u8::try_from(slot).unwrap())
+        };
+        Node::start(config, listener)
     }
 
-    /// Where a node keeps what it remembers.
-    pub(crate) fn folder(&self, slot: usize) -> PathBuf {
-        self.folder.join(slot.to_string())
+    /// The data or state directory of a node.
+    pub(crate) fn directory(&self, slot: usize) -> PathBuf {
+        self.directory.join(slot.to_string())
     }
 
-    pub(crate) fn begun(count: usize) -> Self {
-        let lab = Self::blank(count);
-        lab.init(false).unwrap();
-        lab
+    pub(crate) fn initialized(count: usize) -> Self {
+        let harness = Self::uninitialized(count);
+        harness.init(false).unwrap();
+        harness
     }
 
     pub(crate) fn init(&self, new_identity: bool) -> Result<String, InitError> {
         self.init_in_grace(new_identity, 0)
     }
 
-    /// The same, where clients of a former cluster may hold locks for so many seconds.
+    /// Initializes the cluster with a restart grace period.
     pub(crate) fn init_in_grace(
         &self,
         new_identity: bool,
@@ -307,7 +339,7 @@ impl Lab {
         self.nodes[slot] = None;
     }
 
-    /// All at once.
+    /// Kills all nodes concurrently.
     pub(crate) fn kill_all(&mut self) {
         let ends = self.nodes.iter_mut().filter_map(Option::take);
         let ends = ends.map(|node| std::thread::spawn(|| drop(node))).collect::<Vec<_>>();
@@ -348,7 +380,7 @@ impl Lab {
     pub(crate) fn try_restart(&mut self, slot: usize) -> Result<(), StartError> {
         let address =
             self.slots.get(u8::try_from(slot).unwrap()).unwrap().peer.parse::<SocketAddr>().unwrap();
-        let node = eventually("its directory is free again", || {
+        let node = eventually("the data directory is unlocked", || {
             let listener = eventually("the address is free again", || bind_again(address));
             self.start(slot, listener).map_or_else(unless_in_use, |node| Some(Ok(node)))
         });
@@ -356,18 +388,17 @@ impl Lab {
         Ok(())
     }
 
-    /// Has so many batches of grants and releases committed; on a busy machine the
-    /// leader may change in the midst of it.
-    pub(crate) fn fill(&self, held: &mut Held, batches: u64) {
+    /// Commits this many batches of grants and releases. On a busy machine, the leader may change in between.
+    pub(crate) fn fill(&self, held: &mut ExpectedLocks, batches: u64) {
         let mut left = batches;
         while left > 0 {
             left -= self.node(self.leader().0).fill(held, left);
         }
     }
 
-    /// Waits until all nodes that are up have applied the same.
+    /// Waits until all running nodes have the same applied state.
     pub(crate) fn wait_for_agreement(&self) -> Status {
-        eventually("all nodes hold the same", || {
+        eventually("all nodes have the same state", || {
             let status = self.node(self.leader().0).status();
             let same = |node: &Node| {
                 let other = node.status();
@@ -377,18 +408,18 @@ impl Lab {
         })
     }
 
-    /// From when a node counts the lease of a key, as [`clock`] tells it.
+    /// The start of a key's lease according to one node, in true time.
     pub(crate) fn since(&self, slot: usize, key: &[u8]) -> Option<u64> {
         let replica = self.node(slot).cluster.replica()?;
-        Some(replica.table().get(key)?.since - beyond(slot as u64))
+        Some(replica.table().get(key)?.since - clock_offset(slot as u64))
     }
 
-    /// Waits until everybody knows that a node has a vote: then another one may end.
+    /// Waits until all nodes know that this one is a voter. Another node can then be killed safely.
     pub(crate) fn wait_for_vote(&self, slot: usize) {
-        wait("everybody knows that it has a vote", || {
+        wait("all nodes know the new voter", || {
             let node = self.node(slot).status().node;
             let knows = |status: &Status| {
-                // The old one has no say any more.
+                // The replaced node has been removed.
                 status.learners.is_empty()
                     && status.voters.len() == self.nodes.len()
                     && status.voters.iter().any(|voter| Some(voter.node) == node)
@@ -397,16 +428,16 @@ impl Lab {
         });
     }
 
-    /// The slot of the node that decides.
+    /// Waits for a serving leader, and returns its member index and epoch.
     pub(crate) fn leader(&self) -> (usize, Epoch) {
-        eventually("somebody has an epoch", || {
+        eventually("a leader has an epoch", || {
             let mut nodes = self.nodes.iter().enumerate();
             nodes.find_map(|(slot, node)| Some((slot, node.as_ref()?.epoch()?)))
         })
     }
 }
 
-/// Addresses that nobody has, and listeners that keep them.
+/// A member list with unused addresses, and the listeners that reserve them.
 pub(crate) fn free_slots(count: usize) -> (Slots, Vec<TcpListener>) {
     let listeners = (0..count).map(|_| TcpListener::bind(free_addr()).unwrap()).collect::<Vec<_>>();
     let text = listeners.iter().enumerate().map(|(index, listener)| {
@@ -416,13 +447,13 @@ pub(crate) fn free_slots(count: usize) -> (Slots, Vec<TcpListener>) {
     (slots, listeners)
 }
 
-/// As a server does.
+/// Binds through tokio, as the server does.
 fn bind_again(address: SocketAddr) -> Option<TcpListener> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async { tokio::net::TcpListener::bind(address).await.ok()?.into_std().ok() })
 }
 
-/// What has ended may still be closing its directory.
+/// Returns `None` to retry while a killed node is still closing its directory.
 fn unless_in_use<T>(error: StartError) -> Option<Result<T, StartError>> {
     let is_in_use = matches!(error, StartError::DataDir(DataDirError::InUse(_)));
     (!is_in_use).then_some(Err(error))
@@ -436,13 +467,13 @@ fn runtime() -> Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
 }
 
-pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(start.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -455,6 +486,6 @@ pub(crate) fn grant(key: &[u8], token: u64) -> Effect<'_> {
     Effect::Grant { key, owner: 1, token, lease_secs: 250 }
 }
 
-pub(crate) fn fate(told: &mpsc::Receiver<Fate>) -> Fate {
-    told.recv_timeout(PATIENCE).expect("every batch has a fate")
+pub(crate) fn outcome_of(pending: &mpsc::Receiver<Fate>) -> Fate {
+    pending.recv_timeout(TIMEOUT).expect("every batch has an outcome")
 }

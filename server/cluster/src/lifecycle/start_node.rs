@@ -1,4 +1,4 @@
-//! How a process becomes a node, or comes back as one.
+//! Starts the Raft node, either as a new node or from recovered state.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::lifecycle::quarantine;
 use crate::node::{Inner, Running};
-use crate::storage::data_dir::Opened;
+use crate::storage::data_dir::OpenedNode;
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::storage::state_machine::{Raft, StateMachine};
@@ -22,32 +22,32 @@ use crate::types::cluster_state::Stage;
 use crate::types::handover::Handover;
 use crate::types::raft::LogId;
 
-/// Becomes a node. What must not be forgotten of that is on disk before it takes part.
+/// Starts a new node. Its identity is persisted before it participates in Raft.
 pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Result<Arc<Running>, String> {
     quarantine::leave(inner).await?;
     let opened = match inner.data_dir.clone() {
         Some(data_dir) => {
             let (identity, inner) = (identity.clone(), Arc::clone(inner));
-            let begun = spawn_blocking(move || data_dir.begin(&identity, &inner.config)).await;
-            Some(begun.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?)
+            let created = spawn_blocking(move || data_dir.create_node(&identity, &inner.config)).await;
+            Some(created.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?)
         }
         None => None,
     };
     start_node(inner, identity, opened, None).await
 }
 
-/// Takes part as a node that has just become one, or has come back.
+/// Starts Raft for a new or recovered node.
 pub(crate) async fn start_node(
     inner: &Arc<Inner>,
     identity: Identity,
-    opened: Option<Opened>,
+    opened: Option<OpenedNode>,
     vote_floor: Option<LogId>,
 ) -> Result<Arc<Running>, String> {
     let (log, state_machine, is_upgraded) = match opened {
-        Some(Opened { log, state_machine, is_upgraded, .. }) => (log, state_machine, is_upgraded),
+        Some(OpenedNode { log, state_machine, is_upgraded, .. }) => (log, state_machine, is_upgraded),
         None => {
             let state_machine = StateMachine::new(inner.config.hash_seed, inner.config.clock);
-            // A cluster that begins with this release has nothing to go back to.
+            // A cluster created by this release has no earlier release to roll back to.
             (Log::default(), state_machine, identity.form.is_some())
         }
     };
@@ -83,9 +83,9 @@ pub(crate) async fn start_node(
         takeover: Mutex::new(None),
         replacement_admitted: Notify::new(),
         superseded,
-        hung_up: Notify::new(),
+        leader_disconnected: Notify::new(),
         is_upgraded: AtomicBool::new(is_upgraded),
-        heard: Mutex::new(Instant::now()),
+        last_leader_contact: Mutex::new(Instant::now()),
         since: (inner.config.clock)(),
         acknowledgements,
         append_rejected: Notify::new(),
@@ -96,10 +96,10 @@ pub(crate) async fn start_node(
         (state.stage, state.identity, state.node) = (Stage::Forming, Some(identity), Some(node));
     });
     if inner.config.slots.len() == 1 {
-        info!("reading who holds what from the disk");
-        inner.lead_alone(&running).await?;
+        info!("recovering locks from disk");
+        inner.elect_standalone(&running).await?;
     } else {
-        info!(%identity, node, "a node of a cluster");
+        info!(%identity, node, "Raft node started");
     }
     Ok(running)
 }

@@ -1,4 +1,4 @@
-//! How this process answers its peers.
+//! Handles RPCs from peers.
 
 use std::sync::{Arc, PoisonError};
 
@@ -19,16 +19,17 @@ use crate::node::{Inner, Running, lock};
 use crate::tasks::records::RELEASE;
 use crate::transport::append::Append;
 use crate::types::calls::{
-    Acknowledged, Form, Hello, Join, Joined, NOT_KNOWN, Piece, Received, decode, encode, kind,
+    Acknowledged, ChunkResponse, Form, Hello, JoinRequest, JoinResponse, SnapshotChunk, UNKNOWN_KIND_SUFFIX,
+    decode, encode, kind,
 };
 use crate::types::cluster_state::Stage;
 use crate::types::raft::{SnapshotMeta, Types, Vote};
 use crate::types::readers::Readers;
 
-/// A snapshot larger than this is not taken: a million locks are a tenth of it.
-const LARGEST_SNAPSHOT: u64 = 1 << 31;
+/// Larger snapshots are rejected. A million locks take a tenth of this.
+const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
 
-/// The address where peers are answered.
+/// The service on the peer port.
 pub(crate) struct PeerService(pub(crate) Arc<Inner>);
 
 impl Service for PeerService {
@@ -39,14 +40,14 @@ impl Service for PeerService {
 
     fn admit(&self, from: Party, _meant: Party) -> Result<(), Refusal> {
         let Some(running) = self.0.running() else { return Ok(()) };
-        if from.node != 0 && running.is_gone(from.node) {
+        if from.node != 0 && running.is_removed(from.node) {
             return Err(Refusal::Retired);
         }
         Ok(())
     }
 
     fn connected(&self, link: Link) -> Box<dyn Handler> {
-        Box::new(Conversation { inner: Arc::clone(&self.0), link, incoming: None })
+        Box::new(PeerConnection { inner: Arc::clone(&self.0), link, incoming: None })
     }
 }
 
@@ -59,9 +60,9 @@ impl Running {
         Ok(())
     }
 
-    /// Whether this node was a member and is none any more. What is known here may
-    /// be old, but it was true once, and node ids do not come back.
-    fn is_gone(&self, node: u64) -> bool {
+    /// Whether `node` has been removed from the cluster. Stale local state is safe here, because
+    /// node IDs are never reused.
+    fn is_removed(&self, node: u64) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.committed_membership_config.membership();
@@ -74,24 +75,24 @@ impl Running {
     }
 }
 
-/// One connection of a peer.
-struct Conversation {
+/// The handler of one inbound peer connection.
+struct PeerConnection {
     inner: Arc<Inner>,
     link: Link,
-    /// The snapshot that is coming in.
-    incoming: Option<Incoming>,
+    /// The snapshot that is being received.
+    incoming: Option<IncomingSnapshot>,
 }
 
-struct Incoming {
+struct IncomingSnapshot {
     vote: Vote,
     meta: SnapshotMeta,
     total: u64,
     bytes: BytesMut,
-    /// When the first piece came. All of them were written before that.
+    /// When the first chunk arrived. The whole snapshot was serialized before that.
     began: Nanos,
 }
 
-impl Handler for Conversation {
+impl Handler for PeerConnection {
     fn call(&mut self, call: Call) {
         match call.kind {
             kind::HELLO => {
@@ -120,33 +121,33 @@ impl Handler for Conversation {
             | kind::RECORDS
             | kind::RAISE_LEVEL
             | kind::HAND_OVER => {
-                tokio::spawn(attend(Arc::clone(&self.inner), call));
+                tokio::spawn(handle_slow_call(Arc::clone(&self.inner), call));
             }
             kind::APPEND | kind::VOTE | kind::PRE_VOTE | kind::SNAPSHOT | kind::TRANSFER => {
-                match self.colleague() {
+                match self.addressed_node() {
                     Some(running) => self.raft(running, call),
-                    None => call.reply.fail("this process is not the node that is meant"),
+                    None => call.reply.fail("this process is not the addressed node"),
                 }
             }
-            unknown => call.reply.fail(&format!("calls of kind {unknown} {NOT_KNOWN}")),
+            unknown => call.reply.fail(&format!("calls of kind {unknown} {UNKNOWN_KIND_SUFFIX}")),
         }
     }
 }
 
-impl Drop for Conversation {
+impl Drop for PeerConnection {
     fn drop(&mut self) {
         let leader = self.inner.state.borrow().leader.as_ref().map(|leader| leader.node);
-        if let Some(running) = self.colleague().filter(|_| leader == Some(self.link.from.node)) {
-            running.hung_up.notify_one();
+        if let Some(running) = self.addressed_node().filter(|_| leader == Some(self.link.from.node)) {
+            running.leader_disconnected.notify_one();
         }
     }
 }
 
-impl Conversation {
+impl PeerConnection {
     fn hello(&self) -> Hello {
         let from = self.link.from.node;
-        let is_gone = |running: Arc<Running>| from != 0 && running.is_gone(from);
-        Hello { retired: self.inner.running().is_some_and(is_gone), ..self.inner.hello() }
+        let is_removed = |running: Arc<Running>| from != 0 && running.is_removed(from);
+        Hello { retired: self.inner.running().is_some_and(is_removed), ..self.inner.hello() }
     }
 
     /// This node, if the caller is a node of the same cluster.
@@ -169,8 +170,8 @@ impl Conversation {
         call.reply.send(encode(&Acknowledged { position, committed }));
     }
 
-    /// This node, if the peer is one of its cluster and means it.
-    fn colleague(&self) -> Option<Arc<Running>> {
+    /// This node, if the caller is a node of the same cluster and addressed it by its node ID.
+    fn addressed_node(&self) -> Option<Arc<Running>> {
         let running = self.inner.running()?;
         let Link { from, meant, .. } = self.link;
         let both = from.cluster == running.identity && meant.cluster == running.identity;
@@ -180,42 +181,43 @@ impl Conversation {
     fn raft(&mut self, running: Arc<Running>, call: Call) {
         let now = (self.inner.config.clock)();
         match call.kind {
-            kind::APPEND => pass::<Append, _, _>(call, |append| async move {
-                let answer = running.raft.append_entries(append.arrived(now)?).await;
-                if matches!(answer, Ok(AppendEntriesResponse::Success)) {
-                    *running.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-                } else if matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
+            kind::APPEND => forward_to_raft::<Append, _, _>(call, |append| async move {
+                let response = running.raft.append_entries(append.arrived(now)?).await;
+                if matches!(response, Ok(AppendEntriesResponse::Success)) {
+                    *running.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Instant::now();
+                } else if matches!(response, Ok(AppendEntriesResponse::Conflict)) {
                     running.append_rejected.notify_one();
                 }
-                answer.map_err(|error| error.to_string())
+                response.map_err(|error| error.to_string())
             }),
-            kind::VOTE => pass::<VoteRequest<_>, _, _>(call, |request| async move {
+            kind::VOTE => forward_to_raft::<VoteRequest<_>, _, _>(call, |request| async move {
                 running.check_candidate(&request)?;
                 running.raft.vote(request).await.map_err(|error| error.to_string())
             }),
-            kind::PRE_VOTE => pass::<VoteRequest<_>, _, _>(call, |request| async move {
+            kind::PRE_VOTE => forward_to_raft::<VoteRequest<_>, _, _>(call, |request| async move {
                 running.check_candidate(&request)?;
                 running.raft.pre_vote(request).await.map_err(|error| error.to_string())
             }),
-            kind::TRANSFER => pass::<TransferLeaderRequest<_>, _, _>(call, |request| async move {
+            kind::TRANSFER => forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, |request| async move {
                 running.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())
             }),
-            _ => self.piece(now, running, call),
+            _ => self.chunk(now, running, call),
         }
     }
 
-    fn piece(&mut self, now: Nanos, running: Arc<Running>, call: Call) {
-        let piece = match decode::<Piece>(&call.body) {
-            Ok(piece) => piece,
+    fn chunk(&mut self, now: Nanos, running: Arc<Running>, call: Call) {
+        let chunk = match decode::<SnapshotChunk>(&call.body) {
+            Ok(chunk) => chunk,
             Err(problem) => return call.reply.fail(&problem),
         };
-        match self.take(now, &piece) {
-            Ok(None) => call.reply.send(encode(&Received::More)),
-            Err(why) => call.reply.send(encode(&Received::Again(why))),
+        match self.take(now, &chunk) {
+            Ok(None) => call.reply.send(encode(&ChunkResponse::More)),
+            Err(why) => call.reply.send(encode(&ChunkResponse::Again(why))),
             Ok(Some(incoming)) => {
                 tokio::spawn(async move {
                     match install(&running, incoming).await {
-                        Ok(vote) => call.reply.send(encode(&Received::Whole(vote))),
+                        Ok(vote) => call.reply.send(encode(&ChunkResponse::Whole(vote))),
                         Err(problem) => call.reply.fail(&problem),
                     }
                 });
@@ -223,31 +225,31 @@ impl Conversation {
         }
     }
 
-    /// Adds a piece; returns the snapshot when it is whole.
-    fn take(&mut self, now: Nanos, piece: &Piece) -> Result<Option<Incoming>, String> {
-        if piece.offset == 0 {
-            if piece.total > LARGEST_SNAPSHOT {
-                return Err(format!("a snapshot of {} bytes is too large", piece.total));
+    /// Appends a chunk. Returns the snapshot once it is complete.
+    fn take(&mut self, now: Nanos, chunk: &SnapshotChunk) -> Result<Option<IncomingSnapshot>, String> {
+        if chunk.offset == 0 {
+            if chunk.total > MAX_SNAPSHOT_BYTES {
+                return Err(format!("a snapshot of {} bytes is too large", chunk.total));
             }
-            let Piece { vote, meta, total, .. } = piece;
+            let SnapshotChunk { vote, meta, total, .. } = chunk;
             let (vote, meta, total) = (*vote, meta.clone(), *total);
-            self.incoming = Some(Incoming { vote, meta, total, bytes: BytesMut::new(), began: now });
+            self.incoming = Some(IncomingSnapshot { vote, meta, total, bytes: BytesMut::new(), began: now });
         }
-        let incoming = self.incoming.as_mut().ok_or("it does not begin at the beginning")?;
+        let incoming = self.incoming.as_mut().ok_or("the first snapshot chunk is missing")?;
         let same =
-            incoming.vote == piece.vote && incoming.meta == piece.meta && incoming.total == piece.total;
-        let after = piece.offset + piece.bytes.len() as u64;
-        if !same || piece.offset != incoming.bytes.len() as u64 || after > incoming.total {
+            incoming.vote == chunk.vote && incoming.meta == chunk.meta && incoming.total == chunk.total;
+        let after = chunk.offset + chunk.bytes.len() as u64;
+        if !same || chunk.offset != incoming.bytes.len() as u64 || after > incoming.total {
             self.incoming = None;
-            return Err("a piece does not follow the one before".to_owned());
+            return Err("snapshot chunk is out of sequence".to_owned());
         }
-        incoming.bytes.extend_from_slice(&piece.bytes);
+        incoming.bytes.extend_from_slice(&chunk.bytes);
         Ok(if after == incoming.total { self.incoming.take() } else { None })
     }
 }
 
-async fn install(running: &Running, incoming: Incoming) -> Result<Vote, String> {
-    let Incoming { vote, meta, bytes, began, .. } = incoming;
+async fn install(running: &Running, incoming: IncomingSnapshot) -> Result<Vote, String> {
+    let IncomingSnapshot { vote, meta, bytes, began, .. } = incoming;
     let state_machine = running.state_machine.clone();
     let read = spawn_blocking(move || state_machine.read(began, &bytes));
     let image = read.await.map_err(|error| error.to_string())?.map_err(|bad| bad.to_string())?;
@@ -255,9 +257,9 @@ async fn install(running: &Running, incoming: Incoming) -> Result<Vote, String> 
     Ok(installed.map_err(|fatal| fatal.to_string())?.vote)
 }
 
-/// Lets openraft answer. Its own queue is reached before this returns, so that
-/// messages keep their order.
-fn pass<Q, A, F>(call: Call, ask: impl FnOnce(Q) -> F)
+/// Forwards a call to openraft. The request is enqueued there before this returns, which preserves
+/// the message order.
+fn forward_to_raft<Q, A, F>(call: Call, submit: impl FnOnce(Q) -> F)
 where
     Q: DeserializeOwned,
     A: Serialize,
@@ -267,30 +269,30 @@ where
         Ok(request) => request,
         Err(problem) => return call.reply.fail(&problem),
     };
-    let answer = ask(request);
-    let mut answered = Box::pin(async move {
-        match answer.await {
-            Ok(answer) => call.reply.send(encode(&answer)),
+    let response = submit(request);
+    let mut responded = Box::pin(async move {
+        match response.await {
+            Ok(response) => call.reply.send(encode(&response)),
             Err(problem) => call.reply.fail(&problem),
         }
     });
-    if (&mut answered).now_or_never().is_none() {
-        tokio::spawn(answered);
+    if (&mut responded).now_or_never().is_none() {
+        tokio::spawn(responded);
     }
 }
 
-/// Calls that take their time.
-async fn attend(inner: Arc<Inner>, call: Call) {
-    match answer(&inner, &call).await {
-        Ok(answer) => call.reply.send(answer),
+/// Handles a call that may take long, in its own task.
+async fn handle_slow_call(inner: Arc<Inner>, call: Call) {
+    match response(&inner, &call).await {
+        Ok(response) => call.reply.send(response),
         Err(problem) => {
-            debug!(%problem, "a call of a peer failed");
+            debug!(%problem, "peer call failed");
             call.reply.fail(&problem);
         }
     }
 }
 
-async fn answer(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
+async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
     match call.kind {
         kind::FORM => inner.form(decode(&call.body)?).await?,
         kind::FORM_IN_GRACE => {
@@ -302,7 +304,7 @@ async fn answer(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
             let (form, secs) = decode::<(Form, u8)>(&call.body)?;
             inner.form(Form { restart_grace_secs: Some(secs), is_forced: true, ..form }).await?;
         }
-        kind::BEGIN => inner.begin_to_serve().await?,
+        kind::BEGIN => inner.start_and_wait_for_leader().await?,
         kind::REPLACE => inner.allow_takeover(decode(&call.body)?)?,
         kind::HAND_OVER => inner.hand_over_to(decode(&call.body)?).await?,
         kind::RAISE_LEVEL => inner.raise_level().await?,
@@ -318,7 +320,7 @@ async fn answer(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
 }
 
 impl Inner {
-    /// What this process says of itself.
+    /// The response to [`kind::HELLO`].
     pub(crate) fn hello(&self) -> Hello {
         let state = self.state.borrow().clone();
         let leader = self.running().and_then(|running| running.member(state.leader?.node));
@@ -332,27 +334,27 @@ impl Inner {
             leader,
             slots: self.config.slots.names(),
             retired: false,
-            former: self.former_cluster(),
+            previous_cluster: self.previous_cluster_id(),
             token_floor: self.token_floor(),
         }
     }
 
-    /// The cluster ID that this member had before it became empty; zero if none is known.
-    fn former_cluster(&self) -> u128 {
+    /// The ID of the cluster that this member belonged to before it lost its state; zero if unknown.
+    fn previous_cluster_id(&self) -> u128 {
         let quarantined = lock(&self.quarantined).map(|old| u128::from_be_bytes(old.node.cluster.0));
-        quarantined.or_else(|| Some(self.marker.as_ref()?.noted().identity)).unwrap_or(0)
+        quarantined.or_else(|| Some(self.marker.as_ref()?.recorded().identity)).unwrap_or(0)
     }
 
-    /// No token of an identity until now is above this one, as far as this process knows.
+    /// An upper bound of all tokens that this process knows to have been issued.
     fn token_floor(&self) -> u64 {
-        let noted = self.marker.as_ref().map_or(0, |marker| marker.noted().token_floor);
+        let recorded = self.marker.as_ref().map_or(0, |marker| marker.recorded().token_floor);
         let last = self.running().map_or(0, |running| running.state_machine.last_token());
-        noted.max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
+        recorded.max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
     }
 
-    /// Whether the leader would admit this process, and if so, where.
-    async fn admit(&self, join: Join) -> Joined {
-        let Some(running) = self.running() else { return Joined::NotLeader(None) };
+    /// Handles a join request.
+    async fn admit(&self, join: JoinRequest) -> JoinResponse {
+        let Some(running) = self.running() else { return JoinResponse::NotLeader(None) };
         running.admit(self, join).await
     }
 }

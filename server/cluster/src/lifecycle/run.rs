@@ -1,11 +1,14 @@
-//! The lifecycle of a process in a cluster: blank, then a node, until its end.
+//! The main loop of a cluster process: uninitialized, then a running node, then exit.
 //!
-//! Without a data directory the state of a node is gone when its process ends, and
-//! with it its vote: it never comes back as the voter that it was. A process begins
-//! blank. It becomes a node by one of two ways, each once: it is there when the
-//! cluster is formed, or the leader gives it a new node id and its old slot. With a
-//! data directory there is a third: it is the node that it finds there. A start
-//! alone never initialises anything.
+//! Without a data directory, a node's log and vote are lost when its process exits, so the process
+//! must never resume as the same voter. Every process starts uninitialized and becomes a node in
+//! one of three ways:
+//!
+//! - It is a founder when the cluster is initialized.
+//! - The leader admits it as an existing member, under a new node ID.
+//! - It recovers the node in its data directory.
+//!
+//! Starting a process never initializes a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,43 +18,43 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tracing::{error, info};
 
-use crate::lifecycle::blank::look_around;
-use crate::lifecycle::enter::{become_node, start_node};
-use crate::lifecycle::member::{Next, take_part};
+use crate::lifecycle::member::{Next, run_node};
 use crate::lifecycle::quarantine;
 use crate::lifecycle::regression::{Verdict, check_at_startup};
-use crate::node::{Formation, Inner, Running, lock};
-use crate::storage::data_dir::Opened;
+use crate::lifecycle::start_node::{become_node, start_node};
+use crate::lifecycle::uninitialized::discover_cluster;
+use crate::node::{FoundingRequest, Inner, Running, lock};
+use crate::storage::data_dir::OpenedNode;
 use crate::types::calls::Form;
 use crate::types::cluster_state::Stage;
 use crate::types::raft::NodeId;
 
-/// Between two looks at the peers.
-const LOOK_INTERVAL: Duration = Duration::from_millis(150);
+/// Interval between discovery attempts.
+const DISCOVERY_INTERVAL: Duration = Duration::from_millis(150);
 
-/// Runs until the process must end; the stage in the cluster state then says why.
-pub(crate) async fn live(
+/// Runs until the process must exit. The stage in the cluster state then gives the reason.
+pub(crate) async fn run(
     inner: Arc<Inner>,
-    mut formations: mpsc::Receiver<Formation>,
-    mut found: Option<Opened>,
+    mut founding_requests: mpsc::Receiver<FoundingRequest>,
+    mut found: Option<OpenedNode>,
 ) {
-    let mut asked = None;
+    let mut pending = None;
     loop {
-        let begun = match (found.take(), asked.take()) {
+        let started = match (found.take(), pending.take()) {
             (Some(found), _) => resume(&inner, found).await,
             (None, Some((form, done))) => become_founder(&inner, form, done).await,
-            (None, None) => be_blank(&inner, &mut formations).await,
+            (None, None) => wait_for_cluster(&inner, &mut founding_requests).await,
         };
-        let running = match begun {
+        let running = match started {
             Ok(Some(running)) => running,
             Ok(None) => continue,
             Err(problem) => {
-                error!(problem, "this process cannot be a node");
+                error!(problem, "cannot start the Raft node");
                 return inner.update_state(|state| state.stage = Stage::Broken);
             }
         };
-        match take_part(&inner, running, &mut formations).await {
-            Next::Found(successor) => asked = Some(successor),
+        match run_node(&inner, running, &mut founding_requests).await {
+            Next::Found(successor) => pending = Some(successor),
             Next::Rejoin => {}
             Next::Exit => return,
         }
@@ -59,7 +62,7 @@ pub(crate) async fn live(
 }
 
 /// Resumes the node that was found on disk. `None`: its log has regressed, and this process is empty now.
-async fn resume(inner: &Arc<Inner>, found: Opened) -> Result<Option<Arc<Running>>, String> {
+async fn resume(inner: &Arc<Inner>, found: OpenedNode) -> Result<Option<Arc<Running>>, String> {
     if !quarantine::is_marked(inner).await?
         && let Verdict::Intact { committed } = check_at_startup(inner, &found).await
     {
@@ -71,20 +74,22 @@ async fn resume(inner: &Arc<Inner>, found: Opened) -> Result<Option<Arc<Running>
     Ok(None)
 }
 
-/// Waits for a formation, or for a cluster to come back into.
-async fn be_blank(
+/// Waits until this process is initialized or admitted to an existing cluster.
+async fn wait_for_cluster(
     inner: &Arc<Inner>,
-    formations: &mut mpsc::Receiver<Formation>,
+    founding_requests: &mut mpsc::Receiver<FoundingRequest>,
 ) -> Result<Option<Arc<Running>>, String> {
-    info!(
-        slot = inner.slot().map_or("?", |slot| &slot.name),
-        "waiting for `ticketing-server init`, or for the cluster that this place belongs to"
-    );
+    let slot = inner.slot().map_or("?", |slot| &slot.name);
+    if lock(&inner.quarantined).is_some() {
+        info!(slot, "waiting to rejoin the cluster under a new node ID");
+    } else {
+        info!(slot, "waiting for `ticketing-server init`, or to join an existing cluster");
+    }
     loop {
         tokio::select! {
             biased;
-            Some((form, done)) = formations.recv() => return become_founder(inner, form, done).await,
-            found = look_around(inner) => {
+            Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
+            found = discover_cluster(inner) => {
                 match found {
                     Ok((cluster, node)) => {
                         return become_node(inner, inner.identity(cluster, node, None)?).await.map(Some);
@@ -95,13 +100,14 @@ async fn be_blank(
                         inner.update_state(|state| state.why_blank = why);
                     }
                 }
-                sleep(LOOK_INTERVAL).await;
+                sleep(DISCOVERY_INTERVAL).await;
             }
         }
     }
 }
 
-/// Takes part in a formation; `None`: it is not for this process, which stays blank.
+/// Accepts a request to found a cluster. Returns `None` if the request is rejected and the process
+/// stays uninitialized.
 async fn become_founder(
     inner: &Arc<Inner>,
     form: Form,
@@ -110,11 +116,11 @@ async fn become_founder(
     let founders = form.founders.iter().map(|founder| founder.incarnation);
     let me = founders.clone().nth(usize::from(inner.config.slot));
     let refusal = if me != Some(*lock(&inner.incarnation)) {
-        Some("it is not for this process: it has ended and begun again since it was asked".to_owned())
+        Some("the process restarted during initialization".to_owned())
     } else if founders.count() != inner.config.slots.len() || form.cluster == 0 {
-        Some("it is not for the nodes that this process was configured with".to_owned())
+        Some("the request does not match this process's member list".to_owned())
     } else {
-        inner.marker.as_ref().and_then(|marker| marker.noted().objection_to(&form))
+        inner.marker.as_ref().and_then(|marker| marker.recorded().rejection_reason(&form))
     };
     if let Some(refusal) = refusal {
         let _ = done.send(Err(refusal));
@@ -122,7 +128,7 @@ async fn become_founder(
     }
     let node = NodeId::from(inner.config.slot) + 1;
     let running = become_node(inner, inner.identity(form.cluster, node, Some(form))?).await?;
-    // Whoever asked may have given up, and asks again or not.
+    // The caller may have timed out.
     let _ = done.send(Ok(()));
     Ok(Some(running))
 }

@@ -1,4 +1,4 @@
-//! Whether there is a process where a peer should be.
+//! TCP probes that check whether a process is listening at an address.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// How long the other system may take to answer.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Timeout of a connection attempt.
+const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Milliseconds until it is asked, and asked again: a process that is killed may lose its connections a
-/// moment before its ports.
+/// Delays before successive probes, in milliseconds. A killed process may close its connections
+/// slightly before its listening sockets.
 const PAUSES: [u64; 4] = [1, 4, 15, 50];
 
 /// Whether a connection to `host:port` is refused. A timeout is not a refusal: the network may be down.
@@ -38,7 +38,7 @@ pub(crate) async fn is_served(address: &str, time: Duration) -> bool {
 }
 
 async fn connect(address: &str) -> io::Result<TcpStream> {
-    timeout(PATIENCE, TcpStream::connect(address)).await?
+    timeout(TIMEOUT, TcpStream::connect(address)).await?
 }
 
 #[cfg(test)]
@@ -53,7 +53,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         assert!(!is_refused(&address).await && !is_refused_soon(&address).await);
-        // Not the same one, closed: a child that another test is starting may have a copy of it.
+        // Use a new socket rather than closing the listener: a child process that another test is
+        // spawning may hold a copy of it.
         let deaf = tokio::net::TcpSocket::new_v4().unwrap();
         deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
         assert!(is_refused_soon(&deaf.local_addr().unwrap().to_string()).await);

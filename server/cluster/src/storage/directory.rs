@@ -1,4 +1,4 @@
-//! Folders that outlive a loss of power.
+//! Directory and file operations that are durable across a power loss.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 /// The buffer size of [`rewrite`].
 const REWRITE_BYTES: u64 = 256 << 10;
 
-/// Makes a folder, and what it stands in, if they are not there; on disk when it returns.
-pub(crate) fn make(folder: &Path) -> Result<(), io::Error> {
-    if folder.is_dir() {
+/// Creates a directory and any missing parents. They are durable when this returns.
+pub(crate) fn create_durable(directory: &Path) -> Result<(), io::Error> {
+    if directory.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(folder)?;
-    // As far up as we may read; we could not have made anything above.
-    let above = folder.canonicalize()?;
+    fs::create_dir_all(directory)?;
+    // Stop at the first unreadable ancestor: this process cannot have created anything above it.
+    let above = directory.canonicalize()?;
     let _ = above.ancestors().skip(1).try_for_each(sync);
     Ok(())
 }
 
-/// The names in a folder too must be on disk.
-pub(crate) fn sync(folder: &Path) -> Result<(), io::Error> {
-    open(folder)?.sync_all()
+/// Syncs a directory, which makes its entries durable.
+pub(crate) fn sync(directory: &Path) -> Result<(), io::Error> {
+    open(directory)?.sync_all()
 }
 
 /// Overwrites a file with its own content and syncs it, so that whatever is read afterwards is on disk.
@@ -39,30 +39,30 @@ pub(super) fn rewrite(file: &mut File) -> Result<(), io::Error> {
 }
 
 #[cfg(unix)]
-fn open(folder: &Path) -> Result<File, io::Error> {
-    File::open(folder)
+fn open(directory: &Path) -> Result<File, io::Error> {
+    File::open(directory)
 }
 
-/// Windows syncs only what may be written to, and opens a folder only where that is meant.
+/// Windows needs write access to sync a handle, and a special flag to open a directory.
 #[cfg(windows)]
-fn open(folder: &Path) -> Result<File, io::Error> {
+fn open(directory: &Path) -> Result<File, io::Error> {
     use std::os::windows::fs::OpenOptionsExt as _;
 
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
-    File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(folder)
+    File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(directory)
 }
 
-/// A folder with files that are written from their beginning to their end.
-pub(super) trait Folder: Send {
-    /// Where a file is, for whoever reads an error.
+/// A directory of sequentially written files. Tests substitute a simulated disk.
+pub(super) trait Directory: Send {
+    /// The path of a file, for error messages.
     fn path(&self, name: &str) -> PathBuf;
 
-    /// What is in it.
+    /// Lists the file names.
     fn names(&self) -> Result<Vec<String>, io::Error>;
 
     fn read(&self, name: &str) -> Result<Vec<u8>, io::Error>;
 
-    /// A new file, in place of the one of this name. That it is there is on disk when this returns.
+    /// Creates or truncates a file. Its directory entry is durable when this returns.
     fn create(&self, name: &str) -> Result<Box<dyn Output>, io::Error>;
 
     /// See [`rewrite`].
@@ -71,21 +71,21 @@ pub(super) trait Folder: Send {
     fn remove(&self, name: &str) -> Result<(), io::Error>;
 }
 
-/// A file that is written to.
+/// A file that is open for writing.
 pub(super) trait Output: Send {
     fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), io::Error>;
 
-    /// Returns when what was written is on disk.
+    /// Returns when all writes are durable.
     fn sync(&mut self) -> Result<(), io::Error>;
 }
 
-impl Folder for PathBuf {
+impl Directory for PathBuf {
     fn path(&self, name: &str) -> PathBuf {
         self.join(name)
     }
 
     fn names(&self) -> Result<Vec<String>, io::Error> {
-        // Our own names are plain text.
+        // The names that matter here are ASCII.
         let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into_owned());
         fs::read_dir(self)?.map(name).collect()
     }

@@ -1,18 +1,19 @@
-//! The journal: each commit is one record at the end of a file, with one sync.
+//! The write-ahead log (WAL). Each commit appends one record and takes one fsync.
 //!
 //! ```text
 //! record  = commit (u64) length (u32) checksum (u32) body, then zeros up to a multiple of 8
 //! ```
 //!
-//! Numbers are little-endian. A file is named after its first commit, and filled with zeros ahead of the
-//! records, as a sync takes several times as long where a file has grown. A new one is begun when it is
-//! full; an old one is removed when no entry in it is needed any more. Each record tells everything
-//! that is no entry, so nothing else in old files is missed.
+//! Integers are little-endian. A file is named `wal-N` after its first commit. It is
+//! preallocated with zeros, because an fsync takes several times as long if the file has grown. A
+//! new file is started when the current one is full, and an old file is deleted once all its
+//! entries are purged. Every record includes the complete hard state, so old files contain nothing
+//! else of value.
 //!
-//! A commit begins only when the one before it is on disk. So what comes after the last whole record is
-//! one commit that a crash has cut short, and any other record there proves damage.
+//! A commit starts only after the previous one is durable. The bytes after the last complete record
+//! are therefore at most one torn commit, and a valid record after them proves corruption.
 //!
-//! The tests of this crate use small files, so that they fill many.
+//! This crate's tests use small files to exercise rotation.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,77 +25,77 @@ use openraft::entry::RaftEntry as _;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::storage::contents::{Contents, Dated, Promises};
+use crate::storage::contents::{Contents, HardState, Timestamped};
+use crate::storage::directory::{Directory, Output};
 use crate::storage::error::DataDirError;
-use crate::storage::folder::{Folder, Output};
 use crate::storage::record::checksum;
 use crate::types::calls::decode;
 use crate::types::raft::{Entry, weight};
 
-/// With what the names of its files begin.
+/// The file name prefix.
 const NAME: &str = "journal-";
 
-/// A file that is larger gets no more records.
+/// The size at which the WAL rotates to a new file.
 const FILE_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 8 << 20 };
 
-/// So far ahead of the records it is filled with zeros.
-const AHEAD: u64 = if cfg!(test) { 1 << 10 } else { 256 << 10 };
+/// The preallocation step.
+const PREALLOCATION_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 
-/// They are written a page at a time. Linux takes what was written at once for one large page, counts all of it
-/// again for each record in it, and holds up a process that seems to write that much.
+/// Zeros are written one page at a time. Linux treats a larger write as one large folio, accounts
+/// all of it as dirty again for each record in it, and then throttles the process.
 const ZEROS: [u8; PAGE] = [0; PAGE];
 
 const PAGE: usize = if cfg!(test) { 512 } else { 4 << 10 };
 
-/// Before the body of a record.
-const HEAD: usize = 16;
+/// The size of a record header.
+const HEADER_BYTES: usize = 16;
 
-/// Records begin at multiples of this, so that they are found behind damage.
+/// Records are aligned, so that recovery can find those that follow a corrupt one.
 const ALIGNMENT: usize = 8;
 
-/// A larger buffer is given back.
-const MOST_BUFFERED: usize = 1 << 20;
+/// The write buffer shrinks to this capacity after a commit.
+const MAX_BUFFER_BYTES: usize = 1 << 20;
 
-/// It may be this large, whatever is in it.
-const MOST_WITHOUT_ENTRIES: u64 = if cfg!(test) { 16 << 10 } else { 32 << 20 };
+/// The WAL may reach this size regardless of how many live entries it holds.
+const MAX_OVERHEAD_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 32 << 20 };
 
-/// What a commit writes.
+/// The payload of one commit.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Record<P, E> {
-    /// Commits that were in the database when the journal began.
+    /// The commit count of the checkpoint that this WAL follows.
     pub(super) before: u64,
-    pub(super) promises: P,
-    /// Index of the entry that comes next.
+    pub(super) hard_state: P,
+    /// The index of the next entry.
     pub(super) end: u64,
-    /// New ones. Each takes the place of what stood there and after it.
-    pub(super) entries: Vec<Dated<E>>,
+    /// New entries. Each replaces any entries at or after its index.
+    pub(super) entries: Vec<Timestamped<E>>,
 }
 
-/// A journal that is written to.
-pub(super) struct Journal {
-    folder: Box<dyn Folder>,
-    /// Makes its records differ from those of every other node, and from what a client can have written.
+/// An open WAL.
+pub(super) struct Wal {
+    directory: Box<dyn Directory>,
+    /// Checksum salt. It prevents another node's records, or bytes chosen by a client, from passing as valid.
     salt: [u8; 16],
-    /// From the oldest one that is needed.
+    /// The live files, oldest first.
     files: VecDeque<File>,
-    /// The last of the files, if it takes more records.
+    /// The newest file, if it is open for appending.
     output: Option<Box<dyn Output>>,
-    /// Where in it the next record begins.
+    /// The offset of the next record in that file.
     offset: u64,
-    /// From where on there are no zeros in it yet.
+    /// The end of the preallocated region.
     filled: u64,
     buffer: Vec<u8>,
 }
 
-/// What is known of one of the files.
+/// Metadata of one WAL file.
 #[derive(Debug)]
 pub(super) struct File {
     /// Its first commit.
     first: u64,
     bytes: u64,
-    /// The last entry in it.
+    /// The highest entry index in the file.
     last: Option<u64>,
-    /// Of its entries.
+    /// The total weight of its entries.
     weight: u64,
 }
 
@@ -116,13 +117,13 @@ impl File {
     }
 }
 
-impl Journal {
-    /// Applies the journal to the contents of the database. No file's content changes, and everything
-    /// that was read is on disk.
-    pub(super) fn read(folder: Box<dyn Folder>, contents: &mut Contents) -> Result<Self, DataDirError> {
+impl Wal {
+    /// Replays the WAL onto the contents of the checkpoint. No file's content changes, and all data
+    /// that was read is durable.
+    pub(super) fn read(directory: Box<dyn Directory>, contents: &mut Contents) -> Result<Self, DataDirError> {
         let salt = contents.identity.incarnation.to_be_bytes();
-        let mut journal = Self {
-            folder,
+        let mut wal = Self {
+            directory,
             salt,
             files: VecDeque::new(),
             output: None,
@@ -132,18 +133,15 @@ impl Journal {
         };
         // The previous process may have been killed before its last fsync, or that fsync may have failed.
         // Older files were durable before the next one was created.
-        if let Some(&first) = journal.names()?.last() {
+        if let Some(&first) = wal.names()?.last() {
             let name = File::new(first).name();
-            journal
-                .folder
-                .rewrite(&name)
-                .map_err(DataDirError::io(&journal.folder.path(&name), "rewrite"))?;
+            wal.directory.rewrite(&name).map_err(DataDirError::io(&wal.directory.path(&name), "rewrite"))?;
         }
-        journal.files = journal.replay(contents)?;
-        Ok(journal)
+        wal.files = wal.replay(contents)?;
+        Ok(wal)
     }
 
-    /// Tells the files that are needed for it.
+    /// Applies all records to `contents` and returns the live files.
     pub(super) fn replay(&self, contents: &mut Contents) -> Result<VecDeque<File>, DataDirError> {
         let mut files = VecDeque::new();
         let mut found = Vec::new();
@@ -151,31 +149,28 @@ impl Journal {
             found.push((File::new(first), self.records(first)?));
         }
         let last = found.iter().rev().find_map(|(_, records)| records.last());
-        // The database has all of what a crash has left of a journal that had ended.
+        // A crash can leave files of a WAL that was already checkpointed. They add nothing.
         let Some(last) = last.filter(|last| last.commit > contents.commits) else { return Ok(files) };
         let (oldest, mut next) = (last.oldest, last.oldest);
         let damaged = |first: u64, problem: &str| {
-            DataDirError::damaged(&self.folder.path(&File::new(first).name()), "the journal", problem)
+            DataDirError::damaged(&self.directory.path(&File::new(first).name()), "the WAL", problem)
         };
         if last.record.before != contents.commits {
-            return Err(damaged(oldest, "it goes on from another log.redb"));
+            return Err(damaged(oldest, "it belongs to a different log.redb"));
         }
         if !found.iter().any(|(file, _)| file.first == oldest) {
-            return Err(damaged(oldest, "the file is not there"));
+            return Err(damaged(oldest, "the file is missing"));
         }
         for (mut file, records) in found.into_iter().skip_while(|(file, _)| file.first != oldest) {
             if file.first != next {
-                return Err(damaged(
-                    file.first,
-                    &format!("commit {next}, which came before it, is not there"),
-                ));
+                return Err(damaged(file.first, &format!("the preceding commit {next} is missing")));
             }
-            for Numbered { commit, bytes, record, .. } in records {
+            for DecodedRecord { commit, bytes, record, .. } in records {
                 next = commit + 1;
-                file.count(bytes, record.entries.iter().map(|dated| &dated.entry));
-                record.entries.into_iter().for_each(|dated| contents.push(dated));
+                file.count(bytes, record.entries.iter().map(|stamped| &stamped.entry));
+                record.entries.into_iter().for_each(|stamped| contents.push(stamped));
                 contents.truncate_from(record.end);
-                (contents.promises, contents.commits) = (record.promises, commit);
+                (contents.hard_state, contents.commits) = (record.hard_state, commit);
             }
             files.push_back(file);
         }
@@ -183,41 +178,42 @@ impl Journal {
         Ok(files)
     }
 
-    /// The last file that is there, needed or not.
+    /// The newest WAL file on disk, live or not.
     pub(super) fn newest(&self) -> Option<PathBuf> {
         let first = *self.names().ok()?.last()?;
-        Some(self.folder.path(&File::new(first).name()))
+        Some(self.directory.path(&File::new(first).name()))
     }
 
-    /// The first commits of the files that are there, in order.
+    /// The first commit of each WAL file on disk, in ascending order.
     fn names(&self) -> Result<Vec<u64>, DataDirError> {
-        let names = self.folder.names().map_err(DataDirError::io(&self.folder.path(""), "read"))?;
+        let names = self.directory.names().map_err(DataDirError::io(&self.directory.path(""), "read"))?;
         let first = |name: String| name.strip_prefix(NAME)?.parse::<u64>().ok();
         let mut files = names.into_iter().filter_map(first).collect::<Vec<_>>();
         files.sort_unstable();
         Ok(files)
     }
 
-    fn records(&self, first: u64) -> Result<Vec<Numbered>, DataDirError> {
-        let path = self.folder.path(&File::new(first).name());
-        let bytes = self.folder.read(&File::new(first).name()).map_err(DataDirError::io(&path, "read"))?;
+    fn records(&self, first: u64) -> Result<Vec<DecodedRecord>, DataDirError> {
+        let path = self.directory.path(&File::new(first).name());
+        let bytes = self.directory.read(&File::new(first).name()).map_err(DataDirError::io(&path, "read"))?;
         let (mut records, mut rest, mut next) = (Vec::new(), &bytes[..], first);
         while let Some((commit, body, after)) = self.split(rest, &(next..=next)) {
             let (oldest, record) = decode(body)
                 .map_err(|problem| DataDirError::damaged(&path, format!("commit {commit}"), problem))?;
-            records.push(Numbered { commit, oldest, bytes: rest.len() - after.len(), record });
+            records.push(DecodedRecord { commit, oldest, bytes: rest.len() - after.len(), record });
             (rest, next) = (after, commit + 1);
         }
         let later = next..=next + rest.len() as u64;
         let mut behind = (ALIGNMENT..rest.len()).step_by(ALIGNMENT).map(|at| &rest[at..]);
         if let Some((commit, ..)) = behind.find_map(|bytes| self.split(bytes, &later)) {
-            let problem = format!("it cannot be read, and commit {commit} is behind it");
+            let problem = format!("it is unreadable, but the later commit {commit} is intact");
             return Err(DataDirError::damaged(&path, format!("commit {next}"), problem));
         }
         Ok(records)
     }
 
-    /// The record at the beginning of some bytes, if it is one of these commits, and what comes after it.
+    /// Parses a record whose commit number is in `commits`. Returns that number, the body and the
+    /// remaining bytes.
     fn split<'b>(&self, bytes: &'b [u8], commits: &RangeInclusive<u64>) -> Option<(u64, &'b [u8], &'b [u8])> {
         let (commit, rest) = bytes.split_first_chunk::<8>()?;
         let number = u64::from_le_bytes(*commit);
@@ -246,22 +242,22 @@ impl Journal {
         self.output.is_none() || self.offset >= FILE_BYTES
     }
 
-    /// Writes a commit. When this returns, it is on disk; if it fails, nothing more may be written.
-    /// Tells how long the disk took.
+    /// Appends a commit, which is durable when this returns. Returns the duration of the write and
+    /// fsync. After an error, the WAL must not be written again.
     pub(super) fn append(
         &mut self,
         commit: u64,
-        record: &Record<&Promises, &Entry>,
+        record: &Record<&HardState, &Entry>,
     ) -> Result<Duration, DataDirError> {
         if self.needs_new_file() {
-            self.begin_file(commit)?;
+            self.start_file(commit)?;
         }
-        let purged = record.promises.purged.map(|purged| purged.index);
+        let purged = record.hard_state.purged.map(|purged| purged.index);
         let closed = self.files.len().saturating_sub(1);
-        let gone = self.files.iter().take(closed).take_while(|file| file.last <= purged).count();
-        let oldest = self.files.get(gone).map_or(commit, |file| file.first);
+        let obsolete = self.files.iter().take(closed).take_while(|file| file.last <= purged).count();
+        let oldest = self.files.get(obsolete).map_or(commit, |file| file.first);
         let name = self.files.back().map(File::name).unwrap_or_default();
-        let path = self.folder.path(&name);
+        let path = self.directory.path(&name);
 
         let len = self.encode(commit, &(oldest, record)).map_err(DataDirError::io(&path, "write"))?;
         let start = Instant::now();
@@ -270,21 +266,21 @@ impl Journal {
 
         self.offset += len as u64;
         self.buffer.clear();
-        self.buffer.shrink_to(MOST_BUFFERED);
+        self.buffer.shrink_to(MAX_BUFFER_BYTES);
         if let Some(file) = self.files.back_mut() {
-            file.count(len, record.entries.iter().map(|dated| dated.entry));
+            file.count(len, record.entries.iter().map(|stamped| stamped.entry));
         }
-        self.files.drain(..gone).for_each(|file| remove(&*self.folder, &file.name()));
+        self.files.drain(..obsolete).for_each(|file| remove(&*self.directory, &file.name()));
         Ok(took)
     }
 
-    /// Puts the buffer on disk, and zeros behind it where the file has to grow.
+    /// Writes the buffer, extends the preallocated region if necessary, and syncs.
     fn write(&mut self) -> Result<(), io::Error> {
         let Some(output) = &mut self.output else { return Ok(()) };
         output.write(self.offset, &self.buffer)?;
         let end = self.offset + self.buffer.len() as u64;
         if end > self.filled {
-            self.filled = end.next_multiple_of(AHEAD);
+            self.filled = end.next_multiple_of(PREALLOCATION_BYTES);
             for page in (end..self.filled).step_by(ZEROS.len()) {
                 output.write(page, &ZEROS)?;
             }
@@ -292,24 +288,24 @@ impl Journal {
         output.sync()
     }
 
-    fn begin_file(&mut self, first: u64) -> Result<(), DataDirError> {
+    fn start_file(&mut self, first: u64) -> Result<(), DataDirError> {
         let file = File::new(first);
-        let output = self.folder.create(&file.name());
-        let output = output.map_err(DataDirError::io(&self.folder.path(&file.name()), "make"))?;
-        // One that a crash has left without a whole record had the same name.
+        let output = self.directory.create(&file.name());
+        let output = output.map_err(DataDirError::io(&self.directory.path(&file.name()), "create"))?;
+        // A crash can leave a file of the same name without a complete record.
         self.files.retain(|file| file.first != first);
         self.files.push_back(file);
         (self.output, self.offset, self.filled) = (Some(output), 0, 0);
         Ok(())
     }
 
-    /// Writes a record to the buffer, up to the end of a page where the file has to grow. Tells how long the
-    /// record is.
+    /// Encodes a record into the buffer and returns its length. If the file must grow, the buffer
+    /// is padded to a page boundary.
     fn encode(&mut self, commit: u64, value: &impl Serialize) -> Result<usize, io::Error> {
         let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.resize(HEAD, 0);
+        buffer.resize(HEADER_BYTES, 0);
         buffer = postcard::to_extend(value, buffer).map_err(io::Error::other)?;
-        let (head, body) = buffer.split_at_mut(HEAD);
+        let (head, body) = buffer.split_at_mut(HEADER_BYTES);
         let (commit, len) =
             (commit.to_le_bytes(), u32::try_from(body.len()).map_err(io::Error::other)?.to_le_bytes());
         let sum = self.checksum(commit, len, body);
@@ -324,36 +320,37 @@ impl Journal {
         Ok(len)
     }
 
-    /// Whether it has grown by commits that no entry of the log needs.
+    /// Whether the WAL consists mostly of commits that carry no log entries.
     pub(super) fn is_bloated(&self) -> bool {
         let sum = |of: fn(&File) -> u64| self.files.iter().map(of).sum::<u64>();
-        sum(|file| file.bytes) > MOST_WITHOUT_ENTRIES + 4 * sum(|file| file.weight)
+        sum(|file| file.bytes) > MAX_OVERHEAD_BYTES + 4 * sum(|file| file.weight)
     }
 
-    /// Removes all of it: the database has everything. What a crash leaves of it is known by its numbers.
+    /// Deletes all files after a checkpoint. If a crash leaves some behind, their commit numbers
+    /// identify them as obsolete.
     pub(super) fn clear(&mut self) -> Result<(), DataDirError> {
         self.output = None;
         self.files.clear();
         for first in self.names()? {
-            remove(&*self.folder, &File::new(first).name());
+            remove(&*self.directory, &File::new(first).name());
         }
         Ok(())
     }
 }
 
-/// A record that was read.
-struct Numbered {
+/// A decoded record.
+struct DecodedRecord {
     commit: u64,
-    /// The first commit of the oldest file that was needed then.
+    /// The first commit of the oldest file that was live when the record was written.
     oldest: u64,
-    /// How long it is in the file.
+    /// The record's size on disk.
     bytes: usize,
-    record: Record<Promises, Entry>,
+    record: Record<HardState, Entry>,
 }
 
-/// A file that is still there is no harm, but takes room.
-fn remove(folder: &dyn Folder, name: &str) {
-    if let Err(problem) = folder.remove(name) {
-        warn!(path = %folder.path(name).display(), %problem, "cannot remove a part of the log that is not needed any more");
+/// A failure is only logged: a leftover file is harmless apart from its size.
+fn remove(directory: &dyn Directory, name: &str) {
+    if let Err(problem) = directory.remove(name) {
+        warn!(path = %directory.path(name).display(), %problem, "cannot remove an obsolete WAL file");
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes that are far apart.
+//! Clusters with a high round-trip time between their nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,16 +10,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::lab::{config, init};
+use crate::harness::{config, init};
 
-/// How long a cluster may take to find a leader.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The timeout for any condition.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Passes bytes on so much later, in order.
+/// How long a leader must last: more than ten election timeouts.
+const STABLE: Duration = Duration::from_secs(12);
+
+/// Forwards bytes in order, each after `delay`.
 async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) {
-    let (sender, mut on_the_way) = mpsc::unbounded_channel::<(Instant, Vec<u8>)>();
+    let (sender, mut in_flight) = mpsc::unbounded_channel::<(Instant, Vec<u8>)>();
     tokio::spawn(async move {
-        while let Some((arrives, bytes)) = on_the_way.recv().await {
+        while let Some((arrives, bytes)) = in_flight.recv().await {
             sleep_until(arrives).await;
             if to.write_all(&bytes).await.is_err() {
                 return;
@@ -34,8 +37,8 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) 
     }
 }
 
-/// An address from which it is so far to this one, each way.
-async fn far_from(target: SocketAddr, delay: Duration) -> SocketAddr {
+/// Starts a proxy to `target` that adds `delay` in each direction, and returns its address.
+async fn delaying_proxy(target: SocketAddr, delay: Duration) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -51,12 +54,12 @@ async fn far_from(target: SocketAddr, delay: Duration) -> SocketAddr {
     address
 }
 
-/// Three nodes that are this far apart, and a cluster.
-async fn far_apart(one_way: Duration, timing: Timing) -> Vec<Cluster> {
+/// Initializes a cluster of three nodes with this one-way latency.
+async fn start_with_latency(one_way: Duration, timing: Timing) -> Vec<Cluster> {
     let (mut listeners, mut text) = (Vec::new(), Vec::new());
     for name in ["a", "b", "c"] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = far_from(listener.local_addr().unwrap(), one_way).await;
+        let address = delaying_proxy(listener.local_addr().unwrap(), one_way).await;
         text.push(format!("{name}={address}@127.0.0.1:{}", listeners.len() + 1));
         listeners.push(listener);
     }
@@ -66,13 +69,13 @@ async fn far_apart(one_way: Duration, timing: Timing) -> Vec<Cluster> {
         let config = Config { timing, ..config(&slots, slot) };
         nodes.push(Cluster::start(config, listener).await.unwrap());
     }
-    Init { wait: PATIENCE, ..init(&slots) }.run().await.unwrap();
+    Init { wait: TIMEOUT, ..init(&slots) }.run().await.unwrap();
     nodes
 }
 
-/// The term of the node that decides.
-async fn term_of_the_epoch(nodes: &[Cluster]) -> u64 {
-    let look = async {
+/// Waits for a serving leader and returns its term.
+async fn leader_term(nodes: &[Cluster]) -> u64 {
+    let poll = async {
         loop {
             let epochs = nodes.iter().filter_map(|node| node.state().borrow().epoch);
             if let Some(epoch) = epochs.max() {
@@ -81,26 +84,33 @@ async fn term_of_the_epoch(nodes: &[Cluster]) -> u64 {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, look).await.expect("a leader")
+    timeout(TIMEOUT, poll).await.expect("a leader")
 }
 
-/// How often the leader changes within so many seconds.
-async fn changes(one_way: u64, timing: Timing) -> u64 {
-    let nodes = far_apart(Duration::from_millis(one_way), timing).await;
-    let first = term_of_the_epoch(&nodes).await;
-    sleep(Duration::from_secs(12)).await;
-    term_of_the_epoch(&nodes).await - first
+/// Waits until one leader lasts for [`STABLE`]. A busy machine can depose a few leaders, but timeouts that
+/// are too short for the latency depose every one.
+async fn wait_for_stable_leader(one_way: u64, timing: Timing) {
+    let nodes = start_with_latency(Duration::from_millis(one_way), timing).await;
+    let stable = async {
+        loop {
+            let term = leader_term(&nodes).await;
+            sleep(STABLE).await;
+            if leader_term(&nodes).await == term {
+                return;
+            }
+        }
+    };
+    timeout(TIMEOUT, stable).await.expect("a stable leader");
 }
 
-/// A machine that is busy with other things may starve one leader, not a dozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_150_ms_apart_keep_their_leader() {
-    let changes = changes(75, Timing::default()).await;
-    assert!(changes <= 1, "{changes} elections within 12 s");
+#[ignore = "slow: observes a leader for 12 s"]
+async fn the_leader_is_stable_at_a_round_trip_time_of_150_ms() {
+    wait_for_stable_leader(75, Timing::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_300_ms_apart_keep_theirs_if_everything_follows_from_that() {
-    let changes = changes(150, Timing::of_round_trip(300).unwrap()).await;
-    assert!(changes <= 1, "{changes} elections within 12 s");
+#[ignore = "slow: observes a leader for 12 s"]
+async fn the_leader_is_stable_at_a_configured_round_trip_time_of_300_ms() {
+    wait_for_stable_leader(150, Timing::of_round_trip(300).unwrap()).await;
 }

@@ -1,0 +1,129 @@
+//! Measures the round-trip time to each peer, and warns if it exceeds `--peer-round-trip` or if the
+//! peer's setting differs. Either can prevent elections or cause needless ones.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketing_peer::{CallError, Peer};
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::node::Inner;
+use crate::types::calls::{decode, kind};
+use crate::types::timing::Timing;
+
+/// Interval between measurements.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Maximum probes per measurement. The fastest one counts, because the others include queueing delays.
+const MAX_PROBES: usize = 5;
+
+/// Timeout of one probe.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The result of probing a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Measurement {
+    /// The peer's `--peer-round-trip` in milliseconds. `None` if its release has no such setting.
+    configured: Option<u16>,
+    took: Duration,
+}
+
+/// A round-trip problem to warn about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mismatch {
+    /// The measured time is too high. It is in milliseconds, rounded so that jitter does not repeat
+    /// the warning.
+    TooSlow { about: u128 },
+    /// The peer's setting differs, in milliseconds.
+    Setting { other: u16 },
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn watch(inner: Arc<Inner>) {
+    let timing = inner.config.timing;
+    let mut reported = HashMap::new();
+    loop {
+        for (index, slot) in inner.others() {
+            // Other tasks report unreachable peers.
+            let Some(measurement) = measure(&inner.anonymous_peers.at_address(&slot.peer), timing).await
+            else {
+                continue;
+            };
+            let mismatch = measurement.mismatch(timing);
+            if reported.insert(index, mismatch) != Some(mismatch)
+                && let Some(mismatch) = mismatch
+            {
+                mismatch.log(&slot.name, timing);
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns `None` if the peer is unreachable.
+async fn measure(peer: &Peer, timing: Timing) -> Option<Measurement> {
+    let mut fastest: Option<Measurement> = None;
+    for _ in 0..MAX_PROBES {
+        let sent = Instant::now();
+        let configured = match peer.call(kind::ROUND_TRIP, Vec::new(), sent + TIMEOUT).await {
+            Ok(response) => decode(&response).ok(),
+            // An earlier release rejects the call, which still measures the round trip.
+            Err(CallError::Failed(_)) => None,
+            Err(_) => break,
+        };
+        let measurement = Measurement { configured, took: sent.elapsed() };
+        fastest = Some(fastest.filter(|other| other.took < measurement.took).unwrap_or(measurement));
+        if measurement.took <= timing.round_trip() {
+            break;
+        }
+    }
+    fastest
+}
+
+impl Measurement {
+    fn mismatch(self, timing: Timing) -> Option<Mismatch> {
+        // Allow 10% for scheduling delays in both processes.
+        if self.took > timing.round_trip() * 11 / 10 {
+            return Some(Mismatch::TooSlow { about: self.took.as_millis().next_multiple_of(50) });
+        }
+        let other = self.configured.filter(|&configured| configured != timing.round_trip_millis())?;
+        Some(Mismatch::Setting { other })
+    }
+}
+
+impl Mismatch {
+    fn log(self, node: &str, timing: Timing) {
+        let here = timing.round_trip_millis();
+        match self {
+            Self::TooSlow { about } => warn!(
+                node,
+                "round-trip time to this peer is about {about} ms, above --peer-round-trip ({here} ms). Elections \
+                 may fail or occur needlessly: raise the setting on all nodes, or move them closer together"
+            ),
+            Self::Setting { other } => warn!(
+                node,
+                "this peer has a different --peer-round-trip: {other} there, {here} here. Use the same value on \
+                 all nodes"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_mismatch_causes_a_warning() {
+        let timing = Timing::of_round_trip(300).unwrap();
+        let mismatch =
+            |configured, took| Measurement { configured, took: Duration::from_millis(took) }.mismatch(timing);
+        assert_eq!(mismatch(Some(300), 330), None);
+        assert_eq!(mismatch(None, 20), None);
+        assert_eq!(mismatch(Some(150), 20), Some(Mismatch::Setting { other: 150 }));
+        assert_eq!(mismatch(Some(300), 331), Some(Mismatch::TooSlow { about: 350 }));
+        assert_eq!(mismatch(None, 349), Some(Mismatch::TooSlow { about: 350 }));
+    }
+}

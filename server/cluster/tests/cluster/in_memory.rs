@@ -1,0 +1,140 @@
+//! In-memory nodes, which lose all state when their process exits.
+
+use std::time::{Duration, Instant};
+
+use ticketing_cluster::{InitError, Stage};
+use ticketing_engine::{Effect, Epoch, Fate};
+
+use crate::harness::{Harness, eventually, grant, outcome_of, wait};
+
+#[test]
+fn all_nodes_agree_on_what_was_proposed() {
+    for count in [3, 5] {
+        let harness = Harness::initialized(count);
+        let (leader, epoch) = harness.leader();
+        let first = harness.node(leader).cluster.replica().unwrap().progress().first_token;
+        assert!(first > 1 << 60, "tokens start at the wall clock");
+        let outcomes = (1..=100).map(|seq| {
+            let key = seq.to_string();
+            harness.node(leader).propose(epoch, seq, &[grant(key.as_bytes(), first + seq)])
+        });
+        for pending in outcomes.collect::<Vec<_>>() {
+            assert_eq!(outcome_of(&pending), Fate::Applied);
+        }
+        wait("all nodes have the same state", || {
+            let hash = harness.node(leader).status().state_hash;
+            harness.up().all(|node| node.status().held == 100 && node.status().state_hash == hash)
+        });
+    }
+}
+
+#[test]
+fn batches_are_applied_in_order_and_only_in_their_epoch() {
+    let harness = Harness::initialized(3);
+    let (leader, epoch) = harness.leader();
+    let node = harness.node(leader);
+    let token = node.cluster.replica().unwrap().progress().first_token;
+    let second = node.propose(epoch, 2, &[Effect::Release { key: b"k", token }]);
+    let earlier = Epoch { run: epoch.run + 7, ..epoch };
+    assert_eq!(outcome_of(&node.propose(earlier, 1, &[grant(b"k", token)])), Fate::Refused);
+    let follower = harness.up().find(|node| node.epoch().is_none()).unwrap();
+    assert_eq!(outcome_of(&follower.propose(epoch, 1, &[grant(b"k", token)])), Fate::Refused);
+    assert!(second.try_recv().is_err(), "batch 2 waits for batch 1");
+    assert_eq!(outcome_of(&node.propose(epoch, 1, &[grant(b"k", token)])), Fate::Applied);
+    assert_eq!(outcome_of(&second), Fate::Applied);
+    node.cluster.abandon_epoch(epoch);
+    let next = eventually("a new epoch starts", || node.epoch().filter(|next| *next != epoch));
+    assert_eq!((next.term, next.run), (epoch.term, epoch.run + 1));
+    assert_eq!(outcome_of(&node.propose(epoch, 3, &[])), Fate::Refused);
+    assert_eq!(outcome_of(&node.propose(next, 1, &[])), Fate::Applied);
+}
+
+#[test]
+fn a_killed_leader_is_replaced_and_rejoins_under_a_new_id() {
+    let mut harness = Harness::initialized(3);
+    let (leader, epoch) = harness.leader();
+    let token = harness.node(leader).cluster.replica().unwrap().progress().first_token;
+    assert_eq!(outcome_of(&harness.node(leader).propose(epoch, 1, &[grant(b"k", token)])), Fate::Applied);
+    let old = harness.node(leader).status().node.unwrap();
+    harness.kill(leader);
+    let (next, later) = harness.leader();
+    assert!(later > epoch && next != leader);
+    assert_eq!(harness.node(next).cluster.replica().unwrap().table().held(), 1, "the lock is still held");
+    harness.restart(leader);
+    wait("a new voter has replaced the old one", || {
+        let voters = harness.node(next).status().voters;
+        voters.len() == 3 && voters.iter().all(|voter| voter.node != old)
+    });
+    wait("the new node has the same state as the leader", || {
+        harness.node(leader).status().state_hash == harness.node(next).status().state_hash
+            && harness.node(leader).status().held == 1
+    });
+    assert!(harness.node(leader).status().node.unwrap() > 5);
+    assert_eq!(harness.leader(), (next, later), "the rejoin did not depose the leader");
+}
+
+#[test]
+fn a_rolling_restart_replaces_every_node() {
+    let mut harness = Harness::initialized(3);
+    for round in 0..6 {
+        let slot = round % 3;
+        harness.leader();
+        harness.kill(slot);
+        harness.restart(slot);
+        harness.wait_for_vote(slot);
+    }
+    let (leader, _) = harness.leader();
+    wait("no replaced node remains", || {
+        let status = harness.node(leader).status();
+        status.voters.len() == 3 && status.learners.is_empty()
+    });
+}
+
+#[test]
+fn a_cluster_is_permanently_lost_when_a_majority_restarts() {
+    let mut harness = Harness::initialized(3);
+    let (leader, _) = harness.leader();
+    let survivor = (leader + 1) % 3;
+    let others = [leader, (leader + 2) % 3];
+    others.iter().for_each(|&slot| harness.kill(slot));
+    others.iter().for_each(|&slot| harness.restart(slot));
+    wait("the survivor reports that the cluster is lost", || {
+        harness.node(survivor).stage() == Stage::QuorumLost
+    });
+    assert!(harness.up().all(|node| node.epoch().is_none()));
+    assert!(others.iter().all(|&slot| harness.node(slot).stage() == Stage::Blank));
+    assert!(matches!(harness.init(false), Err(InitError::Ended { .. })));
+    let identity = harness.init(true).unwrap();
+    harness.leader();
+    wait("all are in the new cluster", || {
+        harness.up().all(|node| node.status().identity.as_ref() == Some(&identity))
+    });
+}
+
+#[test]
+fn initialization_is_explicit_and_happens_once() {
+    let harness = Harness::uninitialized(3);
+    // Many discovery attempts and election timeouts, none of which may start a cluster.
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(harness.up().all(|node| node.stage() == Stage::Blank));
+    harness.init(false).unwrap();
+    harness.leader();
+    assert!(matches!(harness.init(false), Err(InitError::Exists { .. })));
+    assert!(matches!(harness.init(true), Err(InitError::Exists { .. })));
+}
+
+#[test]
+fn leadership_can_be_transferred_repeatedly() {
+    let harness = Harness::initialized(3);
+    for _ in 0..5 {
+        let (leader, epoch) = harness.leader();
+        let node = harness.node(leader);
+        let start = Instant::now();
+        node.runtime.as_ref().unwrap().block_on(node.cluster.hand_over(Duration::from_secs(5)));
+        let next = eventually("another node is the leader", || {
+            let (slot, next) = harness.leader();
+            (slot != leader && next > epoch).then_some(slot)
+        });
+        println!("{leader} to {next} in {:?}", start.elapsed());
+    }
+}
