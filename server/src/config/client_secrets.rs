@@ -212,7 +212,7 @@ mod tests {
             assert_eq!(ClientSecrets::parse(text.as_bytes()), Err(expected));
         }
         let doubtful = ClientSecrets::parse(format!("{NEW}\n#8f3a9c01d2e4b567").as_bytes()).unwrap_err();
-        assert!(doubtful.to_string().contains("line 2 could be a secret as well as a comment"), "{doubtful}");
+        assert!(doubtful.to_string().contains("line 2 could be either a secret or a comment"), "{doubtful}");
         assert!(matches!(ClientSecrets::read(Path::new("/does/not/exist")), Err(BadSecret::Unreadable(_))));
     }
 

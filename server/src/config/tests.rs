@@ -328,7 +328,7 @@ fn peer_round_trip_is_validated_and_sets_the_timing() {
     }
     for (given, expected_text) in [(0, "at least 150"), (149, "at least 150"), (501, "at most 500")] {
         let text = rejection(Options { peer_round_trip: Some(given), ..node("a") }, None);
-        assert!(text.starts_with(&format!("--peer-round-trip {given}: {expected_text}")), "{text}");
+        assert!(text.starts_with(&format!("--peer-round-trip {given}: must be {expected_text}")), "{text}");
     }
     let standalone = Options { peer_round_trip: Some(300), ..Options::default() };
     assert_eq!(rejection(standalone, None), "--peer-round-trip needs --cluster");

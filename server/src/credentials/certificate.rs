@@ -49,7 +49,7 @@ mod tests {
         assert_rejected(&key, "private key");
         let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         fs::write(&key, other.signing_key.serialize_pem()).unwrap();
-        assert_rejected(&key, "the private key is not that of");
+        assert_rejected(&key, "the private key does not match");
         fs::write(&key, ours.signing_key.serialize_pem()).unwrap();
         assert!(load(&files).is_ok());
     }

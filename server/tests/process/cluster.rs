@@ -110,17 +110,16 @@ fn uninitialized_node_reports_why_it_is_not_ready() {
             code == 503 && body.contains(text)
         });
     };
-    reports(&cluster, "no node knows of a cluster: `ticketing-server init` begins one");
+    reports(&cluster, "no node belongs to a cluster: run `ticketing-server init` to create one");
     cluster.kill(1);
     cluster.kill(2);
-    reports(&cluster, "too few nodes answer to know of a cluster; silent: b, c");
+    reports(&cluster, "too few peers are reachable to discover a cluster; unreachable: b, c");
 }
 
 #[test]
 fn quorum_loss_and_recovery_are_each_logged_once() {
     let cluster = Cluster::start(3, false);
-    let [lost, restored] =
-        ["no majority of the nodes is in reach", "a majority of the nodes is in reach again"];
+    let [lost, restored] = ["quorum lost: no locks", "quorum restored"];
     for index in 1..3 {
         cluster.node(index).signal(Signal::STOP);
     }
@@ -159,7 +158,7 @@ fn status_and_replace_commands_work_on_a_cluster() {
         assert!(!success && text.contains("no node"), "{text}");
         for name in ["", "a/b", "a b"] {
             let (success, text) = run(&["replace", name, "--admin", &admin]);
-            assert!(!success && text.contains("is no name for a node"), "{text}");
+            assert!(!success && text.contains("is not a valid member name"), "{text}");
         }
     }
 }

@@ -202,7 +202,7 @@ fn reload_rejects_special_files_without_blocking() {
             wait_until("the failure is logged", PATIENCE, || failures(&server) > before);
             let log = server.log();
             let line = log.lines().last().unwrap();
-            assert!(line.contains("no regular file") && line.contains(path.to_str().unwrap()), "{line}");
+            assert!(line.contains("not a regular file") && line.contains(path.to_str().unwrap()), "{line}");
         }
         fs::remove_file(path).unwrap();
         fs::write(path, good).unwrap();
@@ -243,7 +243,7 @@ fn startup_rejects_special_files() {
         ] {
             let (status, log) = Server::builder().args(args).try_start().err().unwrap();
             assert_eq!(status.code(), Some(1));
-            assert!(log.contains("no regular file") && log.contains(path), "{log}");
+            assert!(log.contains("not a regular file") && log.contains(path), "{log}");
         }
     }
 }
