@@ -4,40 +4,53 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
-  # What a contributor runs before a change is sent.
+  # The README's test command, as an unprivileged user.
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
-      - run: cargo xtask test
+      - run: cargo test --locked
 
-  # Clusters under faults, all languages, databases. As root, which cutting networks takes.
-  everything:
+  # `.ci/run` for every change. Nightly and on request, every suite.
+  ci:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
-    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      # Fault injection creates network namespaces and mounts, and uses ptrace. `--init` reaps orphans.
+      options: --privileged --init
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The upgrade tests and the API comparison build earlier releases from the history.
+          fetch-depth: 0
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --global --add safe.directory '*'
       - uses: actions/setup-node@v4
         with:
           node-version: 20
-      - uses: actions/setup-python@v5
+      # Debian's Python: the builds of actions/setup-python need the glibc of the runner's Ubuntu.
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
+      - uses: taiki-e/install-action@v2
         with:
-          python-version: "3.12"
-      - run: .ci/run
+          tool: cargo-nextest,cargo-semver-checks
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
 
-  # The commands alone: the tests need signals and network namespaces.
+  # A smoke test of the binaries. The test suites need Unix signals and network namespaces.
   windows:
     runs-on: windows-2025
     timeout-minutes: 45
@@ -50,7 +63,7 @@ jobs:
       - run: cargo build --locked --package ticketing-server --package ticketing-cli
       - run: deploy/release/try.sh target/debug
 
-  # Licences, known vulnerabilities, sources and doubles of dependencies.
+  # Licenses, advisories, sources and duplicate dependencies.
   dependencies:
     runs-on: ubuntu-latest
     steps:

@@ -1,24 +1,18 @@
-//! The document of the admin API, `docs/openapi.yaml`, held against real servers.
+//! Tests real servers against `docs/openapi.yaml`.
 
-use std::path::Path;
-use std::process::{Command, Stdio};
+use anyhow::Result;
 
-use anyhow::{Context as _, Result};
+use crate::python::Venv;
+use crate::{cargo, paths};
 
-use crate::report::Report;
-use crate::{cargo, python};
+const VENV: &str = "admin-api";
 
-/// Asks servers what the document promises, if there is a Python for that.
-pub(crate) fn step(report: &mut Report) {
-    report.step_with("admin api", python::interpreter(), |python| test(&python));
+pub(crate) fn prepare() -> Result<()> {
+    Venv::new(VENV)?.install("tests/admin-api/requirements.txt")
 }
 
-fn test(python: &Path) -> Result<()> {
-    let server = cargo::built("ticketing-server")?;
-    let programs = server.parent().context("the server lies nowhere")?;
-    let environment = programs.with_file_name("admin-api");
-    let interpreter = python::environment(python, &environment, "../../tests/admin-api/requirements.txt")?;
-    let mut tests = Command::new(interpreter);
-    tests.args(["-m", "pytest", "--quiet"]).current_dir(cargo::root().join("tests/admin-api"));
-    cargo::run(tests.env("TICKETING_BIN_DIR", programs).stdin(Stdio::null()))
+pub(crate) fn test() -> Result<()> {
+    let mut tests = Venv::new(VENV)?.command("python");
+    tests.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join("tests/admin-api"));
+    cargo::run(tests.env("TICKETING_BIN_DIR", paths::debug()?))
 }

@@ -1,4 +1,4 @@
-//! The locks of other systems beside ours: builds and installs what `bench/compare` needs, and runs it.
+//! Builds and runs `bench/compare`, which benchmarks Ticketing against other lock services.
 
 use std::env;
 use std::os::unix::process::CommandExt as _;
@@ -6,34 +6,35 @@ use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
-use crate::{cargo, languages, node, python};
+use crate::python::Venv;
+use crate::{cargo, languages, node, paths};
 
-/// Compares them, in place of this process.
+/// Builds what the comparison needs, then replaces this process with it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let target = languages::target()?;
-    let release = target.join("release");
-    let has_node = node::check_tools().is_ok();
-    // Together: each by itself would have its dependencies with other features, and build them once more.
+    let release = paths::target("release")?;
+    let has_node = node::require().is_ok();
+    // One invocation, because separate ones would build the dependencies twice, with different features.
     let mut build = cargo::command(["build", "--release", "--package", "ticketing-server"]);
-    build.args(has_node.then_some("--package=ticketing-node"));
-    cargo::run(&mut build)?;
+    cargo::run(build.args(has_node.then_some("--package=ticketing-node")))?;
 
     if has_node {
-        languages::place_addon(&release)?;
-        install_for_node()?;
+        languages::install_release_addon(&release)?;
+        install_node_dependencies()?;
     }
-    let python = python::bench(&target, "compare", "../../bench/compare/requirements.txt")?;
+    let venv = Venv::new("compare")?;
+    venv.install_sdk("bench/compare/requirements.txt", "release")?;
 
-    let mut compare = Command::new(python);
-    compare.arg(cargo::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
+    // Not `Venv::command`: paths in `args` are relative to the caller's directory.
+    let mut compare = Command::new(venv.program("python"));
+    compare.arg(paths::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
     let path = env::var_os("PATH").unwrap_or_default();
     compare.env("PATH", env::join_paths([release].into_iter().chain(env::split_paths(&path)))?);
-    // So its exit status is ours, and Ctrl-C is its own affair.
+    // With `exec`, the comparison handles Ctrl-C itself and determines the exit status.
     Err(compare.exec().into())
 }
 
-/// Installs the locks for Node, and our package beside them.
-pub(crate) fn install_for_node() -> Result<()> {
-    // What it says would stand in front of the table.
-    node::install(&cargo::root().join("bench/compare"), &["--silent"])
+/// Installs the other Node.js lock libraries, and links the SDK.
+pub(crate) fn install_node_dependencies() -> Result<()> {
+    // npm's output would precede the table of results.
+    node::install("bench/compare", &["--silent"])
 }

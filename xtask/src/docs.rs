@@ -1,50 +1,52 @@
-//! Files that are made from the code, so that they cannot go stale.
+//! Committed files that are generated from the code.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{c, cargo, python};
+use crate::{cargo, paths, python};
 
-type Print = fn() -> Result<Vec<u8>>;
+type Generator = fn() -> Result<Vec<u8>>;
 
-/// What the files are made from.
+/// The packages that the generators need.
 const PACKAGES: [&str; 3] = ["ticketing-server", "ticketing-c", "ticketing-python"];
 
-/// Each file, and what prints it.
-const FILES: [(&str, Print); 3] = [
+const FILES: [(&str, Generator); 3] = [
     ("docs/settings.md", settings),
-    ("bindings/c/include/ticketing.h", c::header),
+    ("bindings/c/include/ticketing.h", c_header),
     ("bindings/python/python/ticketing/_ticketing.pyi", python::stub),
 ];
 
 fn settings() -> Result<Vec<u8>> {
-    let mut server = Command::new(cargo::program("ticketing-server")?);
+    let mut server = Command::new(paths::program("ticketing-server")?);
     cargo::output(server.args(["docs", "settings"]).stdin(Stdio::null()))
 }
 
-/// Makes every file anew.
+fn c_header() -> Result<Vec<u8>> {
+    cargo::output(Command::new(paths::example("header")?).stdin(Stdio::null()))
+}
+
+/// Regenerates every file.
 pub(crate) fn write() -> Result<()> {
     cargo::build(&PACKAGES)?;
-    for (path, print) in FILES {
-        fs::write(cargo::root().join(path), print()?).with_context(|| format!("{path} cannot be written"))?;
+    for (path, generate) in FILES {
+        fs::write(paths::root().join(path), generate()?).with_context(|| format!("cannot write {path}"))?;
         println!("{path}");
     }
     Ok(())
 }
 
-/// Compares every file with what the code says now.
+/// Checks that every file is current.
 pub(crate) fn compare() -> Result<()> {
     cargo::build(&PACKAGES)?;
     let mut stale = Vec::new();
-    for (path, print) in FILES {
-        let committed =
-            fs::read(cargo::root().join(path)).with_context(|| format!("{path} cannot be read"))?;
-        if committed != print()? {
+    for (path, generate) in FILES {
+        let committed = fs::read(paths::root().join(path)).with_context(|| format!("cannot read {path}"))?;
+        if committed != generate()? {
             stale.push(path);
         }
     }
-    ensure!(stale.is_empty(), "stale: {}; `cargo xtask docs` makes them anew", stale.join(", "));
+    ensure!(stale.is_empty(), "stale: {}. Run `cargo xtask docs`", stale.join(", "));
     Ok(())
 }

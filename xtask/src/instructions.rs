@@ -1,7 +1,6 @@
-//! How many instructions a server spends on its work: a change that costs something shows here, however busy
-//! the machine is.
+//! Counts the server's instructions per lock cycle. Unlike a timing, the count does not depend on
+//! machine load.
 
-use std::env;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,26 +8,26 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::{c, cargo};
+use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "ticketing-instructions";
 
-/// What was counted last, and by which compiler.
+/// The baseline: the compiler version, then one count per part.
 const EXPECTED: &str = "bench/instructions/expected.txt";
 
-/// What may come or go without a reason, in percent.
+/// The allowed deviation from the baseline, in percent.
 const TOLERANCE: u64 = 3;
 
-/// The parts, and how often each is done. The difference between that and three times as much has no start
-/// of a process in it.
+/// The parts and their iteration counts. Each also runs with three times as many iterations; the
+/// difference excludes process startup.
 const PARTS: [(&str, u64); 4] = [("codec", 20_000), ("engine", 20_000), ("session", 100), ("turn", 20_000)];
 
-/// Compares with what was counted last.
+/// Compares the counts with the baseline.
 pub(crate) fn compare() -> Result<()> {
     let (expected, found) = (fs::read_to_string(expected())?, count()?);
     print!("{found}");
     if expected.lines().next() != found.lines().next() {
-        println!("{EXPECTED} is of another compiler, and tells nothing here");
+        println!("{EXPECTED} was recorded with another compiler and is not comparable");
         return Ok(());
     }
     let mut changes = String::new();
@@ -40,35 +39,33 @@ pub(crate) fn compare() -> Result<()> {
     }
     ensure!(
         changes.is_empty(),
-        "the instructions of a cycle have changed by more than {TOLERANCE} %:\n{changes}\
-         If there is a reason, note them with `cargo xtask instructions --write`, and the reason in the commit."
+        "the instructions per cycle changed by more than {TOLERANCE} %:\n{changes}\
+         If this is intended, run `cargo xtask instructions --write` and explain why in the commit message."
     );
     Ok(())
 }
 
-/// Notes what is counted.
+/// Records the counts as the baseline.
 pub(crate) fn write() -> Result<()> {
     let found = count()?;
     print!("{found}");
     Ok(fs::write(expected(), found)?)
 }
 
-/// Whether there is what it needs.
-pub(crate) fn check_tools() -> Result<()> {
-    ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "counts on Linux with x86-64 alone");
-    c::check_tools(&["valgrind"])
+/// Fails on unsupported platforms and without valgrind.
+pub(crate) fn require() -> Result<()> {
+    ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "requires Linux on x86-64");
+    tools::require(&["valgrind"])
 }
 
 fn expected() -> PathBuf {
-    cargo::root().join(EXPECTED)
+    paths::root().join(EXPECTED)
 }
 
-/// The compiler, and a line for each part.
+/// Returns the compiler version and one line per part.
 fn count() -> Result<String> {
     cargo::run(&mut cargo::command(["build", "--quiet", "--profile", "instructions", "--package", PACKAGE]))?;
-    let built =
-        env::current_exe()?.parent().context("this program lies nowhere")?.with_file_name("instructions");
-    let program = built.join(PACKAGE);
+    let program = paths::target("instructions")?.join(PACKAGE);
     let mut text = String::from_utf8(cargo::output(Command::new("rustc").arg("--version"))?)?;
     for (part, times) in PARTS {
         let once = instructions(&program, part, times)?;
@@ -78,19 +75,21 @@ fn count() -> Result<String> {
     Ok(text)
 }
 
-/// Of a whole process.
+/// Counts the instructions of one process.
 fn instructions(program: &Path, part: &str, times: u64) -> Result<u64> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null"]);
     let output = valgrind.arg(program).args([part, &times.to_string()]).output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{part} ended with {}:\n{said}", output.status);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{part} ended with {}:\n{stderr}", output.status);
     let counted =
-        said.lines().find_map(|line| line.split_once("refs:")).context("valgrind counted nothing")?;
+        stderr.lines().find_map(|line| line.split_once("refs:")).context("valgrind counted nothing")?;
     Ok(counted.1.trim().replace(',', "").parse()?)
 }
 
 fn figure(line: &str) -> Result<(&str, u64)> {
-    let Some((part, figure)) = line.split_once(' ') else { bail!("{EXPECTED} has a line {line:?}") };
+    let Some((part, figure)) = line.split_once(' ') else {
+        bail!("{EXPECTED} has a malformed line: {line:?}")
+    };
     Ok((part, figure.parse()?))
 }

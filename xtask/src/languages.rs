@@ -1,4 +1,4 @@
-//! The clients of all languages, built as users get them, for the benchmark.
+//! Builds every SDK in release mode for the language benchmark.
 
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::fs;
@@ -7,13 +7,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result};
 
-use crate::{cargo, node, python};
+use crate::python::{self, Venv};
+use crate::{cargo, node, paths};
 
-/// Measures each client against the one in Rust, in one run. Needs what the tests of the
-/// languages need: Python, Node, and a C compiler.
+/// Benchmarks each SDK against the Rust client in one run. Requires Python, Node.js and a C compiler.
 pub(crate) fn bench(args: &[String]) -> Result<()> {
-    let target = target()?;
-    // The features with which everything else was built would be others without the workspace.
     cargo::run(&mut cargo::command([
         "build",
         "--release",
@@ -22,27 +20,22 @@ pub(crate) fn bench(args: &[String]) -> Result<()> {
         "--package",
         "ticketing-node",
     ]))?;
-    let release = target.join("release");
-    let list = target.join("bench-clients.json");
-    let python = python::bench(&target, "python-release", python::TESTS)?;
-    fs::write(&list, clients(&python, &node(&release)?, &c(&release)?)?)
-        .with_context(|| format!("{} cannot be written", list.display()))?;
+    let release = paths::target("release")?;
+    let list = paths::target("bench-clients.json")?;
+    let venv = Venv::new("python-release")?;
+    venv.install_sdk(python::TEST_REQUIREMENTS, "release")?;
+    fs::write(&list, clients(&venv.program("python"), &node(&release)?, &c(&release)?)?)
+        .with_context(|| format!("cannot write {}", list.display()))?;
     let bench =
         ["run", "--release", "--package", "ticketing-bench", "--", "--only", "languages", "--clients"];
     cargo::run(cargo::command(bench).arg(&list).args(args))
 }
 
-/// `target`, in which this program lies two folders deep.
-pub(crate) fn target() -> Result<PathBuf> {
-    let this = std::env::current_exe()?;
-    Ok(this.ancestors().nth(2).context("this program lies nowhere")?.to_owned())
-}
-
-/// The list that the benchmark reads.
+/// The list of client commands for the benchmark, as JSON.
 fn clients(python: &Path, node: &Path, c: &Path) -> Result<String> {
-    let cycles_py = cargo::root().join("bindings/python/bench/cycles.py");
+    let cycles_py = paths::root().join("bindings/python/bench/cycles.py");
     let command = |program: &[&Path], arguments: &str| -> Result<Vec<String>> {
-        let program = program.iter().map(|path| path.to_str().context("a path that is no text"));
+        let program = program.iter().map(|path| path.to_str().context("a path is not valid UTF-8"));
         program.chain(arguments.split(' ').map(Ok)).map(|word| Ok(word?.to_owned())).collect()
     };
     let python = |form: &str| {
@@ -63,21 +56,21 @@ fn clients(python: &Path, node: &Path, c: &Path) -> Result<String> {
     Ok(serde_json::Value::from(list.to_vec()).to_string())
 }
 
-/// Puts the addon into its place; the folder of the programs that measure.
+/// Installs the addon and returns the directory of the benchmark programs.
 fn node(release: &Path) -> Result<PathBuf> {
-    place_addon(release)?;
-    Ok(cargo::root().join("bindings/node/bench"))
+    install_release_addon(release)?;
+    Ok(paths::root().join("bindings/node/bench"))
 }
 
-/// Puts what was built in release to where programs of this clone find it.
-pub(crate) fn place_addon(release: &Path) -> Result<()> {
-    node::place(&release.join(format!("{DLL_PREFIX}ticketing_node{DLL_SUFFIX}")))
+/// Installs the release build of the Node.js addon.
+pub(crate) fn install_release_addon(release: &Path) -> Result<()> {
+    node::install_addon(&release.join(format!("{DLL_PREFIX}ticketing_node{DLL_SUFFIX}")))
 }
 
-/// Compiles the programs that measure, into the folder that is given back.
+/// Compiles the benchmark programs and returns their directory.
 fn c(release: &Path) -> Result<PathBuf> {
-    let package = cargo::root().join("bindings/c");
-    // Under the name that it will be looked for when the program starts.
+    let package = paths::root().join("bindings/c");
+    // The dynamic loader looks for the library by its soname.
     fs::copy(release.join("libticketing_c.so"), release.join("libticketing.so.1"))?;
     for (source, program) in [("cycles.c", "ticketing-c-cycles"), ("floor.c", "ticketing-c-floor")] {
         let mut compiler = Command::new("cc");

@@ -1,13 +1,11 @@
-//! Every chore of the workspace, with nothing to install but Rust.
+//! Development tasks of the workspace. Run `cargo xtask --help`.
 
-#![allow(clippy::print_stdout, reason = "a chore tells what it does")]
+#![allow(clippy::print_stdout, reason = "tasks report their progress")]
 
 mod admin_api;
-mod background;
-mod c;
 mod cargo;
 mod compare;
-mod compute;
+mod compatibility;
 mod conformance;
 mod demo;
 mod deploy;
@@ -17,149 +15,141 @@ mod fencing;
 mod fuzz;
 mod instructions;
 mod languages;
+mod lint;
 mod manual;
+mod nextest;
 mod node;
+mod paths;
 mod python;
 mod queue;
 mod report;
+mod simulation;
 mod status_page;
+mod suite;
 mod test;
 mod tools;
 mod uniffi;
-mod upgrade;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use compute::Computation;
-use test::Extent;
+use suite::Suite;
+use test::Tier;
 
-/// The chores of the Ticketing workspace.
+/// Development tasks of the Ticketing workspace.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Cli {
     #[command(subcommand)]
-    chore: Chore,
+    task: Task,
 }
 
 #[derive(Subcommand)]
-enum Chore {
-    /// What takes minutes, while one works: format, lints, unit tests.
+enum Task {
+    /// Check formatting, spelling and lints.
     Check,
-    /// What a change must pass before it is sent.
+    /// Run what CI runs: `cargo test`, the linters, the SDK suites and the chaos smoke set.
     ///
-    /// Format, lints, all tests in Rust but those that break clusters, documentation, generated
-    /// files. Ends with a table of what passed, failed or was skipped (and why), and a
-    /// last line "N passed, M failed" that counts the steps.
+    /// Continues after a failed step and ends with a table of results. As root on Debian, installs missing
+    /// system packages.
     Test {
-        /// Everything else, too: clusters under faults, a long simulation, all languages, databases.
-        /// As root on Debian, installs what is missing for that.
+        /// Also run all chaos tests, the long simulation, databases, examples, packaging and compatibility checks.
         #[arg(long)]
         all: bool,
         /// Count a skipped step as failed.
         #[arg(long)]
         strict: bool,
+        /// Run only these steps, as named in the table of results.
+        #[arg(long, value_name = "STEP", value_delimiter = ',')]
+        only: Vec<String>,
     },
-    /// One of the steps that the tests do in the background.
-    #[command(hide = true)]
-    Compute { step: String },
-    /// Sell the seats of an event while everything goes wrong, and recount: see examples/seat-sale.
+    #[command(flatten)]
+    Suite(Suite),
+    /// Upgrade clusters and data directories of each earlier release, which is built from the git history.
+    Upgrade,
+    /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
     ///
-    /// Ends with 0 if the audit holds; with --no-fence, if it caught what went wrong. With 1 otherwise.
+    /// Exits with 0 if the audit passes or, with --no-fence, if it detects the resulting conflicts.
     Demo {
-        /// Kill the leader of a thousand who wait instead, and look who is served when: see examples/queue
+        /// Instead, kill the leader while 1,000 clients wait, and plot the grant order (see examples/queue)
         #[arg(long, exclusive = true)]
         queue: bool,
         #[command(flatten)]
         sale: demo::Options,
     },
-    /// Measure: `cargo xtask bench --help` tells what.
+    /// Run the benchmarks (see `cargo xtask bench --help`).
     #[command(disable_help_flag = true)]
     Bench {
-        /// Passed on to the benchmark.
+        /// Arguments for the benchmark.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Measure the clients of all languages beside each other; builds them in release.
+    /// Benchmark release builds of all SDKs against the Rust client.
     #[command(disable_help_flag = true)]
     BenchLanguages {
-        /// Passed on to the benchmark.
+        /// Arguments for the benchmark.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Count what a server spends on a lock, in instructions (Linux, x86-64, valgrind).
+    /// Count the server's instructions per lock cycle (Linux, x86-64, valgrind).
     ///
-    /// Ends with 1 if it differs by more than 3 % from what was noted.
+    /// Exits with 1 if a count differs from the baseline by more than 3%.
     Instructions {
-        /// Note it.
+        /// Record the counts as the new baseline.
         #[arg(long)]
         write: bool,
     },
-    /// Measure the locks of Redis, PostgreSQL and ZooKeeper beside ours: see bench/compare.
+    /// Benchmark against locks on Redis, PostgreSQL and ZooKeeper (see bench/compare).
     #[command(disable_help_flag = true)]
     Compare {
-        /// Passed on to the comparison.
+        /// Arguments for the comparison.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Make the generated pages of docs/, ticketing.h and the types of the packages for Node and Python anew.
+    /// Regenerate docs/settings.md, ticketing.h and the type definitions for Node and Python.
     Docs,
-    /// Make the sources for Kotlin, Swift and Ruby anew.
+    /// Regenerate the Kotlin, Swift and Ruby sources.
     Bindings,
-    /// Build and test the Python package alone (after `cargo build --workspace --bins`).
-    Python,
-    /// Test fences in real databases (PostgreSQL, MariaDB and Redis must be installed).
-    Fencing,
-    /// Use the status page in a browser, with what an earlier `cargo xtask test` has built.
-    StatusPage,
-    /// Upgrade clusters of the first release under load; builds that release first.
-    Upgrade,
-    /// Run the examples in all languages, with what an earlier `cargo xtask test` has built.
-    Examples,
-    /// Install and use everything as the manual says (as root on Debian): see CONTRIBUTING.md.
+    /// Run the manual's installation and deployment instructions (as root on Debian; see CONTRIBUTING.md).
     Manual {
-        /// All of them, unless some are named.
+        /// The scripts to run [default: all].
         parts: Vec<manual::Part>,
     },
-    /// Run the fuzz targets of the wire protocol (needs cargo-fuzz).
+    /// Run the fuzz targets of the wire protocol (requires cargo-fuzz).
     Fuzz {
-        /// Seconds for each target.
+        /// Seconds per target.
         #[arg(long, default_value_t = 60)]
         secs: u32,
     },
 }
 
 fn main() -> Result<ExitCode> {
-    match Cli::parse().chore {
-        Chore::Check => return Ok(test::run(Extent::Check, false)),
-        Chore::Test { all, strict } => {
-            return Ok(test::run(if all { Extent::All } else { Extent::Test }, strict));
+    match Cli::parse().task {
+        Task::Check => return Ok(test::run(Tier::Check, false, Vec::new())),
+        Task::Test { all, strict, only } => {
+            return Ok(test::run(if all { Tier::All } else { Tier::Ci }, strict, only));
         }
-        Chore::Manual { parts } => return Ok(manual::run(&parts)),
-        Chore::Compute { step } => Computation::run(&step)?,
-        Chore::Demo { queue: true, .. } => queue::run()?,
-        Chore::Demo { sale, .. } => demo::run(&sale)?,
-        Chore::Bench { args } => {
+        Task::Manual { parts } => return Ok(manual::run(&parts)),
+        Task::Suite(suite) => suite.prepare_and_run()?,
+        Task::Upgrade => compatibility::upgrade()?,
+        Task::Demo { queue: true, .. } => queue::run()?,
+        Task::Demo { sale, .. } => demo::run(&sale)?,
+        Task::Bench { args } => {
             let bench = ["run", "--release", "--package", "ticketing-bench", "--"];
             cargo::run(cargo::command(bench).args(args))?;
         }
-        Chore::BenchLanguages { args } => languages::bench(&args)?,
-        Chore::Instructions { write: true } => instructions::write()?,
-        Chore::Instructions { write: false } => instructions::compare()?,
-        Chore::Compare { args } => compare::run(&args)?,
-        Chore::Python => python::test()?,
-        Chore::Fencing => fencing::test()?,
-        Chore::StatusPage => status_page::test()?,
-        Chore::Upgrade => upgrade::test()?,
-        Chore::Examples => examples::test()?,
-        Chore::Docs => {
+        Task::BenchLanguages { args } => languages::bench(&args)?,
+        Task::Instructions { write: true } => instructions::write()?,
+        Task::Instructions { write: false } => instructions::compare()?,
+        Task::Compare { args } => compare::run(&args)?,
+        Task::Docs => {
             docs::write()?;
             node::write_types()?;
         }
-        Chore::Bindings => uniffi::write()?,
-        Chore::Fuzz { secs } => fuzz::run(secs)?,
+        Task::Bindings => uniffi::write()?,
+        Task::Fuzz { secs } => fuzz::run(secs)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,18 +1,19 @@
-//! The scripts of `tests/manual`, which do what the manual says with whole systems and other people's programs.
+//! Runs the scripts in `tests/manual`, which follow the manual's instructions on real systems.
 
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::report::Report;
-use crate::{c, cargo, deploy, tools};
+use crate::{cargo, deploy, paths, tools};
 
 /// One of the scripts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     Integrations,
     Debian,
+    Install,
     Rust,
     Kotlin,
     Swift,
@@ -27,6 +28,7 @@ impl Part {
         match self {
             Self::Integrations => "manual/integrations",
             Self::Debian => "manual/debian",
+            Self::Install => "manual/install",
             Self::Rust => "manual/rust",
             Self::Kotlin => "manual/kotlin",
             Self::Swift => "manual/swift",
@@ -39,36 +41,36 @@ impl Part {
 
     fn run(self) -> Result<()> {
         if self == Self::Debian {
-            deploy::install_cargo_deb()?;
+            cargo::install_plugin("deb")?;
         }
         let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
-        // Those two build the commands themselves.
+        // These build the binaries themselves.
         if !matches!(self, Self::FromSource | Self::Packages) {
             cargo::build_all(&[])?;
-            script.arg(deploy::commands()?);
+            script.arg(paths::debug()?);
         }
         cargo::run(&mut script)
     }
 }
 
-/// The parts that are quick enough for each change.
+/// The scripts that are fast enough for `cargo xtask test --all`.
 pub(crate) fn steps(report: &mut Report) {
-    for part in [Part::Integrations, Part::Debian] {
-        report.step_with(part.name(), check_tools(), |()| part.run());
+    for part in [Part::Integrations, Part::Debian, Part::Install] {
+        report.step_if(part.name(), require(), || part.run());
     }
 }
 
-/// Runs these parts, or all if none is named; the exit code.
+/// Runs these scripts, or all of them if `parts` is empty.
 pub(crate) fn run(parts: &[Part]) -> ExitCode {
     let mut report = Report::default();
-    tools::provide(&mut report);
+    tools::install(&mut report, &[tools::FOR_CI, tools::FOR_ALL]);
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         report.step(part.name(), || part.run());
     }
     report.finish(false)
 }
 
-fn check_tools() -> Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "needs root");
-    c::check_tools(&["ip", "pg_virtualenv", "prometheus", "help2man", "mmdebstrap", "systemd-nspawn"])
+fn require() -> Result<()> {
+    tools::require_root()?;
+    tools::require(&["ip", "pg_virtualenv", "prometheus", "help2man", "mmdebstrap", "systemd-nspawn"])
 }

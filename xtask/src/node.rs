@@ -1,116 +1,101 @@
-//! The package for Node: built, and tested by Node.
+//! npm, and the Node.js SDK.
 
-use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::cargo;
-use crate::report::Report;
+use crate::{cargo, paths};
 
 const PACKAGE: &str = "bindings/node";
 
-/// The oldest Node that the package supports.
-const OLDEST: (u32, u32) = (20, 9);
+/// The oldest supported version of Node.js.
+const MIN_VERSION: (u32, u32) = (20, 9);
 
-/// With it the addon has mistakes that a test puts in; so it is built once more.
-const FAULTS: &str = "ticketing-node/seeded-faults";
+/// A second build of the addon, in which tests can inject faults.
+const FAULTY_ADDON: &str = "ticketing-node-with-faults.node";
 
-/// Builds the addon and runs the package's own tests, where there is a Node.
-pub(crate) fn test(report: &mut Report) {
-    report.step_with("node", check_tools(), |()| run());
-}
-
-/// Whether there is what the step needs.
-pub(crate) fn check_tools() -> Result<()> {
-    let wanted = format!("needs Node {}.{} or newer, with npm", OLDEST.0, OLDEST.1);
-    let node = version("node").with_context(|| format!("{wanted}: there is no node"))?;
-    ensure!(numbers(&node) >= Some(OLDEST), "{wanted}: this one is {node}");
-    ensure!(version("npm").is_some(), "{wanted}: there is no npm");
+/// Fails unless a supported Node.js and npm are installed.
+pub(crate) fn require() -> Result<()> {
+    let required = format!("requires Node.js {}.{} or newer, with npm", MIN_VERSION.0, MIN_VERSION.1);
+    let version = evaluate("process.versions.node").with_context(|| format!("{required}: node not found"))?;
+    ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
+    ensure!(cargo::succeeds(&mut npm(&["--version"])), "{required}: npm not found");
     Ok(())
 }
 
-fn version(tool: &str) -> Option<String> {
-    let output = Command::new(tool).arg("--version").stdin(Stdio::null()).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
-/// Of `v20.9.0`: 20 and 9.
-fn numbers(version: &str) -> Option<(u32, u32)> {
-    let (major, rest) = version.trim_start_matches('v').split_once('.')?;
-    let (minor, _) = rest.split_once('.')?;
-    Some((major.parse().ok()?, minor.parse().ok()?))
+/// Installs the SDK's development dependencies and builds both addons.
+pub(crate) fn prepare() -> Result<()> {
+    cargo::run(npm(&["ci", "--no-audit", "--no-fund"]).current_dir(paths::root().join(PACKAGE)))?;
+    cargo::build_all(&["--features", "ticketing-node/seeded-faults"])?;
+    fs::copy(paths::library("ticketing_node")?, paths::debug()?.join(FAULTY_ADDON))?;
+    cargo::build_all(&[])?;
+    install_debug_addon()
 }
 
-fn run() -> Result<()> {
-    let package = cargo::root().join(PACKAGE);
-    let built = env::current_exe()?.parent().context("this program lies in a folder")?.to_owned();
-    cargo::run(npm(&["ci", "--no-audit", "--no-fund"]).current_dir(&package))?;
-    let faulty = built.join("ticketing-node-with-faults.node");
-    fs::copy(addon(&["--features", FAULTS])?, &faulty)?;
+/// Runs the SDK's tests, which include tsc.
+pub(crate) fn test() -> Result<()> {
+    let built = paths::debug()?;
     let mut tests = Command::new("node");
-    tests.args(["scripts/test.mjs"]).arg(addon(&[])?).current_dir(&package).stdin(Stdio::null());
-    cargo::run(tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", &faulty))
+    tests.arg("scripts/test.mjs").current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null());
+    cargo::run(tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON)))
 }
 
-/// Makes the type files anew, where there is a Node. The package's own tests compare them.
+/// Regenerates the type definitions if Node.js is installed. The SDK's tests check that they are current.
 pub(crate) fn write_types() -> Result<()> {
-    if let Err(why) = check_tools() {
-        println!("{PACKAGE}/types is left as it is: {why}");
+    if let Err(reason) = require() {
+        println!("{PACKAGE}/types was not regenerated: {reason}");
         return Ok(());
     }
-    let package = cargo::root().join(PACKAGE);
-    install(&package, &[])?;
+    install(PACKAGE, &[])?;
     let mut types = Command::new("node");
-    cargo::run(types.arg("scripts/types.mjs").current_dir(package).stdin(Stdio::null()))
+    cargo::run(types.arg("scripts/types.mjs").current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null()))
 }
 
-/// Builds the addon.
-fn addon(features: &[&str]) -> Result<PathBuf> {
-    cargo::build_all(features)?;
-    cargo::library("ticketing_node")
+/// [`install_addon`] for the debug build.
+pub(crate) fn install_debug_addon() -> Result<()> {
+    install_addon(&paths::library("ticketing_node")?)
 }
 
-/// Puts an addon into its place in the package, where programs of this clone find it.
-pub(crate) fn place(addon: &Path) -> Result<()> {
-    let package = cargo::root().join(PACKAGE);
-    let mut platform = Command::new("node");
-    platform.args(["--print", "require('./lib/platforms.js').platform()"]).current_dir(&package);
-    let platform = String::from_utf8(cargo::output(platform.stdin(Stdio::null()))?)?;
-    let place = package.join(format!("ticketing.{}.node", platform.trim()));
-    let beside = place.with_extension("new");
-    fs::copy(addon, &beside)?;
-    // Not into the old file, which programs may have loaded.
-    fs::rename(beside, place)?;
-    Ok(())
+/// Copies an addon into the package, where programs in this clone load it.
+pub(crate) fn install_addon(addon: &Path) -> Result<()> {
+    let platform = evaluate("require('./lib/platforms.js').platform()")?;
+    let destination = paths::root().join(PACKAGE).join(format!("ticketing.{platform}.node"));
+    // Do not overwrite the old file in place: a running program may have mapped it.
+    let temporary = destination.with_extension("new");
+    fs::copy(addon, &temporary)?;
+    Ok(fs::rename(temporary, destination)?)
 }
 
-/// Installs what a folder's `package.json` names; npm gets further options.
-pub(crate) fn install(folder: &Path, options: &[&str]) -> Result<()> {
-    // Not `ci`, which would compile the driver of SQLite anew each time.
+/// Runs `npm install OPTIONS` in a directory of the workspace.
+pub(crate) fn install(directory: &str, options: &[&str]) -> Result<()> {
+    // `npm ci` would recompile the SQLite driver every time.
     let mut install = npm(&["install", "--no-save", "--no-audit", "--no-fund"]);
-    install.args(options);
-    // It waits for a disk, and takes minutes to make quick.
-    install.envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]);
-    if let Some(place) = headers()? {
-        install.env("npm_config_nodedir", place);
+    // That driver is I/O-bound, and optimizing it takes minutes.
+    install.args(options).envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]);
+    // Use the local headers, if there are any, instead of downloading them.
+    let prefix = PathBuf::from(evaluate("path.resolve(process.execPath, '../..')")?);
+    if prefix.join("include/node/node.h").exists() {
+        install.env("npm_config_nodedir", prefix);
     }
-    cargo::run(install.current_dir(folder))
+    cargo::run(install.current_dir(paths::root().join(directory)))
 }
 
-/// Where Node lies, if it came with its headers. npm would download them for what it compiles.
-fn headers() -> Result<Option<PathBuf>> {
-    let mut place = Command::new("node");
-    place.args(["--print", "path.resolve(process.execPath, '../..')"]).stdin(Stdio::null());
-    let place = PathBuf::from(String::from_utf8(cargo::output(&mut place)?)?.trim());
-    Ok(place.join("include/node/node.h").exists().then_some(place))
+/// Evaluates a JavaScript expression in the package's directory.
+fn evaluate(expression: &str) -> Result<String> {
+    let mut node = Command::new("node");
+    node.args(["--print", expression]).current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null());
+    Ok(String::from_utf8(cargo::output(&mut node)?)?.trim().to_owned())
 }
 
-/// `npm ARGS`.
 fn npm(args: &[&str]) -> Command {
-    // There it is a script, which only its full name starts.
+    // On Windows, npm is a script that needs its extension.
     let mut command = Command::new(if cfg!(windows) { "npm.cmd" } else { "npm" });
     command.args(args).stdin(Stdio::null());
     command

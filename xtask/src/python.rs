@@ -1,144 +1,125 @@
-//! The Python package: built as users get it, installed, and tested from there.
+//! Virtual environments, and the Python SDK, which is tested as an installed wheel.
 
-use std::env::{self, consts::EXE_SUFFIX};
+use std::env::consts::EXE_SUFFIX;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::cargo;
-use crate::report::Report;
+use crate::{cargo, paths};
 
 const PACKAGE: &str = "bindings/python";
 
-/// What its tests need.
-pub(crate) const TESTS: &str = "requirements-dev.txt";
+/// What the SDK's tests need, including maturin.
+pub(crate) const TEST_REQUIREMENTS: &str = "bindings/python/requirements-dev.txt";
 
-/// Builds the wheel, and runs every test of it, if there is a Python for that.
-pub(crate) fn step(report: &mut Report) {
-    report.step_with("python", interpreter(), |python| test_with(&python));
+const TEST_VENV: &str = "python";
+
+/// Fails unless a suitable Python is installed.
+pub(crate) fn require() -> Result<()> {
+    interpreter().map(drop)
 }
 
-/// The same, where it must be possible.
-pub(crate) fn test() -> Result<()> {
-    test_with(&interpreter()?)
-}
-
-/// A Python of 3.10 or newer that can make environments.
-pub(crate) fn interpreter() -> Result<PathBuf> {
-    const NEEDS: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))";
+/// A Python 3.10 or newer that can create virtual environments.
+pub(crate) fn interpreter() -> Result<&'static str> {
+    const PROBE: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))";
     let names = ["python3", "python3.14", "python3.13", "python3.12", "python3.11", "python3.10"];
-    for name in names {
-        let mut probe = Command::new(name);
-        probe.args(["-c", NEEDS]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        if probe.status().is_ok_and(|status| status.success()) {
-            return Ok(name.into());
-        }
-    }
-    bail!("there is no Python 3.10 or newer with the module venv (Debian: apt install python3-venv)")
+    let found = names.into_iter().find(|name| cargo::succeeds(Command::new(name).args(["-c", PROBE])));
+    found.context("requires Python 3.10 or newer with venv (Debian: apt install python3-venv)")
 }
 
-/// Installs a release build into an environment of its own in a folder of `target`, with what a file names,
-/// maturin among it; its interpreter.
-pub(crate) fn bench(target: &Path, folder: &str, requirements: &str) -> Result<PathBuf> {
-    let place = Place { root: target.join(folder), target: target.to_owned() };
-    place.install(&interpreter()?, requirements, "release")?;
-    Ok(place.tool("python"))
+/// Builds the wheel and installs it with the test requirements.
+pub(crate) fn prepare() -> Result<()> {
+    Venv::new(TEST_VENV)?.install_sdk(TEST_REQUIREMENTS, "dev")
 }
 
-/// What type checkers know of the extension module, which has no Python source.
+/// Runs the SDK's tests, which include mypy and pyright.
+pub(crate) fn test() -> Result<()> {
+    // Most of them wait for leases and timeouts, not for the CPU.
+    cargo::run(pytest()?.args(["--numprocesses", "4"]))
+}
+
+/// pytest in the environment of [`prepare`], started in the SDK's directory.
+pub(crate) fn pytest() -> Result<Command> {
+    let venv = Venv::new(TEST_VENV)?;
+    let mut pytest = venv.command("python");
+    pytest.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join(PACKAGE));
+    pytest.env("TICKETING_BIN_DIR", paths::debug()?).env("TICKETING_WHEEL", venv.wheel()?);
+    Ok(pytest)
+}
+
+/// Generates the type stub of the extension module.
 pub(crate) fn stub() -> Result<Vec<u8>> {
-    let mut stub = Command::new(cargo::example("stub")?);
-    cargo::output(stub.arg(cargo::library("_ticketing")?).stdin(Stdio::null()))
+    let mut stub = Command::new(paths::example("stub")?);
+    cargo::output(stub.arg(paths::library("_ticketing")?).stdin(Stdio::null()))
 }
 
-fn test_with(python: &Path) -> Result<()> {
-    // Most tests wait for a deadline of the product, not for a core.
-    cargo::run(install(python, TESTS)?.args(["-m", "pytest", "--quiet", "--numprocesses", "4"]))
+/// Installs and returns a program of `xtask/requirements.txt`.
+pub(crate) fn tool(name: &str) -> Result<Command> {
+    let venv = Venv::new("tools")?;
+    venv.install("xtask/requirements.txt")?;
+    Ok(venv.command(name))
 }
 
-/// Builds the package and installs it, with what a file names, maturin among it: the Python of that place, in the
-/// package's folder.
-pub(crate) fn install(python: &Path, requirements: &str) -> Result<Command> {
-    let bin = env::current_exe()?.parent().context("this program lies nowhere")?.to_owned();
-    let place = Place { root: bin.with_file_name("python"), target: bin.with_file_name("") };
-    let wheel = place.install(python, requirements, "dev")?;
-    let mut installed = place.run("python");
-    installed.env("TICKETING_BIN_DIR", &bin).env("TICKETING_WHEEL", &wheel);
-    Ok(installed)
-}
-
-/// An environment in a folder, with what a file names; its interpreter.
-pub(crate) fn environment(python: &Path, root: &Path, requirements: &str) -> Result<PathBuf> {
-    let place = Place { root: root.to_owned(), target: root.to_owned() };
-    place.make(python, requirements)?;
-    Ok(place.tool("python"))
-}
-
-/// A program of `xtask/requirements.txt`, to be run in the root of the workspace.
-pub(crate) fn tool(python: &Path, name: &str) -> Result<Command> {
-    let root = env::current_exe()?.parent().context("this program lies nowhere")?.with_file_name("tools");
-    let interpreter = environment(python, &root, "../../xtask/requirements.txt")?;
-    let mut tool = Command::new(interpreter.with_file_name(name));
-    tool.current_dir(cargo::root()).stdin(Stdio::null());
-    Ok(tool)
-}
-
-/// Where an environment lies, and what is built for it.
-struct Place {
+/// A virtual environment in the target directory.
+pub(crate) struct Venv {
     root: PathBuf,
-    target: PathBuf,
 }
 
-impl Place {
-    fn tool(&self, program: &str) -> PathBuf {
-        self.root.join("venv").join("bin").join(format!("{program}{EXE_SUFFIX}"))
+impl Venv {
+    pub(crate) fn new(name: &str) -> Result<Self> {
+        Ok(Self { root: paths::target(name)? })
     }
 
-    fn run(&self, program: &str) -> Command {
-        let mut command = Command::new(self.tool(program));
-        command.current_dir(cargo::root().join(PACKAGE)).stdin(Stdio::null());
+    /// The path of one of its programs.
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        self.root.join("venv/bin").join(format!("{name}{EXE_SUFFIX}"))
+    }
+
+    /// One of its programs, started in the workspace root.
+    pub(crate) fn command(&self, name: &str) -> Command {
+        let mut command = Command::new(self.program(name));
+        command.current_dir(paths::root()).stdin(Stdio::null());
         command
     }
 
-    fn pip(&self) -> Command {
-        let mut pip = self.run("python");
-        pip.args(["-m", "pip", "--disable-pip-version-check", "install", "--quiet"]);
+    /// Creates the environment if needed, and installs a requirements file of the workspace.
+    pub(crate) fn install(&self, requirements: &str) -> Result<()> {
+        if !self.program("python").exists() {
+            let mut create = Command::new(interpreter()?);
+            cargo::run(create.args(["-m", "venv"]).arg(self.root.join("venv")).stdin(Stdio::null()))?;
+        }
+        cargo::run(self.pip_install().args(["--requirement", requirements]))
+    }
+
+    /// Also builds the SDK's wheel in a Cargo profile and installs it. `requirements` must include maturin.
+    pub(crate) fn install_sdk(&self, requirements: &str, profile: &str) -> Result<()> {
+        self.install(requirements)?;
+        let wheels = self.root.join("wheels");
+        paths::remove(&wheels)?;
+        let mut build = self.command("maturin");
+        build.args(["build", "--quiet", "--locked", "--profile", profile, "--out"]).arg(&wheels);
+        cargo::clear_package_variables(build.current_dir(paths::root().join(PACKAGE)));
+        cargo::run(build.env("CARGO_TARGET_DIR", paths::target("")?))?;
+        cargo::run(
+            self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(self.wheel()?),
+        )
+    }
+
+    fn pip_install(&self) -> Command {
+        let mut pip = self.command("python");
+        // Compiling every module to bytecode would take most of the installation time.
+        pip.args(["-m", "pip", "--disable-pip-version-check", "install", "--quiet", "--no-compile"]);
         pip
     }
 
-    /// Makes the environment, with what a file names.
-    fn make(&self, python: &Path, requirements: &str) -> Result<()> {
-        if !self.tool("python").exists() {
-            let mut make = Command::new(python);
-            cargo::run(make.args(["-m", "venv"]).arg(self.root.join("venv")).stdin(Stdio::null()))?;
-        }
-        cargo::run(self.pip().args(["--requirement", requirements]))
-    }
-
-    /// Makes the environment, builds the wheel and installs it there; the wheel.
-    fn install(&self, python: &Path, requirements: &str, profile: &str) -> Result<PathBuf> {
-        self.make(python, requirements)?;
+    fn wheel(&self) -> Result<PathBuf> {
         let wheels = self.root.join("wheels");
-        if wheels.exists() {
-            // One of an earlier version would be found, too.
-            fs::remove_dir_all(&wheels)?;
+        let files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+        match files.as_slice() {
+            [file] => Ok(file.clone()),
+            _ => bail!("expected one wheel in {}, found {} files", wheels.display(), files.len()),
         }
-        let mut build = self.run("maturin");
-        build.args(["build", "--quiet", "--locked", "--profile", profile, "--out"]).arg(&wheels);
-        cargo::forget_this_package(&mut build);
-        cargo::run(build.env("CARGO_TARGET_DIR", &self.target))?;
-        let wheel = only_file(&wheels)?;
-        cargo::run(self.pip().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(&wheel))?;
-        Ok(wheel)
-    }
-}
-
-fn only_file(folder: &Path) -> Result<PathBuf> {
-    let files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    match files.as_slice() {
-        [file] => Ok(file.clone()),
-        _ => bail!("{} holds {} files in place of one wheel", folder.display(), files.len()),
     }
 }

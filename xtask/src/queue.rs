@@ -1,4 +1,4 @@
-//! The queues of `examples/queue`: builds who waits in them, and kills their leader.
+//! Builds and runs `examples/queue`.
 
 use std::env;
 use std::os::unix::process::CommandExt as _;
@@ -6,24 +6,24 @@ use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
-use crate::{cargo, demo};
+use crate::{cargo, demo, node, paths, python};
 
-/// Shows them, in place of this process.
+/// Builds what the demo needs, then replaces this process with it.
 pub(crate) fn run() -> Result<()> {
-    let python = demo::interpreter()?;
-    let place = demo::place()?;
-    let _alone = demo::alone(&place)?;
-    println!("The first time in a clone, this builds the lock server and its clients, which takes minutes.");
-    cargo::build(&[&demo::PARTS[..], &["ticketing-queue-waiter"]].concat())?;
-    demo::install_node_client()?;
-    demo::install_python_client()?;
+    demo::require()?;
+    let _lock = demo::lock()?;
+    println!("The first run in a clone builds the lock server and the SDKs, which takes minutes.");
+    cargo::build(&[&demo::PACKAGES[..], &["ticketing-queue-waiter"]].concat())?;
+    node::install_debug_addon()?;
+    demo::install_python_sdk()?;
 
-    let examples = cargo::root().join("examples");
-    let mut show = Command::new(python);
-    show.arg(examples.join("queue/demo.py")).arg("--picture").arg(place.join("queue.svg"));
-    show.env("PYTHONPATH", env::join_paths([demo::packages()?, examples.join("seat-sale")])?);
-    show.env("DEMO_SERVER", cargo::program("ticketing-server")?);
-    show.env("DEMO_QUEUE_WAITER", cargo::program("queue-waiter")?);
-    // So its exit status is ours, and Ctrl-C is its own affair.
-    Err(show.stdin(Stdio::null()).exec().into())
+    let examples = paths::root().join("examples");
+    let picture = paths::target(demo::DIRECTORY)?.join("queue.svg");
+    let mut queue = Command::new(python::interpreter()?);
+    queue.arg(examples.join("queue/demo.py")).arg("--picture").arg(picture);
+    queue.env("PYTHONPATH", env::join_paths([demo::python_path()?, examples.join("seat-sale")])?);
+    queue.env("DEMO_SERVER", paths::program("ticketing-server")?);
+    queue.env("DEMO_QUEUE_WAITER", paths::program("queue-waiter")?);
+    // With `exec`, the demo handles Ctrl-C itself and determines the exit status.
+    Err(queue.stdin(Stdio::null()).exec().into())
 }

@@ -1,119 +1,102 @@
-//! What became of each step.
+//! Runs named steps and reports their results.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::background::{Background, Done};
-
-/// How a step ended.
 enum Outcome {
     Passed,
     Failed(String),
     Skipped(String),
 }
 
-/// The steps so far.
+/// The results so far.
 #[derive(Default)]
 pub(crate) struct Report {
+    /// If not empty, all other steps are omitted.
+    only: Vec<String>,
     steps: Vec<(&'static str, Outcome, Duration)>,
 }
 
 impl Report {
-    /// Does a step and notes how it ended; whether it passed.
+    /// A report that runs only the named steps, or all of them if none is named.
+    pub(crate) const fn only(only: Vec<String>) -> Self {
+        Self { only, steps: Vec::new() }
+    }
+
+    /// Runs a step and records its outcome. Returns `false` if it failed.
     pub(crate) fn step(&mut self, name: &'static str, work: impl FnOnce() -> Result<()>) -> bool {
-        println!("\n==> {name}");
+        if !self.begin(name) {
+            return true;
+        }
         let start = Instant::now();
-        let outcome = Outcome::of(work());
+        let outcome = work().map_or_else(|error| Outcome::Failed(format!("{error:#}")), |()| Outcome::Passed);
         let passed = matches!(outcome, Outcome::Passed);
-        self.note(name, outcome, start.elapsed());
+        self.record(name, outcome, start.elapsed());
         passed
     }
 
-    /// Does a step with what it needs, or notes why that is not there.
-    pub(crate) fn step_with<T>(
+    /// Runs a step if its prerequisites are met, and otherwise records it as skipped.
+    pub(crate) fn step_if(
         &mut self,
         name: &'static str,
-        needed: Result<T>,
-        work: impl FnOnce(T) -> Result<()>,
+        prerequisites: Result<()>,
+        work: impl FnOnce() -> Result<()>,
     ) {
-        match needed {
-            Ok(needed) => _ = self.step(name, || work(needed)),
-            Err(why) => self.skip(name, &why.to_string()),
+        if self.require(name, prerequisites) {
+            self.step(name, work);
         }
     }
 
-    /// Waits until a step in the background has ended, and notes how it and those before it did.
-    pub(crate) fn wait_for(&mut self, name: &str, background: &Background) {
-        while let Some(done) = background.next() {
-            let found = done.name == name;
-            self.note_done(done);
-            if found {
-                break;
-            }
+    /// Returns whether the prerequisites are met. If not, records `name` as skipped.
+    pub(crate) fn require(&mut self, name: &'static str, prerequisites: Result<()>) -> bool {
+        let Err(reason) = prerequisites else { return true };
+        if self.begin(name) {
+            self.record(name, Outcome::Skipped(reason.to_string()), Duration::ZERO);
         }
+        false
     }
 
-    /// Waits for all that are left, and notes how they ended.
-    pub(crate) fn join(&mut self, background: Background) {
-        background.join().into_iter().for_each(|done| self.note_done(done));
+    fn begin(&self, name: &str) -> bool {
+        let is_selected = self.only.is_empty() || self.only.iter().any(|selected| selected == name);
+        if is_selected {
+            println!("\n==> {name}");
+        }
+        is_selected
     }
 
-    fn note_done(&mut self, done: Done) {
-        println!("\n==> {}", done.name);
-        self.note(done.name, Outcome::of(done.outcome), done.took);
+    fn record(&mut self, name: &'static str, outcome: Outcome, elapsed: Duration) {
+        println!("    {} after {:.1} s", outcome.text(), elapsed.as_secs_f64());
+        self.steps.push((name, outcome, elapsed));
     }
 
-    /// Notes a step that is not done.
-    pub(crate) fn skip(&mut self, name: &'static str, reason: &str) {
-        println!("\n==> {name}");
-        self.note(name, Outcome::Skipped(reason.to_owned()), Duration::ZERO);
-    }
-
-    /// Whether that step was not done.
-    pub(crate) fn was_skipped(&self, name: &str) -> bool {
-        let skipped = |outcome: &Outcome| matches!(outcome, Outcome::Skipped(_));
-        self.steps.iter().any(|(step, outcome, _)| *step == name && skipped(outcome))
-    }
-
-    fn note(&mut self, name: &'static str, outcome: Outcome, took: Duration) {
-        println!("    {} after {:.1} s", outcome.text(), took.as_secs_f64());
-        self.steps.push((name, outcome, took));
-    }
-
-    /// Prints the table and the last line; the exit code. A skipped
-    /// step counts as failed if `strict`.
+    /// Prints the table of results and returns the exit code. If `strict`, a skipped step counts as failed.
     pub(crate) fn finish(&self, strict: bool) -> ExitCode {
         println!();
-        for (name, outcome, took) in &self.steps {
-            println!("{name:<20} {:>8.1} s  {}", took.as_secs_f64(), outcome.text());
+        for (name, outcome, elapsed) in &self.steps {
+            println!("{name:<20} {:>8.1} s  {}", elapsed.as_secs_f64(), outcome.text());
         }
-        let failed = |outcome: &Outcome| match outcome {
-            Outcome::Passed => false,
-            Outcome::Failed(_) => true,
-            Outcome::Skipped(_) => strict,
-        };
-        let passed = self.steps.iter().filter(|(_, outcome, _)| matches!(outcome, Outcome::Passed)).count();
-        let failed = self.steps.iter().filter(|(_, outcome, _)| failed(outcome)).count();
-        println!("\n{passed} passed, {failed} failed");
-        if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        let count =
+            |is: fn(&Outcome) -> bool| self.steps.iter().filter(|(_, outcome, _)| is(outcome)).count();
+        let passed = count(|outcome| matches!(outcome, Outcome::Passed));
+        let skipped = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
+        let mut failed = count(|outcome| matches!(outcome, Outcome::Failed(_)));
+        for name in self.only.iter().filter(|name| self.steps.iter().all(|(step, ..)| step != name)) {
+            println!("--only {name}: no such step ran. Check the name, and whether it needs --all");
+            failed += 1;
+        }
+        println!("\n{passed} passed, {failed} failed, {skipped} skipped");
+        if failed > 0 || (strict && skipped > 0) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     }
 }
 
 impl Outcome {
-    fn of(result: Result<()>) -> Self {
-        match result {
-            Ok(()) => Self::Passed,
-            Err(error) => Self::Failed(format!("{error:#}")),
-        }
-    }
-
     fn text(&self) -> String {
         match self {
             Self::Passed => "passed".to_owned(),
-            Self::Failed(why) => format!("FAILED: {why}"),
-            Self::Skipped(why) => format!("skipped: {why}"),
+            Self::Failed(reason) => format!("FAILED: {reason}"),
+            Self::Skipped(reason) => format!("skipped: {reason}"),
         }
     }
 }

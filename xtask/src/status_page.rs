@@ -1,30 +1,24 @@
-//! The status page of the server, in a browser.
+//! Tests the status page in a browser.
 
-use std::env;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 
-use crate::report::Report;
-use crate::{cargo, node, tools};
+use crate::{cargo, node, paths, tools};
 
-/// Uses the page as a person would, or notes why that cannot be.
-pub(crate) fn step(report: &mut Report) {
-    report.step_with("status page", check_tools(), |()| test());
+const TESTS: &str = "tests/status-page";
+
+pub(crate) fn require() -> Result<()> {
+    node::require()?;
+    tools::require(&["chromium"])
 }
 
-fn check_tools() -> Result<()> {
-    node::check_tools()?;
-    ensure!(tools::is_there("chromium"), "needs chromium (Debian: apt install chromium)");
-    Ok(())
+pub(crate) fn prepare() -> Result<()> {
+    node::install(TESTS, &[])
 }
 
-/// With the programs that were built before.
 pub(crate) fn test() -> Result<()> {
-    let folder = cargo::root().join("tests/status-page");
-    node::install(&folder, &[])?;
-    let built = env::current_exe()?.parent().context("this program lies in a folder")?.to_owned();
     let mut tests = Command::new("node");
-    tests.arg("--test").current_dir(folder).stdin(Stdio::null());
-    cargo::run(tests.env("TICKETING_BUILT", built))
+    tests.arg("--test").current_dir(paths::root().join(TESTS)).stdin(Stdio::null());
+    cargo::run(tests.env("TICKETING_BUILT", paths::debug()?))
 }

@@ -1,4 +1,4 @@
-//! Finds the built binaries of this workspace.
+//! Locates the binaries of this workspace.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -7,11 +7,12 @@ use std::sync::{LazyLock, Mutex};
 use std::time::SystemTime;
 use std::{env, fs};
 
-/// Path of the binary `name` of the workspace package `package`, as built in
-/// the profile of the running test; built now if it is missing or stale.
+/// Returns the path of the binary `name` of `package`, in the profile of the running test.
 ///
-/// An environment variable of the binary's name with `_BIN` behind it, such as
-/// `TICKETING_SERVER_BIN`, names another binary to use instead.
+/// Plain `cargo test` and `cargo xtask test` build all binaries before any test runs. After a
+/// narrower command, this builds a binary that is missing or stale.
+///
+/// An environment variable such as `TICKETING_SERVER_BIN` (the name, plus `_BIN`) overrides the path.
 #[must_use]
 pub fn binary(package: &str, name: &str) -> PathBuf {
     static READY: LazyLock<Mutex<HashMap<String, PathBuf>>> = LazyLock::new(Mutex::default);
@@ -24,7 +25,7 @@ pub fn binary(package: &str, name: &str) -> PathBuf {
     if let Some(path) = ready.get(name) {
         return path.clone();
     }
-    let (target_dir, profile) = place_of_this_test();
+    let (target_dir, profile) = build_location();
     let path = target_dir.join(&profile).join(name);
     if !is_fresh(&path) {
         build(package, name, &target_dir, &profile);
@@ -33,24 +34,26 @@ pub fn binary(package: &str, name: &str) -> PathBuf {
     path
 }
 
-/// Target directory and profile folder of the running executable.
-fn place_of_this_test() -> (PathBuf, String) {
+/// The target directory and the profile directory of the running executable.
+fn build_location() -> (PathBuf, String) {
     let exe = env::current_exe().expect("the path of the running test");
-    let folder =
-        exe.ancestors().skip(1).find(|folder| !folder.ends_with("deps") && !folder.ends_with("examples"));
-    if let Some(folder) = folder
-        && let (Some(target_dir), Some(profile)) = (folder.parent(), folder.file_name())
-        && folder.join(".fingerprint").is_dir()
+    let directory = exe
+        .ancestors()
+        .skip(1)
+        .find(|directory| !directory.ends_with("deps") && !directory.ends_with("examples"));
+    if let Some(directory) = directory
+        && let (Some(target_dir), Some(profile)) = (directory.parent(), directory.file_name())
+        && directory.join(".fingerprint").is_dir()
     {
         return (target_dir.to_owned(), profile.to_string_lossy().into_owned());
     }
-    // A documentation test runs somewhere else.
+    // Doctests run from a temporary directory.
     let target_dir = env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
     (target_dir, "debug".to_owned())
 }
 
-/// Whether the binary is newer than every source file that cargo says it is made of.
+/// Whether the binary is newer than every source file in its dep-info file.
 fn is_fresh(binary: &Path) -> bool {
     let modified = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     let (Some(built), Ok(sources)) = (modified(binary), fs::read_to_string(binary.with_extension("d")))
@@ -62,7 +65,7 @@ fn is_fresh(binary: &Path) -> bool {
         .map_or("", |(_, files)| files)
         .split_whitespace()
         .map(|file| modified(Path::new(file)))
-        // A source that is gone (or has a space in its name) makes it stale.
+        // A missing source, or one with a space in its path, counts as stale.
         .try_fold(SystemTime::UNIX_EPOCH, |newest, time| time.map(|time| newest.max(time)));
     newest.is_some_and(|newest| newest < built)
 }
@@ -70,15 +73,15 @@ fn is_fresh(binary: &Path) -> bool {
 fn build(package: &str, name: &str, target_dir: &Path, profile: &str) {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let (profile, selection): (_, &[&str]) = if profile == "debug" {
-        // As tests are built. Alone it would have its dependencies with other features, and build them once more.
-        ("dev", &["--workspace", "--lib", "--bins", "--examples"])
+        // These options resolve features as `cargo test` does, so that its build is reused.
+        ("dev", &["--workspace", "--examples", "--bin", name])
     } else {
         (profile, &["--package", package, "--bin", name])
     };
     let mut build = Command::new(cargo);
-    // What Cargo has told this test of its package makes some build scripts run again.
-    let told = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(told)) {
+    // Some build scripts rerun if they inherit the variables that Cargo set for this test's package.
+    let is_from_cargo = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_from_cargo)) {
         build.env_remove(name);
     }
     let status = build

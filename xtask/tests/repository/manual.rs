@@ -1,16 +1,15 @@
-//! Each block of commands or code in the manual has a test that reads it from its page.
-#![allow(clippy::unwrap_used, clippy::panic)]
+//! Checks that every code block in the manual has a test that reads it from its page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Tests that take every block in a language from a page: the page, the languages, the test.
+/// Tests that run every block of some languages on a page: the page, the languages and the test.
 const WHOLE: [(&str, &[&str], &str); 15] = [
     ("README.md", &["python"], "bindings/python/tests/test_docs.py"),
-    ("docs/alerts.md", &["sh"], "cli/tests/manual.rs"),
+    ("docs/alerts.md", &["sh"], "cli/tests/cli/manual.rs"),
     ("docs/c.md", &["c"], "bindings/c/tests/c/documents.rs"),
-    ("docs/cli.md", &["sh", "json"], "cli/tests/manual.rs"),
-    ("docs/cluster.md", &["toml"], "cli/tests/manual.rs"),
+    ("docs/cli.md", &["sh", "json"], "cli/tests/cli/manual.rs"),
+    ("docs/cluster.md", &["toml"], "cli/tests/cli/manual.rs"),
     ("docs/fencing.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/fencing.md", &["sql", "lua"], "bindings/python/tests/test_fencing_docs.py"),
     ("docs/fencing.md", &["ts"], "tests/fencing/node/fencing.test.mjs"),
@@ -37,10 +36,10 @@ fn read(file: &str) -> String {
     fs::read_to_string(root().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
-fn files(folder: &str, ending: &str) -> Vec<String> {
-    let entries = fs::read_dir(root().join(folder)).unwrap();
-    let names = entries.map(|entry| format!("{folder}/{}", entry.unwrap().file_name().display()));
-    names.filter(|name| name.ends_with(ending)).collect()
+fn files(directory: &str, suffix: &str) -> Vec<String> {
+    let entries = fs::read_dir(root().join(directory)).unwrap();
+    let names = entries.map(|entry| format!("{directory}/{}", entry.unwrap().file_name().display()));
+    names.filter(|name| name.ends_with(suffix)).collect()
 }
 
 fn blocks() -> Vec<Block> {
@@ -54,7 +53,7 @@ fn blocks() -> Vec<Block> {
     blocks
 }
 
-/// How a test asks for one block: the first of a page in a language in which these words stand.
+/// Selects the first block on a page that has this language and contains these words.
 #[derive(Debug)]
 struct Choice {
     page: String,
@@ -67,12 +66,12 @@ impl Choice {
         Self { page: page.to_owned(), language: language.to_owned(), words: words.to_owned() }
     }
 
-    fn fits(&self, block: &Block) -> bool {
+    fn matches(&self, block: &Block) -> bool {
         block.page == self.page && block.language == self.language && block.text.contains(&self.words)
     }
 }
 
-/// The calls of the functions of `tests/manual/blocks.sh`.
+/// Parses a call to a function of `tests/manual/blocks.sh`.
 fn choice_in_shell(line: &str) -> Option<Choice> {
     let (before, rest) = line.split_once(".md ")?;
     let mut before = before.rsplit([' ', '(']);
@@ -86,7 +85,7 @@ fn choice_in_shell(line: &str) -> Option<Choice> {
     (!line.trim_start().starts_with('#')).then(|| Choice::new(&page, language, words))
 }
 
-/// The calls of `block`, each for the page that was named last.
+/// Parses the calls to `block`. Each refers to the most recently named page.
 fn choices_in_rust(source: &str) -> Vec<Choice> {
     let quoted = |text| str::split(text, '"').skip(1).step_by(2);
     let (mut page, mut choices) = ("", Vec::new());
@@ -102,19 +101,19 @@ fn choices_in_rust(source: &str) -> Vec<Choice> {
 }
 
 #[test]
-fn no_block_is_without_a_test_and_no_test_without_its_block() {
-    let mut choices = choices_in_rust(&read("cli/tests/manual.rs"));
+fn every_block_has_a_test_and_every_test_has_its_block() {
+    let mut choices = choices_in_rust(&read("cli/tests/cli/manual.rs"));
     for script in [files("tests/manual", ".sh"), files("deploy/debian", ".sh")].concat() {
         choices.extend(read(&script).lines().filter_map(choice_in_shell));
     }
-    // It is what runs this test.
-    choices.push(Choice::new("README.md", "sh", "cargo xtask test"));
+    // The first is run by examples/demo/tests, and the second runs this test.
+    choices.extend(["cargo run", "cargo test"].map(|command| Choice::new("README.md", "sh", command)));
 
     let blocks = blocks();
     let find = |choice: &Choice| {
         blocks
             .iter()
-            .position(|block| choice.fits(block))
+            .position(|block| choice.matches(block))
             .unwrap_or_else(|| panic!("no block for {choice:?}"))
     };
     let chosen = choices.iter().map(find).collect::<Vec<_>>();
@@ -122,7 +121,7 @@ fn no_block_is_without_a_test_and_no_test_without_its_block() {
     for (number, Block { page, language, text }) in blocks.iter().enumerate() {
         let taken_whole =
             WHOLE.iter().any(|(of, languages, _)| of == page && languages.contains(&language.as_str()));
-        // A block of `text` is a drawing or a synopsis.
+        // A `text` block is a diagram, a synopsis or program output.
         if language != "text" && !taken_whole && !chosen.contains(&number) {
             untested.push(format!("{page}:\n{text}"));
         }

@@ -1,5 +1,4 @@
-//! Imports go one way: no file uses another one that uses it, by whatever detour.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test")]
+//! Checks that the modules of each crate have no import cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +7,7 @@ use std::path::{Path, PathBuf};
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, ItemMod, ItemUse, Macro, MetaList, UseTree, Visibility};
 
-/// The crates that keep to it, by their root files.
+/// The root files of the checked crates.
 const ROOTS: &[&str] = &[
     "bindings/c/src/lib.rs",
     "bindings/node/src/lib.rs",
@@ -29,23 +28,23 @@ const ROOTS: &[&str] = &[
     "xtask/src/main.rs",
 ];
 
-/// The name of a module, from the root of its crate: empty for the root itself.
+/// A module's path from its crate root; empty for the root itself.
 type Module = Vec<String>;
 
 #[test]
-fn imports_go_one_way() {
+fn there_are_no_import_cycles() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let circles: Vec<String> = ROOTS
+    let cycles: Vec<String> = ROOTS
         .iter()
         .flat_map(|root| {
-            let circles = circles(&files(&workspace.join(root)));
-            circles.into_iter().map(move |circle| format!("{root}: {circle}"))
+            let cycles = cycles(&files(&workspace.join(root)));
+            cycles.into_iter().map(move |cycle| format!("{root}: {cycle}"))
         })
         .collect();
-    assert!(circles.is_empty(), "files that import each other:\n{}", circles.join("\n"));
+    assert!(cycles.is_empty(), "files that import each other:\n{}", cycles.join("\n"));
 }
 
-/// What each module of a crate imports from others of it.
+/// Maps each module of a crate to the other modules that it imports.
 fn files(root: &Path) -> BTreeMap<Module, BTreeSet<Module>> {
     let mut sources = BTreeMap::new();
     read(root, root.parent().unwrap(), Vec::new(), &mut sources);
@@ -54,7 +53,7 @@ fn files(root: &Path) -> BTreeMap<Module, BTreeSet<Module>> {
         let mut paths = Paths { at: module.clone(), found: Vec::new() };
         paths.visit_file(&source);
         let used = paths.found.into_iter().filter_map(|path| {
-            // The rest of it are items.
+            // The remaining segments name items.
             (0..=path.len()).rev().find_map(|end| modules.get(&path[..end]).cloned())
         });
         let used = used.filter(|used| *used != module).collect();
@@ -63,8 +62,8 @@ fn files(root: &Path) -> BTreeMap<Module, BTreeSet<Module>> {
     sources.into_iter().map(import).collect()
 }
 
-/// Parses a file and those of its modules, which lie in `folder`.
-fn read(file: &Path, folder: &Path, module: Module, sources: &mut BTreeMap<Module, syn::File>) {
+/// Parses a file and its submodules, which are in `directory`.
+fn read(file: &Path, directory: &Path, module: Module, sources: &mut BTreeMap<Module, syn::File>) {
     let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let source = syn::parse_file(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     for item in &source.items {
@@ -73,11 +72,11 @@ fn read(file: &Path, folder: &Path, module: Module, sources: &mut BTreeMap<Modul
             continue;
         }
         let name = ident.to_string();
-        let below = folder.join(&name);
-        let places: [PathBuf; 2] = [folder.join(format!("{name}.rs")), below.join("mod.rs")];
-        let place =
-            places.iter().find(|place| place.exists()).unwrap_or_else(|| panic!("no file for {name}"));
-        read(place, &below, [&module[..], &[name]].concat(), sources);
+        let below = directory.join(&name);
+        let candidates: [PathBuf; 2] = [directory.join(format!("{name}.rs")), below.join("mod.rs")];
+        let path =
+            candidates.iter().find(|path| path.exists()).unwrap_or_else(|| panic!("no file for {name}"));
+        read(path, &below, [&module[..], &[name]].concat(), sources);
     }
     sources.insert(module, source);
 }
@@ -89,14 +88,14 @@ fn is_test(attributes: &[Attribute]) -> bool {
     })
 }
 
-/// The paths of a file that lead into its own crate.
+/// Collects the paths in a file that refer to its own crate.
 struct Paths {
     at: Module,
     found: Vec<Module>,
 }
 
 impl Paths {
-    fn note(&mut self, path: &[String]) {
+    fn record(&mut self, path: &[String]) {
         let parents = path.iter().take_while(|name| *name == "super").count();
         let absolute = match path.first().map(String::as_str) {
             Some("crate") => path[1..].to_vec(),
@@ -105,30 +104,30 @@ impl Paths {
                 let above = self.at.len().saturating_sub(parents);
                 [&self.at[..above], &path[parents..]].concat()
             }
-            // Of a module below; or of another crate or an import, and that is found nowhere.
+            // A submodule. Paths into other crates match no module and are dropped later.
             _ => [&self.at[..], path].concat(),
         };
         self.found.push(absolute);
     }
 
-    /// What macros and attributes are given has a syntax of their own, but a path looks the same in all.
-    fn note_tokens(&mut self, tokens: &str) {
+    /// Macro and attribute arguments have their own syntax, so this scans their tokens for paths.
+    fn record_tokens(&mut self, tokens: &str) {
         let tokens = tokens.replace(" :: ", "::");
         let words = tokens.split(|letter: char| !letter.is_alphanumeric() && !['_', ':'].contains(&letter));
         for path in words.filter(|word| word.contains("::")) {
             let names: Vec<String> = path.split("::").map(str::to_owned).collect();
-            self.note(&names);
+            self.record(&names);
         }
     }
 
-    fn note_tree(&mut self, before: &[String], tree: &UseTree) {
+    fn record_tree(&mut self, before: &[String], tree: &UseTree) {
         let with = |name: &syn::Ident| [before, &[name.to_string()]].concat();
         match tree {
-            UseTree::Path(path) => self.note_tree(&with(&path.ident), &path.tree),
-            UseTree::Name(name) => self.note(&with(&name.ident)),
-            UseTree::Rename(rename) => self.note(&with(&rename.ident)),
-            UseTree::Glob(_) => self.note(before),
-            UseTree::Group(group) => group.items.iter().for_each(|tree| self.note_tree(before, tree)),
+            UseTree::Path(path) => self.record_tree(&with(&path.ident), &path.tree),
+            UseTree::Name(name) => self.record(&with(&name.ident)),
+            UseTree::Rename(rename) => self.record(&with(&rename.ident)),
+            UseTree::Glob(_) => self.record(before),
+            UseTree::Group(group) => group.items.iter().for_each(|tree| self.record_tree(before, tree)),
         }
     }
 }
@@ -144,31 +143,31 @@ impl<'ast> Visit<'ast> for Paths {
 
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
         if !is_test(&item.attrs) {
-            self.note_tree(&[], &item.tree);
+            self.record_tree(&[], &item.tree);
         }
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
         let names: Vec<String> = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
         if names.len() > 1 {
-            self.note(&names);
+            self.record(&names);
         }
         visit::visit_path(self, path);
     }
 
     fn visit_macro(&mut self, call: &'ast Macro) {
-        self.note_tokens(&call.tokens.to_string());
+        self.record_tokens(&call.tokens.to_string());
     }
 
     fn visit_meta_list(&mut self, attribute: &'ast MetaList) {
-        self.note_tokens(&attribute.tokens.to_string());
+        self.record_tokens(&attribute.tokens.to_string());
     }
 
     fn visit_visibility(&mut self, _: &'ast Visibility) {}
 }
 
-/// Each group of modules that reach each other, with the imports inside of it.
-fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
+/// Describes each strongly connected group of modules, with the imports inside it.
+fn cycles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
     let reached: BTreeMap<&Module, BTreeSet<&Module>> =
         imports.keys().map(|module| (module, reach(imports, module))).collect();
     let mut groups: BTreeSet<Vec<&Module>> = BTreeSet::new();
@@ -179,14 +178,14 @@ fn circles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
             groups.insert(group);
         }
     }
-    let tell = |group: Vec<&Module>| {
+    let describe = |group: Vec<&Module>| {
         let inside = |module: &&Module| {
             let used = imports[*module].iter().filter(|used| group.contains(used));
             format!("\n  {} uses {}", name(module), used.map(name).collect::<Vec<_>>().join(", "))
         };
         group.iter().map(inside).collect::<String>()
     };
-    groups.into_iter().map(tell).collect()
+    groups.into_iter().map(describe).collect()
 }
 
 fn reach<'a>(imports: &'a BTreeMap<Module, BTreeSet<Module>>, from: &Module) -> BTreeSet<&'a Module> {

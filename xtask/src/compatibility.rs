@@ -1,0 +1,102 @@
+//! Checks compatibility with earlier releases, which are built from the git history.
+
+use std::env::consts::EXE_SUFFIX;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{cargo, nextest, paths};
+
+/// The chaos tests that need the servers of [`RELEASES`], as a nextest filterset.
+pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
+
+/// The crates with a stable Rust API.
+const PUBLIC_CRATES: [&str; 3] = ["ticketing", "ticketing-protocol", "ticketing-server"];
+
+struct Release {
+    commit: &'static str,
+    /// The environment variable that gives the tests the path of its server.
+    variable: &'static str,
+    /// Its fastest Cargo profile, and the directory of that profile's output.
+    profile: (&'static str, &'static str),
+}
+
+/// Oldest first.
+const RELEASES: [Release; 2] = [
+    Release {
+        commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
+        variable: "TICKETING_LEVEL_1_SERVER",
+        profile: ("quick", "quick"),
+    },
+    Release {
+        commit: "b8d98caa4e3464ca26a14ea0634f7126b5e48257",
+        variable: "TICKETING_LEVEL_2_SERVER",
+        profile: ("dev", "debug"),
+    },
+];
+
+/// Fails unless this clone has the releases in its history.
+pub(crate) fn require() -> Result<()> {
+    for Release { commit, .. } in RELEASES {
+        let is_known = cargo::succeeds(&mut git(&["cat-file", "-e", commit]));
+        ensure!(is_known, "requires commit {commit} (git fetch --unshallow)");
+    }
+    Ok(())
+}
+
+/// Upgrades each release's clusters under load, and opens the data directories that it wrote.
+pub(crate) fn upgrade() -> Result<()> {
+    require()?;
+    let mut tests = nextest::command(&["--test", "chaos"], "all", UPGRADE_TESTS)?;
+    for release in &RELEASES {
+        tests.env(release.variable, release.build_server()?);
+    }
+    cargo::run(&mut tests)
+}
+
+/// Compares the public Rust APIs with those of the latest release.
+pub(crate) fn semver() -> Result<()> {
+    cargo::install_plugin("semver-checks")?;
+    let [.., latest] = &RELEASES;
+    // By default, 0.1 to 0.2 counts as a major release, which would allow every change.
+    let mut check = cargo::plugin("semver-checks", &["--release-type", "minor", "--default-features"])?;
+    check.args(PUBLIC_CRATES.iter().flat_map(|name| ["--package", name]));
+    cargo::reuse_allocator(&mut check)?;
+    cargo::run(check.arg("--baseline-root").arg(latest.export()?))
+}
+
+impl Release {
+    /// Returns the path of its server, building it on first use.
+    fn build_server(&self) -> Result<PathBuf> {
+        let server = self.directory()?.join(self.profile.1).join(format!("ticketing-server{EXE_SUFFIX}"));
+        if !server.is_file() {
+            let mut build = cargo::command(["build", "--quiet", "--locked", "--package", "ticketing-server"]);
+            cargo::reuse_allocator(build.args(["--profile", self.profile.0]))?;
+            cargo::run(build.current_dir(self.export()?).arg("--target-dir").arg(self.directory()?))?;
+        }
+        Ok(server)
+    }
+
+    /// Extracts its source and returns the directory.
+    fn export(&self) -> Result<PathBuf> {
+        let source = self.directory()?.join("source");
+        fs::create_dir_all(&source)?;
+        let mut archive = git(&["archive", self.commit]).stdout(Stdio::piped()).spawn()?;
+        let files = archive.stdout.take().context("git has no standard output")?;
+        cargo::run(Command::new("tar").arg("-x").current_dir(&source).stdin(files))?;
+        ensure!(archive.wait()?.success(), "git could not export {}", self.commit);
+        Ok(source)
+    }
+
+    fn directory(&self) -> Result<PathBuf> {
+        Ok(paths::target("released")?.join(self.commit))
+    }
+}
+
+fn git(args: &[&str]) -> Command {
+    let mut git = Command::new("git");
+    git.args(args).current_dir(paths::root()).stdin(Stdio::null());
+    git
+}

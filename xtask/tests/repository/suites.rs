@@ -1,0 +1,26 @@
+//! One test for each suite in `src/suite.rs`, so that nextest schedules it and `cargo test` lists it as ignored.
+
+use std::process::Command;
+
+macro_rules! suites {
+    ($($name:ident: $reason:literal,)*) => {$(
+        #[test]
+        #[ignore = $reason]
+        fn $name() {
+            let subcommand = stringify!($name).replace('_', "-");
+            let status = Command::new(env!("CARGO_BIN_EXE_xtask")).arg(&subcommand).status().unwrap();
+            assert!(status.success(), "cargo xtask {subcommand}: {status}");
+        }
+    )*};
+}
+
+suites! {
+    python: "requires Python",
+    node: "requires Node.js",
+    ruby: "requires Ruby",
+    status_page: "requires Node.js and Chromium",
+    admin_api: "requires Python",
+    fencing: "requires Python, Node.js and databases",
+    examples: "requires Python, Node.js and databases",
+    seat_sale: "requires Python and Node.js",
+}
