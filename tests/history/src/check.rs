@@ -1,21 +1,20 @@
-//! The whole judgement.
+//! Runs every rule on a history.
 
 use crate::facts::Facts;
 use crate::model::History;
 use crate::report::{Findings, Violation};
 use crate::rules::{self, Rules};
 
-/// Says which promises the history breaks: at most twenty violations a rule, sorted by rule.
+/// Returns the invariants that the history violates: at most 20 violations per rule, sorted by rule.
 ///
-/// Takes time of the order of n log n. Of a history that makes no sense (see
-/// [`Rule::Malformed`](crate::Rule::Malformed)) nothing else is said.
+/// Runs in O(n log n). If the history is [malformed](crate::Rule::Malformed), no other rule is checked.
 #[must_use]
 pub fn check(history: &History, rules: &Rules) -> Vec<Violation> {
     let mut found = Findings::new(history);
     rules::form::check(history, &mut found);
     if found.is_empty() {
         let facts = Facts::of(history, *rules);
-        rules::answers::check(&facts, &mut found);
+        rules::responses::check(&facts, &mut found);
         rules::tokens::check(&facts, &mut found);
         rules::gaps::check(&facts, &mut found);
         rules::holds::check(&facts, &mut found);

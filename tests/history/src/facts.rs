@@ -1,4 +1,4 @@
-//! What a history says for certain, put in order once for all rules.
+//! Facts that a history establishes with certainty, indexed once for all rules.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -8,49 +8,49 @@ use crate::rules::Rules;
 pub(crate) struct Facts<'h> {
     pub(crate) history: &'h History,
     pub(crate) rules: Rules,
-    /// In the order of their names, so that a report is the same every time.
+    /// Sorted by key, so that reports are deterministic.
     pub(crate) keys: BTreeMap<&'h str, KeyFacts<'h>>,
-    /// Verifies that were answered, by the acquire that they ask about.
+    /// Completed verifies, by the ID of the acquire that they refer to.
     pub(crate) verifies: HashMap<u64, Vec<&'h Op>>,
     pub(crate) end: Option<Nanos>,
     pub(crate) died: HashSet<u64>,
     forgot: Forgot,
-    /// By their returns, each with the greatest token of itself and all earlier ones.
+    /// Sorted by return time, each with the highest token up to that point.
     greatest: Vec<(Nanos, Grant<'h>)>,
-    /// By their invocations, each with the least token of itself and all later ones.
+    /// Sorted by invocation time, each with the lowest token from that point on.
     least: Vec<(Nanos, u64)>,
 }
 
 #[derive(Default)]
 pub(crate) struct KeyFacts<'h> {
-    /// In the order of their tokens.
+    /// Sorted by token.
     pub(crate) grants: Vec<Grant<'h>>,
-    /// Acquires that may have been granted without anybody's knowledge.
-    pub(crate) silent: Vec<Silent<'h>>,
-    /// By token; those of which something was sent.
+    /// Acquires that may have been granted without the client's knowledge.
+    pub(crate) unobserved: Vec<Unobserved<'h>>,
+    /// Releases that were at least partly sent, by token.
     pub(crate) releases: HashMap<u64, Releases<'h>>,
 }
 
-/// A grant that its client knows of.
+/// A grant that its client observed.
 #[derive(Clone, Copy)]
 pub(crate) struct Grant<'h> {
     /// The acquire.
     pub(crate) op: &'h Op,
     pub(crate) token: u64,
-    /// When the client knew: its acquire returned, or a verify did.
+    /// When the client learned of it, from the acquire or from a verify.
     pub(crate) returned: Nanos,
-    /// Until when the client takes the lease to last, and the service has not lost it.
+    /// The end of the lease as the client sees it, or the time when the service lost its state, if earlier.
     pub(crate) ends: Nanos,
-    /// The end that the client claims.
+    /// The expiry that the client claims.
     pub(crate) claimed: Option<Nanos>,
     pub(crate) lease: Nanos,
 }
 
-/// An acquire that may have been granted without anybody's knowledge.
+/// An acquire that may have been granted without the client's knowledge.
 #[derive(Clone, Copy)]
-pub(crate) struct Silent<'h> {
+pub(crate) struct Unobserved<'h> {
     pub(crate) op: &'h Op,
-    /// It was not granted after this moment.
+    /// The latest time at which it can have been granted.
     pub(crate) until: Nanos,
 }
 
@@ -70,7 +70,7 @@ impl<'h> Releases<'h> {
         self.ops.iter().copied().find(|op| op.outcome() == Some(Outcome::Released))
     }
 
-    /// The earliest invocation of one that ended the grant or may have.
+    /// The earliest invocation of a release that may have ended the grant.
     pub(crate) fn may_have_ended_from(&self) -> Option<Nanos> {
         let surely_did_not = |op: &&&Op| op.outcome() == Some(Outcome::NotHeld { retried: false });
         self.ops.iter().filter(|op| !surely_did_not(op)).map(|op| op.invoked).min()
@@ -78,7 +78,7 @@ impl<'h> Releases<'h> {
 }
 
 impl<'h> Facts<'h> {
-    /// The history must make sense.
+    /// Requires a well-formed history.
     pub(crate) fn of(history: &'h History, rules: Rules) -> Self {
         let mut facts = Self {
             history,
@@ -140,16 +140,15 @@ impl<'h> Facts<'h> {
         (self.greatest, self.least) = (greatest, least);
     }
 
-    /// The grant with the greatest token that had been seen before `at`: what was asked
-    /// for from then on has a greater one.
+    /// The grant with the highest token that was observed before `at`. Every later acquire must get
+    /// a higher one.
     pub(crate) fn greatest_seen_before(&self, at: Nanos) -> Option<&Grant<'h>> {
         let seen = self.greatest.partition_point(|(returned, _)| *returned < at);
         self.greatest.get(seen.checked_sub(1)?).map(|(_, grant)| grant)
     }
 
-    /// The least token that was asked for after `at`: what was granted by then has a
-    /// smaller one.
-    pub(crate) fn least_asked_after(&self, at: Nanos) -> Option<u64> {
+    /// The lowest token of the acquires invoked after `at`. Every earlier grant must have a lower one.
+    pub(crate) fn least_requested_after(&self, at: Nanos) -> Option<u64> {
         let asked = self.least.partition_point(|(invoked, _)| *invoked <= at);
         self.least.get(asked).map(|(_, token)| *token)
     }
@@ -163,24 +162,24 @@ impl<'h> Facts<'h> {
         let key = self.keys.entry(&op.key).or_default();
         let known = std::iter::once(op).chain(verifies.iter().copied()).filter_map(granted);
         if let Some((returned, token, claimed)) = known.min_by_key(|(at, ..)| *at) {
-            // What the protocol lets a client believe that was told nothing else.
+            // Without a claimed expiry, use the conservative one that the protocol allows.
             let ends = claimed.unwrap_or(op.invoked.saturating_add(lease / 1000 * 995));
             let ends = self.forgot.after(op.invoked).map_or(ends, |lost| ends.min(lost));
             key.grants.push(Grant { op, token, returned, ends, claimed, lease });
         } else if matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::GivenBack)) {
             let refused = |op: &&&Op| op.outcome() == Some(Outcome::NotAcquired);
             let until = verifies.iter().filter(refused).filter_map(|op| op.returned).map(|it| it.at).min();
-            key.silent.push(Silent { op, until: until.unwrap_or(Nanos::MAX) });
+            key.unobserved.push(Unobserved { op, until: until.unwrap_or(Nanos::MAX) });
         }
     }
 
-    /// Every known grant, key by key.
+    /// Every observed grant, grouped by key.
     pub(crate) fn grants(&self) -> impl Iterator<Item = &Grant<'h>> {
         self.keys.values().flat_map(|key| &key.grants)
     }
 
-    /// When a lease that may have begun at `begun` is over for certain.
-    pub(crate) fn lease_is_over(&self, begun: Nanos, lease: Nanos) -> Option<Nanos> {
+    /// When a lease that started no later than `begun` has certainly expired.
+    pub(crate) fn expired_by(&self, begun: Nanos, lease: Nanos) -> Option<Nanos> {
         let drift = lease / 1_000_000 * u64::from(self.rules.drift_ppm);
         Some(begun.saturating_add(lease + drift).saturating_add(self.rules.late_expiry?))
     }
@@ -191,22 +190,22 @@ impl<'h> KeyFacts<'h> {
         self.releases.get(&token).and_then(Releases::first_invoked)
     }
 
-    /// When a client is not certain any more that it holds what it was granted.
+    /// When the client can no longer be certain that it holds the grant.
     pub(crate) fn certain_end(&self, grant: &Grant<'_>) -> Nanos {
         self.first_release(grant.token).map_or(grant.ends, |released| released.min(grant.ends))
     }
 
-    /// Whether the lock must still have been held when a request that returned at
-    /// `returned` took effect: its lease had not ended, and no release can have.
+    /// Whether the lock must have been held when a request that returned at `returned` took effect:
+    /// the lease had not expired, and no release can have taken effect.
     pub(crate) fn surely_held_at(&self, grant: &Grant<'_>, returned: Nanos) -> bool {
         let ended_from = self.releases.get(&grant.token).and_then(Releases::may_have_ended_from);
         returned < grant.ends && ended_from.is_none_or(|from| from > returned)
     }
 }
 
-/// When the service lost who holds what.
+/// The intervals in which the service lost its lock table.
 struct Forgot {
-    /// By their ends; each with the earliest beginning of itself and all later ones.
+    /// Sorted by end, each with the earliest start from that point on.
     spans: Vec<(Nanos, Nanos)>,
 }
 
@@ -223,7 +222,7 @@ impl Forgot {
         Self { spans }
     }
 
-    /// From when on a grant that was asked for at `invoked` may have been lost.
+    /// The earliest time at which a grant requested at `invoked` may have been lost.
     fn after(&self, invoked: Nanos) -> Option<Nanos> {
         let next = self.spans.partition_point(|&(to, _)| to < invoked);
         self.spans.get(next).map(|&(_, from)| from)

@@ -1,16 +1,15 @@
-//! Histories of lock operations, and what must hold for them.
+//! Records histories of lock operations and checks their invariants.
 //!
-//! * [`History`]: what clients asked, when, and what they were told; from any number
-//!   of processes, as lines of JSON ([`History::read`], [`write_line`]).
-//! * [`check`]: says which promises of a lock service a history breaks. It knows the
-//!   promises, and nothing about how any service keeps them.
+//! * [`History`]: the requests and responses of any number of client processes, with their times,
+//!   stored as JSON lines ([`History::read`], [`write_line`]).
+//! * [`check`]: returns the invariants that a history violates. It knows nothing about the
+//!   implementation of the service.
 //!
-//! All is told from the clients' side, by one clock, so each rule is stated with what
-//! is certain there. A request took effect at some moment between its invocation and
-//! its return. A client holds a lock for certain from the return of its acquire until
-//! it first asks for the release, or until the conservative end of its lease. What a
-//! correct service can answer is never reported, however late its messages come;
-//! what is reported, no order of events can explain.
+//! A history is recorded on the client side with one clock, so each rule uses only what a client
+//! can know. A request takes effect between its invocation and its return. A client certainly holds
+//! a lock from the return of its acquire until its first release request, or until the conservative
+//! expiry of its lease. The checker is sound: it never reports behaviour that a correct service can
+//! show, however delayed its messages are.
 //!
 //! ```
 //! use ticketing_history::{Call, History, Op, Outcome, Returned, Rule, Rules, SECOND, check};

@@ -1,4 +1,4 @@
-//! Histories as lines of JSON, one request or one note a line.
+//! Histories as JSON lines, with one request or note per line.
 //!
 //! ```json
 //! {"id":1,"process":7,"key":"k","call":"acquire","wait_secs":5,"lease_secs":10,"invoked":5,"returned":{"at":9,"outcome":"granted","token":41}}
@@ -6,8 +6,8 @@
 //! {"from":14,"to":14,"event":"died","process":7}
 //! ```
 //!
-//! A line replaces an earlier one with the same `id`. So a process that may be killed
-//! writes a request twice: before it is sent, and when it has returned.
+//! A line replaces an earlier one with the same `id`. A process that may be killed therefore writes
+//! each request twice: before sending it, and after it returns.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, Write};
@@ -23,20 +23,20 @@ enum Line {
     Note(Note),
 }
 
-/// A line that is no part of a history.
+/// A line that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("line {number} of the history: {why}")]
 pub struct BadLine {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub number: usize,
-    /// What is wrong with it.
+    /// The reason.
     pub why: String,
 }
 
 /// Writes one [`Op`] or [`Note`] as a line.
 ///
 /// # Errors
-/// Those of the writer.
+/// Fails if the writer fails.
 pub fn write_line(out: &mut impl Write, op_or_note: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(op_or_note)?;
     line.push(b'\n');
@@ -44,15 +44,15 @@ pub fn write_line(out: &mut impl Write, op_or_note: &impl Serialize) -> io::Resu
 }
 
 impl History {
-    /// Adds what another recorder wrote.
+    /// Merges the lines of another recorder into this history.
     ///
-    /// The last line may be torn, as a killed process leaves it; it is left out.
+    /// A torn last line, as left by a killed process, is ignored.
     ///
     /// # Errors
-    /// A line that cannot be read, or is neither a request nor a note.
+    /// Fails on an unreadable line, or one that is neither a request nor a note.
     pub fn read(&mut self, lines: impl BufRead) -> Result<(), BadLine> {
-        let mut places: HashMap<u64, usize> =
-            self.ops.iter().enumerate().map(|(place, op)| (op.id, place)).collect();
+        let mut indices: HashMap<u64, usize> =
+            self.ops.iter().enumerate().map(|(position, op)| (op.id, position)).collect();
         let mut torn: Option<BadLine> = None;
         for (index, line) in lines.lines().enumerate() {
             let bad = |why: String| BadLine { number: index + 1, why };
@@ -65,8 +65,8 @@ impl History {
                     None
                 }
                 Ok(Line::Op(op)) => {
-                    let place = *places.entry(op.id).or_insert(self.ops.len());
-                    match self.ops.get_mut(place) {
+                    let position = *indices.entry(op.id).or_insert(self.ops.len());
+                    match self.ops.get_mut(position) {
                         Some(earlier) => *earlier = op,
                         None => self.ops.push(op),
                     }
@@ -81,7 +81,7 @@ impl History {
     /// Writes every request and note as a line.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Fails if the writer fails.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         self.ops.iter().try_for_each(|op| write_line(out, op))?;
         self.notes.iter().try_for_each(|note| write_line(out, note))
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn a_history_round_trips() {
         let mut bytes = Vec::new();
         history().write(&mut bytes).unwrap();
         let mut read = History::default();

@@ -1,4 +1,4 @@
-//! What is recorded.
+//! The data model of a history.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,12 +8,12 @@ pub type Nanos = u64;
 /// Nanoseconds in a second.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// What was asked of one lock service, and what it answered.
+/// The requests to one lock service, and its responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// In any order.
     pub ops: Vec<Op>,
-    /// What else happened, in any order.
+    /// Other events, in any order.
     pub notes: Vec<Note>,
 }
 
@@ -22,24 +22,24 @@ pub struct History {
 pub struct Op {
     /// Unique in the history.
     pub id: u64,
-    /// Who asked.
+    /// The client process.
     pub process: u64,
-    /// On which connection it was sent, where that is known.
+    /// The connection that carried it, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<Sent>,
-    /// The lock's name.
+    /// The key.
     pub key: String,
-    /// What was asked.
+    /// The operation.
     #[serde(flatten)]
     pub call: Call,
-    /// Before the first byte of it was handed to anybody.
+    /// A time before its first byte was sent.
     pub invoked: Nanos,
-    /// `None`: not when the record ended, or the process died.
+    /// `None` if it was still pending when the history ended or the process died.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<Returned>,
 }
 
-/// A place among the requests of one connection.
+/// A request's position on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sent {
     /// Unique in the history: a new number for every connection that is opened.
@@ -48,117 +48,117 @@ pub struct Sent {
     pub order: u64,
 }
 
-/// What a request asked for.
+/// The operation of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "call", rename_all = "snake_case")]
 pub enum Call {
-    /// To hold the lock.
+    /// Acquires the lock.
     Acquire {
-        /// How long to wait for it, in seconds.
+        /// The wait, in seconds.
         wait_secs: u8,
         /// Length of the lease, in seconds.
         lease_secs: u8,
-        /// A cancel was sent for it, so that it may end as busy.
+        /// The client sent a cancel, so `Busy` is a valid outcome.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         cancelled: bool,
-        /// When the client had been told that it stands in the queue, if it asked.
+        /// When the client learned that it was queued, if it queried its position.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         queued: Option<Nanos>,
     },
-    /// To give the lock back.
+    /// Releases the lock.
     Release {
-        /// Under which fencing token.
+        /// The fencing token of the grant.
         token: u64,
     },
-    /// How an acquire ended whose answer was lost.
+    /// Queries the outcome of an acquire whose response was lost.
     Verify {
         /// The `id` of that acquire.
         of: u64,
     },
 }
 
-/// The end of a request.
+/// The completion of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Returned {
-    /// After the answer had been read.
+    /// A time after the response was read.
     pub at: Nanos,
-    /// The answer.
+    /// The response.
     #[serde(flatten)]
     pub outcome: Outcome,
 }
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
-    /// The lock is held: of an acquire, or of a verify that found it so.
+    /// An acquire was granted, or a verify found that it holds the lock.
     Granted {
         /// Fencing token.
         token: u64,
-        /// Until when the client takes the lease to last. Without it, that is counted
-        /// from the invocation of the acquire.
+        /// The expiry of the lease as the client sees it. If absent, it is computed from the
+        /// invocation of the acquire.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ends: Option<Nanos>,
     },
-    /// The wait of an acquire ran out.
+    /// The wait of an acquire expired.
     TimedOut,
-    /// An acquire was refused: it does not hold the lock and never will.
+    /// An acquire was rejected: it does not hold the lock and never will.
     Busy,
-    /// Of an acquire: the client gives back whatever comes, because its caller had gone
-    /// or too little of the lease was left.
+    /// An acquire was abandoned, because its caller left or too little of the lease remained. The
+    /// client releases any grant that arrives.
     GivenBack,
     /// A release was confirmed.
     Released,
     /// The lock is not held under the token of a release.
     NotHeld {
-        /// An earlier try of the same release lost its answer, and may be the reason.
+        /// An earlier attempt of this release lost its response and may have succeeded.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         retried: bool,
     },
-    /// A verify learnt that the acquire does not hold the lock and never will.
+    /// A verify found that the acquire does not hold the lock and never will.
     NotAcquired,
-    /// Not one byte was sent: certainly nothing happened.
+    /// No byte was sent, so the request had no effect.
     NotSent,
-    /// Something was sent, and nobody knows what became of it.
+    /// The request was at least partly sent, and its outcome is unknown.
     Indeterminate,
 }
 
-/// Something that is no request.
+/// An event other than a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// Not before this moment.
+    /// The earliest time of the event.
     pub from: Nanos,
-    /// Not after this moment.
+    /// The latest time of the event.
     pub to: Nanos,
     /// What happened.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What can happen beside requests.
+/// The kinds of [`Note`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
-    /// The service lost who holds what, as a server without a disk does when it
-    /// restarts, or a cluster under a new identity. Tokens go on higher up.
+    /// The service lost its lock table, as an in-memory server does on restart, or a cluster with a
+    /// new cluster ID. Tokens continue from a higher value.
     Forgot,
-    /// Tokens went on higher up, and nothing else was lost.
+    /// Tokens continued from a higher value, and no state was lost.
     SkippedTokens,
-    /// A process was killed: its requests may stay unanswered.
+    /// A client process was killed, so its requests may never complete.
     Died {
-        /// Which.
+        /// The process.
         process: u64,
     },
-    /// An answer came that answers no open request.
+    /// A response arrived that matches no pending request.
     Stray {
-        /// The answer, for the reader.
+        /// The response, for reports.
         text: String,
     },
-    /// The record ends. Whatever was due well before and has no answer never got one.
+    /// The end of the history. A request that was due well before this and has no response never got one.
     End,
-    /// For the reader of a violation: a leader was killed, a network was cut.
+    /// Context for reports, such as a killed leader or a partition.
     Remark {
-        /// What.
+        /// The description.
         text: String,
     },
 }
@@ -172,7 +172,7 @@ impl Call {
 }
 
 impl Op {
-    /// The answer, if one came.
+    /// The outcome, if the request returned.
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         self.returned.map(|returned| returned.outcome)

@@ -1,102 +1,101 @@
-//! Broken promises, told so that a person can see why.
+//! Violations, with enough context to diagnose them.
 
 use std::fmt;
 use std::fmt::Write as _;
 
 use crate::model::{Call, Event, History, Nanos, Op, Outcome, SECOND};
 
-/// How many violations of one rule are told; more of the same help nobody.
-const MOST: usize = 20;
+/// The maximum number of reported violations per rule.
+const MAX_PER_RULE: usize = 20;
 
-/// How many requests an excerpt shows.
-const LINES: usize = 16;
+/// The maximum number of requests in an excerpt.
+const MAX_LINES: usize = 16;
 
-/// Which promise.
+/// An invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Rule {
-    /// The history itself makes no sense, so nothing can be said about it.
+    /// The history is well-formed. Otherwise no other rule can be checked.
     Malformed,
-    /// An answer answers an open request.
+    /// Every response matches a pending request.
     Stray,
-    /// Every request is answered.
+    /// Every request gets a response.
     NoAnswer,
-    /// An answer comes in time.
+    /// Responses arrive in time.
     LateAnswer,
-    /// A wait never ends early.
+    /// A wait never times out early.
     EarlyTimeout,
-    /// A refusal has a reason.
+    /// `Busy` has a cause.
     GroundlessBusy,
-    /// A token is never zero and is given out once.
+    /// A token is nonzero and is issued once.
     UniqueToken,
-    /// A grant that was asked for after another one had been seen has the greater token.
+    /// An acquire invoked after a grant was observed gets a higher token.
     TokenOrder,
-    /// Tokens have no gap that no unknown outcome explains.
+    /// Every gap in the tokens is explained by an indeterminate acquire.
     TokenGap,
-    /// One holder at a time.
+    /// A key has at most one holder at a time.
     Exclusion,
-    /// No ticket claims more of its lease than the lease.
+    /// A ticket never claims to last longer than its lease.
     Overclaim,
-    /// A lock that is held is never lost.
+    /// A held lock is never lost.
     LostLock,
     /// A lock is released once.
     DoubleRelease,
     /// Only the current grant of a key can be released.
     PhantomRelease,
-    /// A lease ends in time.
+    /// Leases expire in time.
     LateExpiry,
-    /// First come, first served.
+    /// Waiters are served in FIFO order.
     Fifo,
-    /// A key that nobody can hold is granted.
+    /// A free key is granted.
     Stuck,
-    /// What a verify says stays true.
+    /// The result of a verify remains true.
     Verdict,
 }
 
 impl Rule {
-    /// The promise in words.
+    /// The invariant in words.
     #[must_use]
-    pub const fn promise(self) -> &'static str {
+    pub const fn invariant(self) -> &'static str {
         match self {
-            Self::Malformed => "a history makes sense",
-            Self::Stray => "an answer answers an open request",
-            Self::NoAnswer => "every request is answered",
-            Self::LateAnswer => "an answer comes in time",
-            Self::EarlyTimeout => "a wait never ends early",
-            Self::GroundlessBusy => "a refusal has a reason",
-            Self::UniqueToken => "a token is given out once",
-            Self::TokenOrder => "tokens grow in real time",
+            Self::Malformed => "the history is well-formed",
+            Self::Stray => "every response matches a pending request",
+            Self::NoAnswer => "every request gets a response",
+            Self::LateAnswer => "responses arrive in time",
+            Self::EarlyTimeout => "a wait never times out early",
+            Self::GroundlessBusy => "Busy has a cause",
+            Self::UniqueToken => "a token is issued once",
+            Self::TokenOrder => "tokens increase in real time",
             Self::TokenGap => "tokens have no gap",
             Self::Exclusion => "one holder at a time",
             Self::Overclaim => "a ticket claims no more than its lease",
             Self::LostLock => "a held lock is never lost",
             Self::DoubleRelease => "a lock is released once",
             Self::PhantomRelease => "only the current grant can be released",
-            Self::LateExpiry => "a lease ends in time",
-            Self::Fifo => "first come, first served",
+            Self::LateExpiry => "leases expire in time",
+            Self::Fifo => "waiters are served in FIFO order",
             Self::Stuck => "a free key is granted",
-            Self::Verdict => "what a verify says stays true",
+            Self::Verdict => "the result of a verify remains true",
         }
     }
 }
 
-/// A broken promise. Its `Display` tells what was seen, with the part of the history
-/// around it.
+/// A violated invariant. `Display` prints the observation and the surrounding part of the history.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Which promise.
+    /// The invariant.
     pub rule: Rule,
-    /// The lock that it is about, where it is about one.
+    /// The affected key, if any.
     pub key: Option<String>,
     /// The `id`s of the requests that show it.
     pub ops: Vec<u64>,
-    /// What was seen.
+    /// The observation.
     pub seen: String,
     excerpt: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "broken: {}", self.rule.promise())?;
+        write!(f, "violated: {}", self.rule.invariant())?;
         if let Some(key) = &self.key {
             write!(f, ", key {key:?}")?;
         }
@@ -104,17 +103,17 @@ impl fmt::Display for Violation {
     }
 }
 
-// A failed test prints it, and the text is what its reader needs.
+// A failed assertion prints `Debug`, and its reader needs the formatted report.
 impl fmt::Debug for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// The violations of a history, as they are found.
+/// Collects the violations of a history.
 pub(crate) struct Findings<'h> {
     history: &'h History,
-    /// Times are told from here.
+    /// Reported times are relative to this.
     start: Nanos,
     found: Vec<Violation>,
 }
@@ -126,7 +125,7 @@ impl<'h> Findings<'h> {
     }
 
     pub(crate) fn add(&mut self, rule: Rule, ops: &[&Op], seen: String) {
-        if self.found.iter().filter(|violation| violation.rule == rule).count() == MOST {
+        if self.found.iter().filter(|violation| violation.rule == rule).count() == MAX_PER_RULE {
             return;
         }
         let key = ops.first().map(|op| op.key.clone());
@@ -139,19 +138,19 @@ impl<'h> Findings<'h> {
         self.found.is_empty()
     }
 
-    /// The gravest first.
+    /// Returns the violations, most severe first.
     pub(crate) fn finish(mut self) -> Vec<Violation> {
         self.found.sort_by_key(|violation| violation.rule);
         self.found
     }
 
-    /// A moment, as the excerpt tells it.
+    /// Formats a time as excerpts do.
     pub(crate) fn time(&self, at: Nanos) -> String {
         let (sign, nanos) = if at < self.start { ("-", self.start - at) } else { ("", at - self.start) };
         format!("{sign}{}.{:06} s", nanos / SECOND, nanos % SECOND / 1000)
     }
 
-    /// The requests that show a violation, and those of their keys around them.
+    /// Formats the requests that show a violation, and the concurrent requests for their keys.
     fn excerpt(&self, shown: &[&Op]) -> String {
         let from = shown.iter().map(|op| op.invoked).min().unwrap_or(0);
         let to = shown.iter().map(|op| op.returned.map_or(op.invoked, |returned| returned.at)).max();
@@ -162,19 +161,21 @@ impl<'h> Findings<'h> {
             op.invoked <= to && end >= from && shown.iter().any(|shown| shown.key == op.key)
         };
         let mut ops: Vec<&Op> = self.history.ops.iter().filter(is_near).collect();
-        let omitted = ops.len().saturating_sub(LINES);
-        // Of a crowd, the last ones to begin are the nearest to the end of the story.
+        let omitted = ops.len().saturating_sub(MAX_LINES);
+        // If there are too many, keep the latest: they are closest to the violation.
         ops.sort_by_key(|op| (!is_shown(op), std::cmp::Reverse(op.invoked)));
-        ops.truncate(LINES.max(shown.len()));
+        ops.truncate(MAX_LINES.max(shown.len()));
         let mut lines: Vec<(Nanos, String)> =
             ops.iter().map(|op| (op.invoked, self.line(op, is_shown(op)))).collect();
-        for note in self.history.notes.iter().filter(|note| note.from <= to && note.to >= from).take(LINES) {
+        for note in
+            self.history.notes.iter().filter(|note| note.from <= to && note.to >= from).take(MAX_LINES)
+        {
             let what = match &note.event {
-                Event::Forgot => "who holds what was lost".to_owned(),
-                Event::SkippedTokens => "tokens went on higher up".to_owned(),
+                Event::Forgot => "the lock table was lost".to_owned(),
+                Event::SkippedTokens => "tokens were skipped".to_owned(),
                 Event::Died { process } => format!("process {process} died"),
-                Event::Stray { text } => format!("stray answer: {text}"),
-                Event::End => "the record ends".to_owned(),
+                Event::Stray { text } => format!("stray response: {text}"),
+                Event::End => "end of the history".to_owned(),
                 Event::Remark { text } => text.clone(),
             };
             lines.push((note.from, format!("  {} to {}: {what}", self.time(note.from), self.time(note.to))));
@@ -185,7 +186,7 @@ impl<'h> Findings<'h> {
             let _ = writeln!(text, "{line}");
         }
         if omitted > 0 {
-            let _ = writeln!(text, "  ... and {omitted} more of these keys at that time");
+            let _ = writeln!(text, "  ... and {omitted} more concurrent requests for these keys");
         }
         text
     }
@@ -213,7 +214,7 @@ impl<'h> Findings<'h> {
             Call::Verify { of } => write!(line, ": verify {:?} of #{of}", op.key),
         };
         match op.returned {
-            None => line.push_str(" -> no answer"),
+            None => line.push_str(" -> no response"),
             Some(returned) => {
                 let outcome = match returned.outcome {
                     Outcome::Granted { token, ends: None } => format!("granted, token {token}"),
@@ -222,11 +223,11 @@ impl<'h> Findings<'h> {
                     }
                     Outcome::TimedOut => "timed out".to_owned(),
                     Outcome::Busy => "busy".to_owned(),
-                    Outcome::GivenBack => "to be given back".to_owned(),
+                    Outcome::GivenBack => "abandoned".to_owned(),
                     Outcome::Released => "released".to_owned(),
                     Outcome::NotHeld { retried: false } => "not held".to_owned(),
                     Outcome::NotHeld { retried: true } => {
-                        "not held (an earlier try lost its answer)".to_owned()
+                        "not held (an earlier attempt lost its response)".to_owned()
                     }
                     Outcome::NotAcquired => "not acquired".to_owned(),
                     Outcome::NotSent => "not sent".to_owned(),

@@ -1,39 +1,36 @@
-//! What is promised: one file a kind of promise, and what a run may add to them.
+//! The invariants, one kind per file, and the parameters of the liveness checks.
 
-pub(crate) mod answers;
 pub(crate) mod form;
 pub(crate) mod gaps;
 pub(crate) mod holds;
 pub(crate) mod queue;
 pub(crate) mod releases;
+pub(crate) mod responses;
 pub(crate) mod stuck;
 pub(crate) mod tokens;
 pub(crate) mod verdicts;
 
 use crate::model::{Nanos, SECOND};
 
-/// What is promised of a run beside safety. Safety is always promised.
+/// The liveness guarantees of a run. Safety is always checked.
 ///
-/// The default is for a service that is left alone on a busy machine.
+/// The default suits a service without faults on a loaded machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Within what time a request arrives, is answered when its wait is over or its turn
-    /// has come, and its answer is read: with faults, longer than the longest of them.
-    /// `None`: nothing is promised about that.
+    /// The maximum delay of a request and its response together, not counting its wait. With
+    /// faults, this must exceed the longest fault. `None` disables the check.
     pub late_answer: Option<Nanos>,
-    /// How long after the end of its lease a lock may still be held: with faults, longer
-    /// than the longest time without a majority, or with a leader that nobody hears.
-    /// `None`: nothing is promised about that.
+    /// How long a lock may remain held after its lease has expired. With faults, this must exceed
+    /// the longest time without a quorum or with an isolated leader. `None` disables the check.
     pub late_expiry: Option<Nanos>,
-    /// An acquire may be refused without having been cancelled: a limit was in reach, a
-    /// leader lost its leadership, a server was told to stop.
+    /// Whether an acquire may get `Busy` without a cancel, because of a limit, a leader change or a shutdown.
     pub busy: bool,
-    /// All clients are in the history, so tokens have no gap that it does not explain.
+    /// Whether the history includes all clients, so that it must explain every gap in the tokens.
     pub dense: bool,
-    /// How many grants the service counted as lost with their connection. The client may have come back
-    /// for one and been granted the key anew: then nobody was told the first token.
+    /// The number of grants that the service counted as lost with their connection. A client that
+    /// reconnects may be granted the key again, and then no client observes the first token.
     pub lost_grants: u64,
-    /// By how many millionths the clocks of clients and servers may differ in speed.
+    /// The maximum drift between client and server clocks, in parts per million.
     pub drift_ppm: u32,
 }
 

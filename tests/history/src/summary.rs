@@ -1,19 +1,19 @@
-//! What a history is made of: a run in which nothing happened proves nothing.
+//! Outcome counts, to check that a run exercised enough to be meaningful.
 
 use crate::model::{Call, History, Outcome};
 
-/// How often each thing happened.
+/// The number of requests with each outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Acquires.
     pub acquires: usize,
-    /// Acquires that were granted, those that a verify found included.
+    /// Granted acquires, including those that a verify found.
     pub granted: usize,
-    /// Acquires whose wait ran out.
+    /// Acquires that timed out.
     pub timed_out: usize,
-    /// Acquires that were refused.
+    /// Acquires that were rejected as busy.
     pub busy: usize,
-    /// Grants that the client gave back by itself, had they come.
+    /// Acquires that the client abandoned.
     pub given_back: usize,
     /// Releases that were confirmed.
     pub released: usize,
@@ -21,7 +21,7 @@ pub struct Summary {
     pub not_held: usize,
     /// Verifies that found an acquire without the lock.
     pub not_acquired: usize,
-    /// Requests of which nothing was sent.
+    /// Requests that were never sent.
     pub not_sent: usize,
     /// Acquires whose outcome is unknown.
     pub indeterminate: usize,
@@ -32,7 +32,7 @@ pub struct Summary {
 }
 
 impl History {
-    /// Counts what happened.
+    /// Counts the outcomes.
     #[must_use]
     pub fn summary(&self) -> Summary {
         let mut summary = Summary::default();

@@ -1,33 +1,34 @@
-//! What must be true when faults have ended and time has passed.
+//! Invariants that must hold once the faults have ended and the cluster has settled.
 
 use ticketing_engine::Stats;
 
 use crate::world::World;
 
 impl World {
-    /// Nobody waits for anything any more.
+    /// No request is still pending.
     pub(crate) fn check_that_all_is_settled(&mut self) {
         if let Some(client) = self.clients.iter().find(|client| client.up && !client.is_idle()) {
-            let text = format!("client {} still waits, long after the last fault: {client:?}", client.number);
+            let text =
+                format!("client {} is still waiting long after the last fault: {client:?}", client.number);
             self.ctx.ledger.fail("Liveness", text);
         }
     }
 
-    /// Where a majority lives everybody could get a lock; where none does nobody could.
+    /// With a quorum, every client's probe is granted. Without one, none is.
     pub(crate) fn check_probes(&mut self) {
-        let is_over = self.ctx.ledger.is_over;
+        let state_lost = self.ctx.ledger.state_lost;
         for client in self.clients.iter().filter(|client| client.up) {
             let granted = client.probe == Some("granted");
-            if granted == is_over {
-                let text = format!("client {} asks at the end: {:?}", client.number, client.probe);
-                self.ctx.ledger.fail(if is_over { "Identity" } else { "Liveness" }, text);
+            if granted == state_lost {
+                let text = format!("final probe of client {}: {:?}", client.number, client.probe);
+                self.ctx.ledger.fail(if state_lost { "Identity" } else { "Liveness" }, text);
             }
         }
     }
 
-    /// All keys are free and everybody is gone: no memory of anything is left.
+    /// All keys are free and all clients have exited, so no state may remain.
     pub(crate) fn check_that_nothing_is_left(&mut self) {
-        if self.ctx.ledger.is_over {
+        if self.ctx.ledger.state_lost {
             return;
         }
         let mut states = Vec::new();
@@ -35,21 +36,21 @@ impl World {
             let (table, (stats, pending)) = (node.replica.table(), node.server.stats);
             let (held, buried, queued) = (table.held(), table.buried(), table.places().count());
             if held + buried + queued > 0 {
-                let text = format!("node {}: {held} held, {buried} buried, {queued} queued", node.slot);
+                let text = format!("node {}: {held} held, {buried} tombstones, {queued} queued", node.slot);
                 self.ctx.ledger.fail("Memory", text);
             }
             let Stats { held, waiters, tombstones, connections, .. } = stats;
             if [held, waiters, tombstones, connections] != [0; 4] || pending > 0 {
-                self.ctx.ledger.fail("Memory", format!("node {}: its engine keeps {stats:?}", node.slot));
+                self.ctx.ledger.fail("Memory", format!("node {}: its engine retains {stats:?}", node.slot));
             }
             if node.connections() > 0 {
-                self.ctx.ledger.fail("Memory", format!("node {} keeps connections", node.slot));
+                self.ctx.ledger.fail("Memory", format!("node {} still has connections", node.slot));
             }
             states.push((node.raft.applied, table.hash(), node.replica.progress()));
         }
         states.dedup();
         if states.len() > 1 {
-            self.ctx.ledger.fail("Replica", format!("in the end nodes differ: {states:?}"));
+            self.ctx.ledger.fail("Replica", format!("the nodes' final states differ: {states:?}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What everything in a run shares.
+//! The state that all parts of a run share.
 
 use std::cell::RefCell;
 
@@ -15,14 +15,14 @@ use crate::release::Operator;
 use crate::time::{self, SECOND, Time};
 use crate::trace::{Line, Trace};
 
-/// A client that does not want a lock has given it back by then.
+/// The time within which a client releases an unwanted grant.
 const RELEASE_TIMEOUT: Time = 5 * SECOND;
 
 thread_local! {
     static CONTEXT: RefCell<Option<Box<Context>>> = const { RefCell::new(None) };
 }
 
-/// Everything but the processes themselves.
+/// Everything except the processes.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) now: Time,
@@ -35,46 +35,46 @@ pub(crate) struct Context {
     pub(crate) ledger: Ledger,
     pub(crate) record: Record,
     pub(crate) trace: Trace,
-    /// What processes rely on in their own state is checked at each step, too.
+    /// Whether each process's internal invariants are checked at every step.
     pub(crate) checks: bool,
     /// Faults have ended.
     pub(crate) calm: bool,
-    /// Nothing is left of them either: all that is asked now must be answered.
+    /// Their effects have ended too, so every new request must get a response.
     pub(crate) fair: bool,
-    pub(crate) mood: watch::Sender<Mood>,
-    /// How likely a leader refuses a write without having appended it.
+    pub(crate) workload: watch::Sender<Workload>,
+    /// The probability that a leader rejects a proposal without appending it.
     pub(crate) refusal: f64,
-    /// Acquires without an answer that a client sends again, which is a mistake.
+    /// Acquires without a response, which the `SendsAgain` mutant resends.
     pub(crate) lost: Vec<((u8, u32), Vec<u8>)>,
-    /// The run has come to its end.
+    /// The run has finished.
     pub(crate) over: bool,
 }
 
-/// What clients are about.
+/// The phase of the workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Mood {
+pub(crate) enum Workload {
     #[default]
-    AtEase,
-    InHaste,
-    /// Nothing new is begun.
+    Normal,
+    Burst,
+    /// No new acquires start.
     Quiet,
 }
 
-/// Puts the context there for the tasks of all processes.
+/// Makes the context available to all tasks.
 pub(crate) fn put(ctx: Box<Context>) {
     CONTEXT.set(Some(ctx));
 }
 
-/// Takes it away, if it is there.
+/// Takes the context back, if it is present.
 pub(crate) fn take() -> Option<Box<Context>> {
     let mut ctx = CONTEXT.take()?;
     ctx.now = time::now();
     Some(ctx)
 }
 
-/// Lets a task of a process use it. `None`: the run is over.
+/// Gives a task access to the context. Returns `None` after the run has finished.
 pub(crate) fn with<R>(act: impl FnOnce(&mut Context) -> R) -> Option<R> {
-    // At the end of a thread there is nothing left of it.
+    // The thread-local may already be destroyed when the thread exits.
     let used = CONTEXT.try_with(|it| {
         let mut it = it.borrow_mut();
         let ctx = it.as_deref_mut()?;
@@ -89,19 +89,19 @@ impl Context {
         self.trace.note(self.now, line);
     }
 
-    pub(crate) fn node_in(&mut self, pause: Time, slot: u8, life: u32, what: NodeEvent) {
-        self.queue.push(self.now + pause, Event::Node { slot, life, what });
+    pub(crate) fn node_in(&mut self, pause: Time, slot: u8, incarnation: u32, what: NodeEvent) {
+        self.queue.push(self.now + pause, Event::Node { slot, incarnation, what });
     }
 
     pub(crate) fn world_in(&mut self, pause: Time, what: WorldEvent) {
         self.queue.push(self.now + pause, Event::World(what));
     }
 
-    /// A client has read that it was granted a lock.
-    pub(crate) fn heard(&mut self, owner: u64, token: u64) {
-        self.ledger.heard(owner, token);
+    /// Records that a client received a grant.
+    pub(crate) fn received(&mut self, owner: u64, token: u64) {
+        self.ledger.received(owner, token);
         if self.fair {
-            self.world_in(RELEASE_TIMEOUT, WorldEvent::Heard(token));
+            self.world_in(RELEASE_TIMEOUT, WorldEvent::GrantReceived(token));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What will happen, in the order in which it will.
+//! Scheduled events, in time order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,19 +13,19 @@ use crate::time::Time;
 
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// For this life of the process in a slot; a later one never sees it.
+    /// For one incarnation of a node. Later incarnations never see it.
     Node {
         slot: u8,
-        life: u32,
+        incarnation: u32,
         what: NodeEvent,
     },
-    /// The next piece of a stream is there.
+    /// The next chunk of a stream arrives.
     Arrives {
         conn: u64,
         to: Side,
     },
-    /// The kernel of this end looks whether the other one is still there.
-    Doomed {
+    /// This side's kernel checks whether the peer is still reachable.
+    CheckAlive {
         conn: u64,
         side: Side,
     },
@@ -35,16 +35,16 @@ pub(crate) enum Event {
 #[derive(Debug)]
 pub(crate) enum NodeEvent {
     Peer(Box<Message>),
-    /// The server looks who leads now.
+    /// The server rereads the leadership state.
     Leads,
-    /// The consensus takes a proposal.
+    /// Raft receives a proposal.
     Propose(Box<Command>),
     Fate {
         epoch: Epoch,
         seq: Seq,
         fate: Fate,
     },
-    /// What became of the proposal to take this epoch.
+    /// The outcome of the proposal to start this epoch.
     Epoch {
         epoch: Epoch,
         begun: bool,
@@ -56,37 +56,37 @@ pub(crate) enum WorldEvent {
     Fault,
     Repair(Repair),
     Elect,
-    /// Whoever leads is deposed.
+    /// The current leader is deposed.
     Depose,
-    /// Leaders go on where messages were lost.
+    /// Leaders resume replication after message loss.
     Resync,
     /// The operator of an upgrade takes the next step.
     Operate,
-    /// A process of this life hears what the others can read.
+    /// This incarnation polls the feature levels of its peers.
     Agree(u8, u32),
-    /// A process without an id asks for one.
+    /// A process without an ID requests one.
     Join(u8),
-    /// A client wants to connect; the number of the connection is the answer.
+    /// A client connects. The reply is the connection's number.
     Connect {
         client: u8,
         slot: u8,
         answer: oneshot::Sender<Option<u64>>,
     },
-    /// Whoever has heard of this token in time has taken it or given it back.
-    Heard(u64),
-    /// Clients begin, or end, a time of haste.
+    /// The client that received this token must have used or released it by now.
+    GrantReceived(u64),
+    /// A burst of requests starts or ends.
     Burst(bool),
     /// No more faults.
     Calm,
-    /// What is asked from here on must be answered.
+    /// From now on, every request must get a response.
     Fair,
-    /// No more wishes.
+    /// No more acquires.
     Quiet,
-    /// All requests must be over.
+    /// All requests must have completed.
     Settled,
-    /// Probes must be answered.
+    /// All probes must have completed.
     Probed,
-    /// Nothing may be left.
+    /// No state may remain.
     End,
 }
 
@@ -94,19 +94,19 @@ pub(crate) enum WorldEvent {
 #[derive(Debug)]
 pub(crate) enum Repair {
     Heal(Vec<(Endpoint, Endpoint)>),
-    /// A process of this life goes on.
+    /// This incarnation resumes.
     Resume(Endpoint, u32),
     Start(Endpoint),
-    /// A client ends, and begins anew.
+    /// A client exits and restarts.
     End(Endpoint),
     Speed(Endpoint),
     Accept,
-    /// A server that drains hands over, and then ends.
+    /// A draining server transfers leadership, and then stops.
     HandOver(u8, u32),
     Stop(u8, u32),
 }
 
-/// What will happen.
+/// The event queue.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     heap: BinaryHeap<Reverse<Entry>>,
@@ -116,7 +116,7 @@ pub(crate) struct Queue {
 #[derive(Debug)]
 struct Entry {
     at: Time,
-    /// Of two at the same moment the first that was pushed comes first.
+    /// Orders simultaneous events by insertion.
     order: u64,
     event: Event,
 }
@@ -127,7 +127,7 @@ impl Queue {
         self.heap.push(Reverse(Entry { at, order: self.pushed, event }));
     }
 
-    /// When the next one will happen.
+    /// The time of the next event.
     pub(crate) fn next_at(&self) -> Option<Time> {
         self.heap.peek().map(|Reverse(entry)| entry.at)
     }
@@ -136,7 +136,7 @@ impl Queue {
         self.heap.pop().map(|Reverse(entry)| entry.event)
     }
 
-    /// How many events there have been or will be.
+    /// The total number of events ever scheduled.
     pub(crate) const fn pushed(&self) -> u64 {
         self.pushed
     }

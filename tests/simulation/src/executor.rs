@@ -1,5 +1,4 @@
-//! Runs the tasks of all processes on one thread: of those that can go on one is drawn at a time,
-//! so that the seed decides who comes first.
+//! Runs the tasks of all processes on one thread. The seed chooses which ready task runs next.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,15 +12,15 @@ use crate::network::endpoint::Endpoint;
 use crate::random::Random;
 use crate::time::{self, Clock, Time};
 
-/// A process, and which one in its place: the next one has a greater number.
+/// A process and its incarnation number.
 pub(crate) type ProcessId = (Endpoint, u32);
 
-/// Nothing takes so many steps in one moment.
-const RESTLESS: u32 = 1_000_000;
+/// More steps than this at one instant indicate a livelock.
+const MAX_STEPS_PER_INSTANT: u32 = 1_000_000;
 
 thread_local! {
     static EXECUTOR: RefCell<Executor> = RefCell::default();
-    /// The process whose task runs.
+    /// The process of the running task.
     static CURRENT: Cell<Option<ProcessId>> = const { Cell::new(None) };
 }
 
@@ -31,10 +30,10 @@ struct Executor {
     tasks: BTreeMap<u64, Entry>,
     last_task: u64,
     ready: Arc<Ready>,
-    /// Tasks that were ended, and that are to be dropped as a part of their process.
+    /// Aborted tasks, which must be dropped in the context of their process.
     ended: Vec<(ProcessId, Task)>,
     random: Option<Random>,
-    /// Since when the time stands still, and how many steps were taken in it.
+    /// The current instant, and the number of steps taken at it.
     steps: (Time, u32),
 }
 
@@ -46,13 +45,13 @@ struct Process {
 
 struct Entry {
     process: ProcessId,
-    /// `None`: it runs.
+    /// `None` while it is being polled.
     task: Option<Task>,
-    /// Who waits for its end.
+    /// Woken when it finishes.
     joins: Option<Waker>,
 }
 
-/// Tasks that can go on, in the order of their numbers.
+/// The ready tasks, sorted by ID.
 #[derive(Default)]
 struct Ready(Mutex<(Vec<u64>, Option<Waker>)>);
 
@@ -63,8 +62,8 @@ impl Ready {
 
     fn insert(&self, task: u64) {
         let (tasks, main) = &mut *self.lock();
-        if let Err(place) = tasks.binary_search(&task) {
-            tasks.insert(place, task);
+        if let Err(index) = tasks.binary_search(&task) {
+            tasks.insert(index, task);
         }
         main.take().into_iter().for_each(Waker::wake);
     }
@@ -85,30 +84,30 @@ impl Wake for Woken {
     }
 }
 
-/// Forgets what an earlier run has left.
+/// Discards the state of an earlier run.
 pub(crate) fn reset(random: Random) {
     let before = EXECUTOR.replace(Executor { random: Some(random), ..Executor::default() });
     drop(before);
 }
 
-/// A process begins.
+/// Starts a process.
 pub(crate) fn begin(process: ProcessId, clock: Clock, random: Random) {
     EXECUTOR.with_borrow_mut(|it| it.processes.insert(process, Process { clock, random, paused: false }));
 }
 
-/// A process ends, with all its tasks.
+/// Terminates a process and all its tasks.
 pub(crate) fn end(process: ProcessId) {
     EXECUTOR.with_borrow_mut(|it| {
         let ids = it.tasks.iter().filter(|(_, entry)| entry.process == process).map(|(&id, _)| id);
         for id in ids.collect::<Vec<_>>() {
             it.remove(id);
         }
-        // Whoever runs the tasks drops those that have ended.
+        // The main loop drops the aborted tasks.
         it.ready.wake();
     });
 }
 
-/// A process is stopped by a signal, or goes on.
+/// Pauses or resumes a process.
 pub(crate) fn pause(process: ProcessId, paused: bool) {
     EXECUTOR.with_borrow_mut(|it| {
         let Some(state) = it.processes.get_mut(&process) else { return };
@@ -118,9 +117,9 @@ pub(crate) fn pause(process: ProcessId, paused: bool) {
     });
 }
 
-/// Runs a task as a part of a process.
+/// Spawns a task in a process.
 pub(crate) fn spawn(process: ProcessId, task: impl Future<Output = ()> + Send + 'static) -> u64 {
-    // The budget of the runtime is for all tasks together, which are one to it.
+    // Tokio sees all tasks as one, so they would share a single cooperative budget.
     let task = Box::pin(tokio::task::coop::unconstrained(task));
     EXECUTOR.with_borrow_mut(|it| {
         it.last_task += 1;
@@ -130,25 +129,24 @@ pub(crate) fn spawn(process: ProcessId, task: impl Future<Output = ()> + Send + 
     })
 }
 
-/// The process whose task runs.
+/// The process of the running task.
 pub(crate) fn current() -> Option<ProcessId> {
     CURRENT.get()
 }
 
-/// What the clock of the process shows whose task runs.
+/// The clock of the running task's process.
 pub(crate) fn local_time() -> u64 {
     let clock = |it: &Executor| it.processes.get(&current()?).map(|process| process.clock.at(time::now()));
     EXECUTOR.with_borrow(clock).unwrap_or(0)
 }
 
-/// Any number, for the process whose task runs.
+/// A random number from the running task's process.
 pub(crate) fn random() -> u64 {
     let any = |it: &mut Executor| it.processes.get_mut(&current()?).map(|process| process.random.any());
     EXECUTOR.with_borrow_mut(any).unwrap_or(0)
 }
 
-/// Runs a task here, as a part of the process whose task runs; in its place there is one that
-/// waits for it, and ends it when it is dropped.
+/// Spawns a task in the current process. Returns a future that waits for it and aborts it when dropped.
 pub(crate) fn adopt(task: Task) -> Task {
     match current() {
         Some(process) => Box::pin(Joined(spawn(process, task))),
@@ -174,15 +172,15 @@ impl Future for Joined {
 
 impl Drop for Joined {
     fn drop(&mut self) {
-        // At the end of a thread there may be nothing left to take it out of.
+        // The thread-local may already be destroyed when the thread exits.
         let _ = EXECUTOR.try_with(|it| it.try_borrow_mut().map(|mut it| it.remove(self.0)));
     }
 }
 
-/// Lets one task go on; false: none can. `main` is woken when one can again.
+/// Polls one ready task. Returns `false` if there is none; `main` is woken when one becomes ready.
 ///
 /// # Errors
-/// If something never rests.
+/// Fails on a livelock.
 pub(crate) fn step(main: &Waker) -> Result<bool, String> {
     let ended = EXECUTOR.with_borrow_mut(|it| std::mem::take(&mut it.ended));
     for (process, task) in ended {
@@ -190,13 +188,13 @@ pub(crate) fn step(main: &Waker) -> Result<bool, String> {
     }
     let next = EXECUTOR.with_borrow_mut(|it| it.next(main));
     let Some((id, process, mut task, waker)) = next? else { return Ok(false) };
-    let over = within(process, || task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
+    let finished = within(process, || task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
     let back = EXECUTOR.with_borrow_mut(|it| match it.tasks.get_mut(&id) {
-        Some(entry) if !over => {
+        Some(entry) if !finished => {
             entry.task = Some(task);
             None
         }
-        // It is over, or was ended while it ran.
+        // It finished, or was aborted while it ran.
         Some(_) | None => {
             it.remove(id);
             Some(task)
@@ -228,13 +226,13 @@ impl Executor {
                 tasks.remove(index)
             };
             let Some(entry) = self.tasks.get_mut(&id) else { continue };
-            // It is woken again when its process goes on.
+            // It is woken again when its process resumes.
             let runs = self.processes.get(&entry.process).is_some_and(|process| !process.paused);
             let Some(task) = runs.then(|| entry.task.take()).flatten() else { continue };
             let now = time::now();
             self.steps = if self.steps.0 == now { (now, self.steps.1 + 1) } else { (now, 0) };
-            if self.steps.1 > RESTLESS {
-                return Err(format!("a task of {:?} never rests", entry.process));
+            if self.steps.1 > MAX_STEPS_PER_INSTANT {
+                return Err(format!("livelock in a task of {:?}", entry.process));
             }
             let waker = Arc::new(Woken { task: id, ready: Arc::clone(&self.ready) }).into();
             return Ok(Some((id, entry.process, task, waker)));

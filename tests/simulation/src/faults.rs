@@ -1,4 +1,4 @@
-//! What goes wrong in a run.
+//! Fault injection.
 
 use crate::cluster::elect;
 use crate::context::Context;
@@ -52,16 +52,16 @@ const FAULTS: [(u32, Fault); 18] = [
     (10, Fault::Burst),
 ];
 
-type Ways = Vec<(Endpoint, Endpoint)>;
+type Links = Vec<(Endpoint, Endpoint)>;
 
-/// Both ways between two groups.
-pub(crate) fn between(some: &[Endpoint], others: &[Endpoint]) -> Ways {
+/// All links between two groups, in both directions.
+pub(crate) fn between(some: &[Endpoint], others: &[Endpoint]) -> Links {
     let pairs = some.iter().flat_map(|&one| others.iter().map(move |&other| (one, other)));
     pairs.filter(|(one, other)| one != other).flat_map(|(one, other)| [(one, other), (other, one)]).collect()
 }
 
 impl World {
-    /// Something goes wrong, and the next thing soon.
+    /// Injects one fault and schedules the next.
     pub(crate) fn fault(&mut self) {
         if self.ctx.calm {
             return;
@@ -69,18 +69,18 @@ impl World {
         self.ctx.ledger.count.faults += 1;
         let pause = self.ctx.random.around(self.ctx.plan.fault_pause);
         self.ctx.world_in(pause, WorldEvent::Fault);
-        if self.ctx.plan.loses_majority
+        if self.ctx.plan.loses_quorum
             && self.ctx.now > self.ctx.plan.faulty_for / 2
-            && !self.ctx.ledger.is_over
+            && !self.ctx.ledger.state_lost
         {
-            return self.lose_majority();
+            return self.lose_quorum();
         }
         if let Some(fault) = self.ctx.random.weighted(&FAULTS) {
-            self.inflict(fault);
+            self.inject(fault);
         }
     }
 
-    fn inflict(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         let node = self.any_node();
         let client = self.any_client();
         match fault {
@@ -95,8 +95,8 @@ impl World {
             Fault::StopNode => self.stop_node(node),
             Fault::PauseNode => self.pause(Endpoint::Node(node)),
             Fault::IsolateNode => {
-                let everybody = self.nodes().into_iter().chain(self.clients()).collect::<Vec<_>>();
-                self.cut(between(&[Endpoint::Node(node)], &everybody));
+                let endpoints = self.nodes().into_iter().chain(self.clients()).collect::<Vec<_>>();
+                self.cut(between(&[Endpoint::Node(node)], &endpoints));
             }
             Fault::CutPair => {
                 let other = self.any_node();
@@ -104,10 +104,10 @@ impl World {
             }
             Fault::CutOneWay => {
                 let others = self.nodes();
-                let mut ways = between(&[Endpoint::Node(node)], &others);
+                let mut links = between(&[Endpoint::Node(node)], &others);
                 let outward = self.ctx.random.chance(0.5);
-                ways.retain(|(from, _)| (*from == Endpoint::Node(node)) == outward);
-                self.cut(ways);
+                links.retain(|(from, _)| (*from == Endpoint::Node(node)) == outward);
+                self.cut(links);
             }
             Fault::Split => {
                 let (mut some, mut others) = (Vec::new(), Vec::new());
@@ -117,11 +117,11 @@ impl World {
                 self.cut(between(&some, &others));
             }
             Fault::CutClient => {
-                let mut ways = between(&[Endpoint::Client(client)], &[Endpoint::Node(node)]);
+                let mut links = between(&[Endpoint::Client(client)], &[Endpoint::Node(node)]);
                 if self.ctx.random.chance(0.5) {
-                    ways.remove(self.ctx.random.index(2));
+                    links.remove(self.ctx.random.index(2));
                 }
-                self.cut(ways);
+                self.cut(links);
             }
             Fault::SlowEndpoint => {
                 let endpoint =
@@ -142,20 +142,20 @@ impl World {
                 self.ctx.refusal = if self.ctx.random.chance(0.2) { 0.6 } else { 0.1 };
                 self.ctx.note(Line::Refusing(true));
                 self.repair_in(20 * SECOND, Repair::Accept);
-                // What follows a batch that is refused shows only where something does.
-                self.inflict(Fault::Burst);
+                // The handling of a rejected batch is exercised only under load.
+                self.inject(Fault::Burst);
             }
             Fault::BreakConnections => self.break_connections(),
             Fault::FailingProxy => {
                 let lasts = self.ctx.random.between(SECOND, 20 * SECOND);
                 self.ctx.network.fail_proxy(client, self.ctx.now + lasts);
                 self.ctx.note(Line::FailingProxy(client, lasts));
-                // Whoever waits has to attach.
+                // Forces all waiters to reattach.
                 self.hang_up_all(Endpoint::Client(client), Side::Client, true);
             }
             Fault::KillClient => {
-                let by_word = self.ctx.random.chance(0.7);
-                self.end_client(client, !by_word);
+                let with_reset = self.ctx.random.chance(0.7);
+                self.end_client(client, !with_reset);
                 self.repair_in(10 * SECOND, Repair::Start(Endpoint::Client(client)));
             }
             Fault::PauseClient => self.pause(Endpoint::Client(client)),
@@ -169,7 +169,7 @@ impl World {
 
     fn any_node(&mut self) -> u8 {
         let any = self.ctx.random.index(self.nodes.len());
-        // The one that leads is the most interesting one.
+        // Prefer the leader, whose faults are the most interesting.
         let leader = elect::leader(&self.ctx, &self.nodes).filter(|_| self.ctx.random.chance(0.4));
         u8::try_from(leader.unwrap_or(any)).unwrap_or(0)
     }
@@ -191,17 +191,16 @@ impl World {
         self.ctx.world_in(pause, WorldEvent::Repair(repair));
     }
 
-    fn cut(&mut self, ways: Ways) {
+    fn cut(&mut self, links: Links) {
         let Context { now, queue, random, network, .. } = &mut *self.ctx;
-        network.cut(*now, queue, random, &ways);
-        self.ctx.note(Line::Cut(ways.clone()));
+        network.cut(*now, queue, random, &links);
+        self.ctx.note(Line::Cut(links.clone()));
         let mean = if self.ctx.random.chance(0.2) { 2 * MINUTE } else { 10 * SECOND };
-        self.repair_in(mean, Repair::Heal(ways));
+        self.repair_in(mean, Repair::Heal(links));
         self.something_changed();
     }
 
-    /// Who reaches whom is another matter now: whoever leads and whoever follows
-    /// notice after a while.
+    /// Schedules the election and resync that follow a change in connectivity.
     pub(crate) fn something_changed(&mut self) {
         let soon = self.ctx.random.between(400 * MILLISECOND, 1_200 * MILLISECOND);
         self.ctx.world_in(soon, WorldEvent::Elect);
@@ -209,39 +208,39 @@ impl World {
         self.ctx.world_in(soon, WorldEvent::Resync);
     }
 
-    /// Voters whose memory lives.
-    fn remembering(&self) -> usize {
+    /// The number of voters that still have their state.
+    fn voters_with_state(&self) -> usize {
         self.nodes.iter().filter(|node| node.is_up() && self.ctx.members.is_voter(node.id)).count()
     }
 
-    /// Whether a node can end, and the cluster not end with it.
+    /// Whether the cluster survives the loss of this node.
     pub(crate) fn may_end(&self, slot: u8) -> bool {
         let Some(node) = self.nodes.get(usize::from(slot)).filter(|node| node.is_up()) else { return false };
         let forgets = !self.ctx.plan.durable && self.ctx.members.is_voter(node.id);
-        !forgets || self.remembering() > self.ctx.members.majority()
+        !forgets || self.voters_with_state() > self.ctx.members.quorum()
     }
 
-    /// A node ends, unless the cluster would end with it.
+    /// Kills a node, unless the cluster would not survive it.
     pub(crate) fn kill_node(&mut self, slot: u8) {
         if !self.may_end(slot) {
             return;
         }
-        let by_word = self.ctx.random.chance(0.7);
-        self.end_node(slot, by_word);
+        let with_reset = self.ctx.random.chance(0.7);
+        self.end_node(slot, with_reset);
         let mean = if self.ctx.random.chance(0.3) { 50 * MILLISECOND } else { 15 * SECOND };
         self.repair_in(mean, Repair::Start(Endpoint::Node(slot)));
     }
 
-    /// A process ends; `by_word`: its kernel lives and tells the others.
-    fn end_node(&mut self, slot: u8, by_word: bool) {
+    /// Terminates a process. With `with_reset`, its kernel survives and resets the connections.
+    fn end_node(&mut self, slot: u8, with_reset: bool) {
         let endpoint = Endpoint::Node(slot);
-        self.hang_up_all(endpoint, Side::Server, by_word);
+        self.hang_up_all(endpoint, Side::Server, with_reset);
         self.with_node(slot, |ctx, node| {
             let learner = node.id;
             ctx.members.learners.retain(|&other| other != learner || ctx.plan.durable);
             node.end(ctx);
         });
-        self.ctx.note(Line::Down(endpoint, if by_word { "killed" } else { "gone" }));
+        self.ctx.note(Line::Down(endpoint, if with_reset { "killed" } else { "gone" }));
         self.something_changed();
     }
 
@@ -255,10 +254,10 @@ impl World {
         self.ctx.note(Line::Down(endpoint, if vanishes { "gone" } else { "killed" }));
     }
 
-    fn hang_up_all(&mut self, endpoint: Endpoint, side: Side, by_word: bool) {
+    fn hang_up_all(&mut self, endpoint: Endpoint, side: Side, with_reset: bool) {
         let Context { now, queue, random, network, .. } = &mut *self.ctx;
         for id in network.ids_of(endpoint) {
-            if by_word {
+            if with_reset {
                 network.break_off(*now, queue, random, id);
                 network.give_up(id, side);
             } else {
@@ -281,7 +280,7 @@ impl World {
             if random.chance(0.6) {
                 network.break_off(*now, queue, random, id);
             } else {
-                // One end loses it, and the other one hears nothing of that.
+                // One side loses the connection, and the other is not notified.
                 let side = if random.chance(0.7) { Side::Client } else { Side::Server };
                 network.vanish(*now, queue, random, id, side);
             }
@@ -289,56 +288,59 @@ impl World {
     }
 
     fn pause(&mut self, endpoint: Endpoint) {
-        let life = match endpoint {
+        let incarnation = match endpoint {
             Endpoint::Node(slot) => {
                 let Some(node) = self.nodes.get_mut(usize::from(slot)).filter(|node| node.runs()) else {
                     return;
                 };
                 node.pause(&self.ctx, true);
-                node.life
+                node.incarnation
             }
             Endpoint::Client(number) => {
                 let client = self.clients.get_mut(usize::from(number));
                 let Some(client) = client.filter(|client| client.runs()) else { return };
                 client.pause(true);
-                client.life
+                client.incarnation
             }
         };
         self.ctx.note(Line::Paused(endpoint));
         let mean = if self.ctx.random.chance(0.5) { SECOND } else { 12 * SECOND };
-        // Some clients never go on.
+        // Some clients never resume.
         let ends = matches!(endpoint, Endpoint::Client(_)) && self.ctx.random.chance(0.3);
-        self.repair_in(mean, if ends { Repair::End(endpoint) } else { Repair::Resume(endpoint, life) });
+        self.repair_in(
+            mean,
+            if ends { Repair::End(endpoint) } else { Repair::Resume(endpoint, incarnation) },
+        );
         self.something_changed();
     }
 
-    /// A planned stop: the server drains, hands over and ends.
+    /// A graceful shutdown: the server drains, transfers leadership and exits.
     pub(crate) fn stop_node(&mut self, slot: u8) {
         if !self.may_end(slot) {
             return;
         }
         let Some(node) = self.nodes.get_mut(usize::from(slot)).filter(|node| node.runs()) else { return };
         node.drain();
-        let life = node.life;
+        let incarnation = node.incarnation;
         self.ctx.note(Line::Draining(Endpoint::Node(slot)));
-        self.repair_in(50 * MILLISECOND, Repair::HandOver(slot, life));
+        self.repair_in(50 * MILLISECOND, Repair::HandOver(slot, incarnation));
         let pause = self.ctx.random.between(SECOND, 5 * SECOND);
-        self.ctx.world_in(pause, WorldEvent::Repair(Repair::Stop(slot, life)));
+        self.ctx.world_in(pause, WorldEvent::Repair(Repair::Stop(slot, incarnation)));
     }
 
-    /// More processes at once lose their memory than the cluster can bear.
-    fn lose_majority(&mut self) {
-        let majority = self.ctx.members.majority();
+    /// Makes a quorum lose its state at once.
+    fn lose_quorum(&mut self) {
+        let quorum = self.ctx.members.quorum();
         let voters = self.ctx.members.voters.clone();
         let slots = voters.iter().filter_map(|&voter| self.ctx.members.place(voter)).map(|place| place.0);
-        for slot in slots.take(majority).collect::<Vec<_>>() {
+        for slot in slots.take(quorum).collect::<Vec<_>>() {
             self.with_node(slot, |ctx, node| {
                 ctx.ledger.last_acknowledged = ctx.ledger.last_acknowledged.max(node.raft.log.last());
             });
             self.end_node(slot, true);
             self.repair_in(SECOND, Repair::Start(Endpoint::Node(slot)));
         }
-        self.ctx.ledger.is_over = true;
+        self.ctx.ledger.state_lost = true;
         if self.ctx.plan.is(Mutant::SurvivorsGoOn) {
             let lives = |voter: &u64| self.nodes.iter().any(|node| node.is_up() && node.id == *voter);
             self.ctx.members.voters.retain(lives);

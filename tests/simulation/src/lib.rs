@@ -1,9 +1,7 @@
-//! Simulated clusters: years of them in an hour, under faults, and each of them again
-//! from its seed.
+//! Deterministic simulation of whole clusters under faults, in virtual time.
 //!
-//! A run is one thread, one queue of events in virtual time and one source of chance.
-//! What happens in it depends on its seed alone, so a failure is its seed: the command
-//! that a [`Failure`] ends with makes it happen again.
+//! A run has one thread, one event queue and one random number generator. It depends only on its
+//! seed, so the command at the end of a [`Failure`] reproduces it.
 //!
 //! ```
 //! use ticketing_simulation::run;
@@ -13,43 +11,40 @@
 //! assert_eq!(run(1, None), outcome);
 //! ```
 //!
-//! # What is real
+//! # Production and simulated code
 //!
-//! | part | real | simulated |
+//! | Part | Production code | Simulated |
 //! |---|---|---|
-//! | server | driver, decider and engine; sessions, from the handshake to the end of a connection | sockets, TLS |
-//! | client | the whole broker: connections, who leads, what is tried again, compensations | sockets, TLS, its callers |
-//! | applied state | `Replica`, `Table`, records, snapshots as bytes | when they are taken, sent and installed |
-//! | log | | a small Raft, with writes on a term, tails that are dropped, snapshots and replaced voters: elections take no messages, and who is a member is known to all at once |
-//! | upgrade | what may be written to the log, from what each node can read | how nodes ask each other, and an operator who goes from one to the next, perhaps back, and ends it |
-//! | time | leases and waits on the clock of whoever counts them, timers of tokio | clocks that start anywhere and drift as far as the contract allows |
+//! | server | driver, decider, engine and sessions | sockets, TLS |
+//! | client | the whole client: connections, leader tracking, retries, compensation | sockets, TLS, callers |
+//! | applied state | `Replica`, `Table`, encoded records and snapshots | when snapshots are taken, sent and installed |
+//! | log | | a small Raft with truncation, snapshots and voter replacement; elections and membership changes need no messages |
+//! | upgrade | choosing which records may be written | polling between nodes, and an operator who upgrades them, may roll back, and finishes the upgrade |
+//! | time | leases and waits on each process's own clock, tokio's timers | clocks with arbitrary offsets and the maximum allowed drift |
 //!
-//! Time stands still while any task has something to do, and then jumps to the next timer. Of the
-//! tasks that can go on, the seed draws the next one.
+//! Time stands still while any task is ready, and then jumps to the next timer. The seed chooses
+//! which ready task runs next.
 //!
-//! # What an hour is
+//! # Cluster-hours
 //!
-//! A cluster-hour is an hour of virtual time of one cluster of 3 or 5 nodes and 2 to 6
-//! clients. A run is one to two of them: 20 to 100 minutes of faults, and then 20 quiet
-//! ones in which everything must come to an end. In the mean of a thousand hours, an
-//! hour has 1,860 acquires (540 are granted to somebody who takes them, 590 time out,
-//! 440 are refused, 60 are indeterminate), 2,470 entries of the log, 310 hand-offs, 140
-//! leases that run out, 240 faults of 18 kinds, 96 epochs that begin, 11 voters that are
-//! replaced and 9 snapshots.
+//! A cluster-hour is one hour of virtual time for a cluster of 3 or 5 nodes with 2 to 6 clients. A
+//! run has 20 to 100 minutes of faults, followed by 20 quiet minutes in which everything must
+//! settle. Averaged over 1,000 hours, an hour has 1,860 acquires (540 granted and used, 590 timed
+//! out, 440 busy, 60 indeterminate), 2,470 log entries, 310 hand-offs, 140 expired leases, 240
+//! faults of 18 kinds, 96 epochs, 11 voter replacements and 9 snapshots.
 //!
-//! An hour takes half a second of a processor in an everyday build, with its assertions;
-//! `cargo xtask test --all` runs a thousand, on all processors.
+//! An hour takes half a CPU-second in a debug build. `cargo xtask test --all` simulates 1,000 hours
+//! on all cores.
 //!
-//! # Who judges
+//! # Checkers
 //!
-//! The [ledger](Broken) sees all processes at once, in true time, and keeps its own
-//! books of the log, of what clients were told and of who waits; and at the end of each
-//! run the checker of `ticketing-history` gets what the clients saw, and no more. What
-//! each engine and each applied table relies on in its own state is checked after every
-//! turn and every entry, so that the step is named that breaks it.
+//! The [ledger](Broken) observes all processes in true time, and keeps its own records of the log,
+//! the responses and the queues. At the end of a run, the checker of `ticketing-history` examines
+//! only what the clients observed. The internal invariants of every engine and applied table are
+//! checked after each batch and each entry, which identifies the step that violates them.
 //!
-//! That the judges see something is shown by [`Mutant`]s, faults that a run can be given,
-//! and, with the feature `seeded-faults`, by faults in the engine itself (`tests/seeded`).
+//! The checkers themselves are tested with injected bugs: [`Mutant`]s around the engine, and bugs
+//! inside it with the feature `seeded-faults` (`tests/seeded`).
 
 mod checks;
 mod client;

@@ -1,4 +1,4 @@
-//! Runs simulations until enough time was simulated, or runs one seed again.
+//! Simulates a number of cluster-hours, or replays one seed.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Parser;
 use ticketing_simulation::{Campaign, Failure, Mutant, campaign, replay};
 
-/// Simulates clusters under faults: the real engine, replica and client session
-/// over an abstract log and network.
+/// Simulates clusters under faults: the production engine, replica and client over a model of the
+/// log and the network.
 #[derive(Debug, Parser)]
 struct Options {
     /// How many cluster-hours to simulate.
@@ -16,21 +16,21 @@ struct Options {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run this seed alone.
+    /// Replay only this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// With a seed: show so many lines of what happened before the end.
+    /// With --seed, the number of final trace lines to show.
     #[arg(long, default_value_t = 50)]
     lines: usize,
-    /// Put a fault in, to see it caught.
+    /// Inject this bug, to check that it is detected.
     #[arg(long)]
     mutant: Option<Mutant>,
-    /// Runs beside each other; by default one on each processor.
+    /// The number of concurrent runs [default: one per core].
     #[arg(long)]
     threads: Option<usize>,
 }
 
-#[expect(clippy::print_stdout, reason = "this is what the command is for")]
+#[expect(clippy::print_stdout, reason = "the output of the command")]
 fn main() -> ExitCode {
     let options = Options::parse();
     let failure = match options.seed {
@@ -43,8 +43,7 @@ fn main() -> ExitCode {
             let threads =
                 options.threads.or_else(|| std::thread::available_parallelism().ok().map(Into::into));
             let simulated = Duration::from_secs_f64(options.hours.max(0.0) * 3600.0);
-            let all: Campaign =
-                campaign(options.first, threads.unwrap_or(1), simulated, Duration::MAX, options.mutant);
+            let all: Campaign = campaign(options.first, threads.unwrap_or(1), simulated, options.mutant);
             println!("{all}");
             all.failure
         }

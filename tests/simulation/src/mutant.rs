@@ -1,23 +1,21 @@
-//! Faults that can be put into what the simulation itself owns, to see that they
-//! are caught.
+//! Bugs that can be injected into the simulation's own code, to check that they are detected.
 
 use std::fmt;
 use std::str::FromStr;
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// A fault in the code around the engine, the replica and the session. Each
-        /// one is a mistake that somebody could make in a server or a client.
+        /// A realistic bug in the code around the engine, the replica and the session.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Mutant {
             $($(#[$doc])* $name,)*
         }
 
         impl Mutant {
-            /// All of them.
+            /// Every mutant.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// How it is called on the command line.
+            /// Its name on the command line.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -29,55 +27,55 @@ macro_rules! mutants {
 }
 
 mutants! {
-    /// The driver tells the engine that a batch was applied when its own log has it.
+    /// The driver reports a batch as applied when it is only in the local log.
     SettlesAtAppend = "settles-at-append",
-    /// The driver begins an epoch when its node is elected, without an entry of its own.
+    /// The driver starts an epoch on election, without committing an entry first.
     EpochAtElection = "epoch-at-election",
-    /// The engine of an epoch begins empty, not from the applied table.
+    /// A new epoch's engine starts empty instead of from the applied table.
     ForgetsTheTable = "forgets-the-table",
-    /// A batch counts whatever its number.
+    /// A batch is applied regardless of its sequence number.
     AnySequence = "any-sequence",
-    /// A batch that the log refused is taken for one that was applied.
+    /// A rejected batch is treated as applied.
     RefusedIsApplied = "refused-is-applied",
-    /// A proposal that was waited for too long is taken for one that never was appended.
+    /// A proposal that timed out is treated as never appended.
     LateIsRefused = "late-is-refused",
-    /// An entry that was dropped with its leader's tail is taken for one that was applied.
+    /// A truncated entry is treated as applied.
     DroppedIsApplied = "dropped-is-applied",
-    /// A snapshot brings the table without its place in the epoch.
+    /// A snapshot omits the table's position in the epoch.
     SnapshotWithoutPlace = "snapshot-without-place",
-    /// A snapshot brings the locks without those who wait for them.
+    /// A snapshot omits the waiters.
     SnapshotWithoutQueues = "snapshot-without-queues",
-    /// A snapshot does not say how much of each lease is over.
+    /// A snapshot omits the elapsed part of each lease.
     SnapshotWithoutElapsed = "snapshot-without-elapsed",
-    /// A snapshot is written by a clock that is not that of the table.
+    /// A snapshot is written with a different clock than the table's.
     SnapshotClockAhead = "snapshot-clock-ahead",
-    /// When a majority has lost its memory, the others go on without it.
+    /// After a quorum has lost its state, the remaining nodes continue without it.
     SurvivorsGoOn = "survivors-go-on",
-    /// A node that lost its memory votes under the id that it had.
+    /// A node that lost its state votes under its old ID.
     BlankUnderOldId = "blank-under-old-id",
-    /// A vote is given without a look at the log of the candidate.
+    /// A vote is granted without comparing logs.
     BlindVote = "blind-vote",
     /// A leader writes every record that it can read itself.
     WritesWhatItReads = "writes-what-it-reads",
-    /// A leader writes what all can read, although somebody may want to go back to the release before.
+    /// A leader writes new records before the operator has finished the upgrade.
     WritesBeforeTheWord = "writes-before-the-word",
-    /// The engine never hears that a connection has ended.
+    /// The engine is not notified of closed connections.
     ForgetsClosed = "forgets-closed",
-    /// The engine never hears of grants of which no byte left.
+    /// The engine is not notified of undelivered grants.
     ForgetsUndelivered = "forgets-undelivered",
-    /// A node that lost its leadership goes on as if it had not heard.
+    /// A deposed leader continues its epoch.
     DeafToDeposition = "deaf-to-deposition",
-    /// A server asks for an epoch once in a term, and not again.
+    /// A server requests only one epoch per term.
     OneEpochATerm = "one-epoch-a-term",
-    /// An acquire of which a byte was sent is sent again.
+    /// A partly sent acquire is resent.
     SendsAgain = "sends-again",
-    /// The client counts a lease from the moment at which the grant came.
+    /// The client counts a lease from the receipt of the grant.
     CountsFromAnswer = "counts-from-answer",
     /// The client's clock drifts more than the margin allows for.
     DriftBeyondMargin = "drift-beyond-margin",
-    /// A holder goes on acting while it gives the lock back.
+    /// A holder keeps acting while it releases the lock.
     ActsAfterRelease = "acts-after-release",
-    /// A grant that comes after its caller has gone is thrown away.
+    /// A grant that arrives after its caller has left is not released.
     KeepsLateGrant = "keeps-late-grant",
 }
 
@@ -93,6 +91,6 @@ impl FromStr for Mutant {
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         let known = || Self::ALL.iter().map(|mutant| mutant.name()).collect::<Vec<_>>().join(", ");
         let found = Self::ALL.iter().copied().find(|mutant| mutant.name() == name);
-        found.ok_or_else(|| format!("no such mutant; there are: {}", known()))
+        found.ok_or_else(|| format!("unknown mutant; expected one of: {}", known()))
     }
 }

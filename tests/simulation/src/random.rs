@@ -1,4 +1,4 @@
-//! All chance of a run comes from here, and from one seed.
+//! The seeded source of all randomness in a run.
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -23,7 +23,7 @@ impl Random {
         self.0.random_range(low..=high.max(low))
     }
 
-    /// An index of something that has `count` parts; 0 of nothing.
+    /// A random index below `count`, or 0 if `count` is 0.
     pub(crate) fn index(&mut self, count: usize) -> usize {
         if count < 2 { 0 } else { self.0.random_range(0..count) }
     }
@@ -32,14 +32,14 @@ impl Random {
         self.0.random_bool(probability)
     }
 
-    /// A pause of a process without memory, up to eight times its mean.
+    /// An exponentially distributed delay, capped at eight times its mean.
     #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub(crate) fn around(&mut self, mean: Time) -> Time {
         let uniform: f64 = self.0.random_range(f64::EPSILON..1.0);
         ((mean as f64) * (-uniform.ln()).min(8.0)) as Time
     }
 
-    /// One of them, as heavy as it is likely.
+    /// A random choice, with probability proportional to its weight.
     pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u32, T)]) -> Option<T> {
         let total = choices.iter().map(|(weight, _)| weight).sum::<u32>();
         let mut rest = self.0.random_range(0..total.max(1));

@@ -1,5 +1,4 @@
-//! What the clients see, as a history: for a second judge, who knows nothing of the
-//! simulation and believes nothing but what clients saw.
+//! Records what clients observe, for a second checker that knows nothing about the simulation.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +7,7 @@ use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules
 use crate::ledger::Ledger;
 use crate::time::Time;
 
-/// More than what any two clocks of a run differ by, in millionths.
+/// An upper bound on the relative drift of any two clocks, in parts per million.
 const DRIFT_PPM: u32 = 13_000;
 
 #[derive(Debug, Default)]
@@ -16,12 +15,12 @@ pub(crate) struct Record {
     history: History,
     /// Acquires that were sent.
     sent: u64,
-    /// The place of each acquire, by its owner.
+    /// The index of each acquire, by owner.
     acquires: BTreeMap<u64, usize>,
 }
 
 impl Record {
-    /// A request begins; returns its place. An acquire has its owner for an id.
+    /// Records the invocation of a request and returns its index. An acquire's ID is its owner.
     pub(crate) fn begins(
         &mut self,
         now: Time,
@@ -30,28 +29,28 @@ impl Record {
         call: Call,
         id: Option<u64>,
     ) -> usize {
-        let place = self.history.ops.len();
-        self.acquires.extend(id.map(|owner| (owner, place)));
-        let id = id.unwrap_or(place as u64);
+        let index = self.history.ops.len();
+        self.acquires.extend(id.map(|owner| (owner, index)));
+        let id = id.unwrap_or(index as u64);
         let process = u64::from(client.0) << 32 | u64::from(client.1);
         let key = key.to_owned();
         self.history.ops.push(Op { id, process, sent: None, key, call, invoked: now, returned: None });
-        place
+        index
     }
 
-    /// An acquire leaves its client.
+    /// Records that an acquire was sent.
     pub(crate) fn submitted(&mut self, owner: u64, connection: u64) {
         self.sent += 1;
-        let place = self.acquires.get(&owner);
-        if let Some(op) = place.and_then(|&place| self.history.ops.get_mut(place)) {
+        let index = self.acquires.get(&owner);
+        if let Some(op) = index.and_then(|&index| self.history.ops.get_mut(index)) {
             op.sent = Some(Sent { connection, order: self.sent });
         }
     }
 
-    /// A request that is recorded ends. The first word counts: what comes late to one
-    /// that was given up comes to nobody.
-    pub(crate) fn ends(&mut self, now: Time, place: usize, outcome: Outcome) {
-        if let Some(op) = self.history.ops.get_mut(place) {
+    /// Records the outcome of a request. The first one counts, because a late response to an
+    /// abandoned request reaches no caller.
+    pub(crate) fn ends(&mut self, now: Time, index: usize, outcome: Outcome) {
+        if let Some(op) = self.history.ops.get_mut(index) {
             op.returned.get_or_insert(Returned { at: now, outcome });
         }
     }
@@ -61,8 +60,7 @@ impl Record {
         self.history.notes.push(Note { from: now, to: now, event: Event::Died { process } });
     }
 
-    /// The second judgement. Nothing is promised about times, which the ledger knows
-    /// better: it knows the faults.
+    /// Runs the history checker without time bounds. The ledger checks those, because it knows the faults.
     pub(crate) fn violations(&self, ledger: &Ledger) -> Vec<Violation> {
         let rules = Rules {
             late_answer: None,
@@ -75,7 +73,7 @@ impl Record {
         check(&self.history, &rules)
     }
 
-    pub(crate) fn judge(&self, ledger: &mut Ledger) {
+    pub(crate) fn check(&self, ledger: &mut Ledger) {
         if let Some(violation) = self.violations(ledger).first() {
             ledger.fail("History", violation.to_string());
         }

@@ -1,18 +1,18 @@
-//! Which release each process runs, and what it knows of those of the others.
+//! The release that each process runs, and what it knows about its peers' releases.
 
 use ticketing_cluster::Readers;
 
-/// What a process knows of the records that others can read.
+/// A process's view of the feature levels in the cluster.
 #[derive(Debug)]
 pub(crate) struct Release {
-    /// What it can read itself.
+    /// Its own level.
     pub(crate) reads: u8,
-    /// Nobody wants to go back to the release before.
+    /// The upgrade is finished, so rollback is no longer possible.
     pub(crate) is_upgraded: bool,
     pub(crate) readers: Readers,
-    /// What every node can read.
+    /// The level that every node supports.
     pub(crate) readable: u8,
-    /// What may be written.
+    /// The level that may be written.
     pub(crate) records: u8,
 }
 
@@ -22,36 +22,36 @@ impl Release {
         Self { reads, is_upgraded, readers: Readers::default(), readable: records, records }
     }
 
-    /// What another process in the slot begins with, where a disk remembers, or where nothing does.
+    /// The initial state of the next process in the slot.
     pub(crate) fn next(&self, reads: u8, durable: bool) -> Self {
         Self::new(reads, durable && self.is_upgraded)
     }
 }
 
-/// Who decides what runs where.
+/// The operator who performs upgrades.
 #[derive(Debug)]
 pub(crate) struct Operator {
-    /// The release that every node is to run, and those that follow when it does.
+    /// The current target release, followed by the later ones.
     pub(crate) goals: Vec<u8>,
-    /// What the next process in each slot will be.
+    /// The release that the next process in each slot will run.
     installed: Vec<u8>,
-    /// Somewhere the release before runs again.
+    /// A node has been rolled back.
     pub(crate) has_gone_back: bool,
 }
 
 impl Operator {
-    /// With an upgrade, perhaps there and back; without one, the cluster began with this release.
+    /// `goals` may include a rollback. If it is empty, the cluster starts with the latest release.
     pub(crate) fn new(nodes: u8, goals: &[u8]) -> Self {
         let first = if goals.is_empty() { Readers::RENEWALS } else { Readers::FIRST };
         Self { goals: goals.to_vec(), installed: vec![first; usize::from(nodes)], has_gone_back: false }
     }
 
-    /// What a founder begins with. A cluster that begins with this release has nothing to go back to.
-    pub(crate) fn founds(&self, slot: u8) -> Release {
+    /// The state of an initial member. A cluster that starts with the latest release needs no rollback.
+    pub(crate) fn initial_release(&self, slot: u8) -> Release {
         Release::new(self.installed(slot), self.goals.is_empty())
     }
 
-    /// What the release can read that is installed in a slot.
+    /// The feature level of the release that is installed in a slot.
     pub(crate) fn installed(&self, slot: u8) -> u8 {
         self.installed.get(usize::from(slot)).copied().unwrap_or(Readers::FIRST)
     }

@@ -1,7 +1,7 @@
-//! How what went wrong is mended.
+//! Recovery from faults.
 
 use crate::cluster::elect;
-use crate::context::{Context, Mood};
+use crate::context::{Context, Workload};
 use crate::events::{Repair, WorldEvent};
 use crate::faults::between;
 use crate::network::endpoint::Endpoint;
@@ -12,13 +12,13 @@ use crate::world::World;
 impl World {
     pub(crate) fn repair(&mut self, repair: Repair) {
         match repair {
-            Repair::Heal(ways) => {
+            Repair::Heal(links) => {
                 let Context { now, queue, random, network, .. } = &mut *self.ctx;
-                network.heal(*now, queue, random, &ways);
-                self.ctx.note(Line::Healed(ways));
+                network.heal(*now, queue, random, &links);
+                self.ctx.note(Line::Healed(links));
                 self.something_changed();
             }
-            Repair::Resume(endpoint, life) => self.resume(endpoint, life),
+            Repair::Resume(endpoint, incarnation) => self.resume(endpoint, incarnation),
             Repair::Start(endpoint) => self.start(endpoint),
             Repair::End(endpoint) => {
                 if let Endpoint::Client(number) = endpoint
@@ -36,36 +36,41 @@ impl World {
                 self.ctx.refusal = 0.0;
                 self.ctx.note(Line::Refusing(false));
             }
-            Repair::HandOver(slot, life) => {
-                let leads = |node: &crate::server::Node| node.life == life && node.raft.leading.is_some();
+            Repair::HandOver(slot, incarnation) => {
+                let leads = |node: &crate::server::Node| {
+                    node.incarnation == incarnation && node.raft.leading.is_some()
+                };
                 if self.nodes.get(usize::from(slot)).is_some_and(leads) {
                     elect::elect(&mut self.ctx, &mut self.nodes);
                 }
             }
-            Repair::Stop(slot, life) => {
-                if self.nodes.get(usize::from(slot)).is_none_or(|node| node.life != life) {
+            Repair::Stop(slot, incarnation) => {
+                if self.nodes.get(usize::from(slot)).is_none_or(|node| node.incarnation != incarnation) {
                     return;
                 }
                 if self.may_end(slot) {
                     self.kill_node(slot);
                 } else {
-                    self.ctx.world_in(SECOND, WorldEvent::Repair(Repair::Stop(slot, life)));
+                    self.ctx.world_in(SECOND, WorldEvent::Repair(Repair::Stop(slot, incarnation)));
                 }
             }
         }
     }
 
-    fn resume(&mut self, endpoint: Endpoint, life: u32) {
+    fn resume(&mut self, endpoint: Endpoint, incarnation: u32) {
         let deferred = match endpoint {
             Endpoint::Node(slot) => {
                 let node = self.nodes.get_mut(usize::from(slot));
-                let Some(node) = node.filter(|node| node.paused && node.life == life) else { return };
+                let Some(node) = node.filter(|node| node.paused && node.incarnation == incarnation) else {
+                    return;
+                };
                 node.pause(&self.ctx, false);
                 std::mem::take(&mut node.deferred)
             }
             Endpoint::Client(number) => {
                 let client = self.clients.get_mut(usize::from(number));
-                let Some(client) = client.filter(|client| client.paused && client.life == life) else {
+                let Some(client) = client.filter(|client| client.paused && client.incarnation == incarnation)
+                else {
                     return;
                 };
                 client.pause(false);
@@ -103,31 +108,31 @@ impl World {
         }
     }
 
-    /// The last fault was the last one: what is broken is mended now.
-    pub(crate) fn calm_down(&mut self) {
+    /// Ends the fault phase and repairs everything.
+    pub(crate) fn end_faults(&mut self) {
         self.ctx.calm = true;
-        self.ctx.mood.send_replace(Mood::AtEase);
+        self.ctx.workload.send_replace(Workload::Normal);
         self.ctx.refusal = 0.0;
         self.ctx.note(Line::Calm);
         for endpoint in self.nodes().into_iter().chain(self.clients()) {
             self.ctx.network.slow_down(endpoint, 0);
-            let life = match endpoint {
-                Endpoint::Node(slot) => self.nodes.get(usize::from(slot)).map(|node| node.life),
-                Endpoint::Client(number) => self.clients.get(usize::from(number)).map(|it| it.life),
+            let incarnation = match endpoint {
+                Endpoint::Node(slot) => self.nodes.get(usize::from(slot)).map(|node| node.incarnation),
+                Endpoint::Client(number) => self.clients.get(usize::from(number)).map(|it| it.incarnation),
             };
-            let life = life.unwrap_or(0);
-            self.resume(endpoint, life);
+            let incarnation = incarnation.unwrap_or(0);
+            self.resume(endpoint, incarnation);
             if let Endpoint::Node(slot) = endpoint
                 && self.nodes.get(usize::from(slot)).is_some_and(|node| node.server.draining)
             {
-                self.ctx.world_in(SECOND, WorldEvent::Repair(Repair::Stop(slot, life)));
+                self.ctx.world_in(SECOND, WorldEvent::Repair(Repair::Stop(slot, incarnation)));
             }
             self.start(endpoint);
         }
-        let ways = between(&self.nodes(), &self.nodes());
-        let ways = [ways, between(&self.nodes(), &self.clients())].concat();
+        let links = between(&self.nodes(), &self.nodes());
+        let links = [links, between(&self.nodes(), &self.clients())].concat();
         let Context { now, queue, random, network, .. } = &mut *self.ctx;
-        network.mend(*now, queue, random, &ways);
+        network.heal_all(*now, queue, random, &links);
         self.something_changed();
     }
 }

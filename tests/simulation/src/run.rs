@@ -1,4 +1,4 @@
-//! Runs, one after the other and beside each other.
+//! Single runs, and campaigns of many runs in parallel.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,86 +8,80 @@ use std::time::{Duration, Instant};
 
 use crate::ledger::{Broken, Count};
 use crate::mutant::Mutant;
-use crate::world::{self, Judges, Outcome};
+use crate::world::{self, Checkers, Outcome};
 
-/// As many lines of what happened as a failure shows.
+/// The number of trace lines that a failure shows.
 const LINES: usize = 50;
 
-/// Runs one seed: the same seed is the same run, on every machine.
+/// Runs one seed. The same seed gives the same run on every machine.
 #[must_use]
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
     replay(seed, mutant, LINES)
 }
 
-/// Runs one seed and keeps so many lines of what happened last.
+/// Runs one seed and keeps the last `lines` of its trace.
 #[must_use]
 pub fn replay(seed: u64, mutant: Option<Mutant>, lines: usize) -> Outcome {
-    // What breaks an invariant is seen by what comes of it, too.
-    let judges = if cfg!(feature = "seeded-faults") { Judges::Ledger } else { Judges::All };
-    world::run(seed, mutant, lines, judges)
+    // With seeded faults, the ledger must detect a violated invariant from its effects.
+    let checkers = if cfg!(feature = "seeded-faults") { Checkers::Ledger } else { Checkers::All };
+    world::run(seed, mutant, lines, checkers)
 }
 
-/// Runs one seed up to the step that breaks an invariant of the engine, or another rule.
+/// Runs one seed until a step violates an engine invariant or another rule.
 #[cfg(feature = "seeded-faults")]
 #[must_use]
 pub fn run_with_checks(seed: u64) -> Outcome {
-    world::run(seed, None, LINES, Judges::All)
+    world::run(seed, None, LINES, Checkers::All)
 }
 
-/// Runs one seed to its end, and judges it by what clients saw alone.
+/// Runs one seed to completion and checks only the clients' history.
 #[cfg(feature = "seeded-faults")]
 #[must_use]
 pub fn as_clients_see_it(seed: u64) -> Vec<ticketing_history::Violation> {
     world::run_for_clients(seed)
 }
 
-/// A run that broke a rule.
+/// A run that violated a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The seed that makes it happen again.
+    /// The seed that reproduces it.
     pub seed: u64,
-    /// The fault that was put in.
+    /// The injected bug.
     pub mutant: Option<Mutant>,
-    /// How it went.
+    /// The result of the run.
     pub outcome: Outcome,
 }
 
-/// What many runs came to.
+/// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Campaign {
-    /// How many there were.
+    /// The number of runs.
     pub runs: u64,
-    /// Simulated time of all.
+    /// The total simulated time.
     pub simulated: Duration,
-    /// Events of all.
+    /// The total number of events.
     pub events: u64,
     /// Real time.
     pub took: Duration,
-    /// How much happened in all.
+    /// The total event counts.
     pub count: Count,
     /// The failure with the smallest seed.
     pub failure: Option<Failure>,
 }
 
-/// Runs one seed after the other, from `first` on, on as many threads, until so much
-/// time has been simulated, the deadline has passed, or a rule was broken.
+/// Runs consecutive seeds from `first` on `threads` threads, until `simulated` time has been
+/// covered or a rule is violated.
 #[must_use]
-pub fn campaign(
-    first: u64,
-    threads: usize,
-    simulated: Duration,
-    at_most: Duration,
-    mutant: Option<Mutant>,
-) -> Campaign {
+pub fn campaign(first: u64, threads: usize, simulated: Duration, mutant: Option<Mutant>) -> Campaign {
     let began = Instant::now();
     let next = AtomicU64::new(first);
     let all = Mutex::new(Campaign::default());
     let lock = || all.lock().unwrap_or_else(PoisonError::into_inner);
-    let one_after_the_other = || {
+    let run_seeds = || {
         loop {
             let done = {
                 let all = lock();
-                all.failure.is_some() || all.simulated >= simulated || began.elapsed() >= at_most
+                all.failure.is_some() || all.simulated >= simulated
             };
             if done {
                 return;
@@ -99,7 +93,7 @@ pub fn campaign(
     };
     thread::scope(|scope| {
         for _ in 0..threads.max(1) {
-            scope.spawn(one_after_the_other);
+            scope.spawn(run_seeds);
         }
     });
     let mut all = all.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -119,9 +113,9 @@ impl Campaign {
         }
     }
 
-    /// Simulated hours in a second of real time.
+    /// Simulated hours per second of real time.
     #[must_use]
-    pub fn hours_a_second(&self) -> f64 {
+    pub fn hours_per_second(&self) -> f64 {
         self.simulated.as_secs_f64() / 3600.0 / self.took.as_secs_f64().max(f64::EPSILON)
     }
 }
@@ -131,15 +125,15 @@ impl fmt::Display for Campaign {
         let hours = self.simulated.as_secs_f64() / 3600.0;
         let took = self.took.as_secs_f64();
         write!(f, "{} runs, {hours:.1} simulated cluster-hours in {took:.1} s", self.runs)?;
-        writeln!(f, " ({:.1} a second), {} events", self.hours_a_second(), self.events)?;
+        writeln!(f, " ({:.1} a second), {} events", self.hours_per_second(), self.events)?;
         let Count { asked, granted, timed_out, busy, uncertain, verified, .. } = self.count;
         write!(f, "{asked} acquires: {granted} granted, {timed_out} timed out, {busy} busy, ")?;
-        writeln!(f, "{uncertain} indeterminate, {verified} cleared up by verify")?;
+        writeln!(f, "{uncertain} indeterminate, {verified} resolved by verify")?;
         let Count { committed, skipped, handed_off, claimed, superseded, places, renewed, expired, .. } =
             self.count;
         write!(f, "{committed} entries ({skipped} skipped), {handed_off} hand-offs, {claimed} claims ")?;
-        write!(f, "({superseded} of locks in use), {places} places, ")?;
-        write!(f, "{renewed} leases renewed, {expired} ran out; ")?;
+        write!(f, "({superseded} of locks in use), {places} queue entries, ")?;
+        write!(f, "{renewed} leases renewed, {expired} expired; ")?;
         let Count { faults, epochs, snapshots, replaced, upgrades, .. } = self.count;
         write!(f, "{faults} faults, {epochs} epochs, {snapshots} snapshots, {replaced} voters replaced, ")?;
         write!(f, "{upgrades} upgrades")
@@ -152,9 +146,9 @@ impl fmt::Display for Failure {
             writeln!(f, "  {line}")?;
         }
         if let Some(Broken { rule, text }) = &self.outcome.broken {
-            writeln!(f, "seed {} breaks the rule \"{rule}\": {text}", self.seed)?;
+            writeln!(f, "seed {} violates the rule \"{rule}\": {text}", self.seed)?;
         }
-        write!(f, "again: cargo run -p ticketing-simulation -- --seed {}", self.seed)?;
+        write!(f, "to reproduce: cargo run -p ticketing-simulation -- --seed {}", self.seed)?;
         match self.mutant {
             Some(mutant) => write!(f, " --mutant {mutant}"),
             None => Ok(()),

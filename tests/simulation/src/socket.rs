@@ -1,4 +1,4 @@
-//! One end of a connection, as a process has it.
+//! A simulated socket.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::wire::Wire;
 pub(crate) struct Socket {
     conn: u64,
     side: Side,
-    /// The client's end is where the judges listen.
+    /// The checkers observe the client's side.
     wire: Option<Wire>,
 }
 
@@ -45,7 +45,7 @@ impl AsyncRead for Socket {
         let read = context::with(|ctx| {
             let read = ctx.network.read(end, buffer, cx.waker());
             if let Some(wire) = wire {
-                wire.heard(ctx, buffer.filled().get(before..).unwrap_or_default());
+                wire.received(ctx, buffer.filled().get(before..).unwrap_or_default());
             }
             read
         });
@@ -55,10 +55,10 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Waking<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let (way, wire) = ((self.conn, self.side.other()), self.wire.as_mut());
+        let (link, wire) = ((self.conn, self.side.other()), self.wire.as_mut());
         let written = context::with(|ctx| {
             let Context { now, queue, random, network, .. } = ctx;
-            let written = network.write(*now, queue, random, way, bytes, cx.waker());
+            let written = network.write(*now, queue, random, link, bytes, cx.waker());
             if let (Some(wire), Poll::Ready(Ok(taken))) = (wire, &written) {
                 wire.sent(ctx, bytes.get(..*taken).unwrap_or_default());
             }

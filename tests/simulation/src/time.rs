@@ -1,4 +1,4 @@
-//! True time, which only the simulation knows, and the clocks that processes read.
+//! True time, which only the simulation knows, and the drifting clocks of processes.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -17,46 +17,46 @@ thread_local! {
     static START: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// A run begins now.
+/// Marks the start of a run.
 pub(crate) fn begin() {
     START.set(Some(Instant::now()));
 }
 
-/// True time, which passes when nobody has anything to do.
+/// True time. It advances only while no task is ready.
 pub(crate) fn now() -> Time {
     let passed = START.get().map(|start| start.elapsed().as_nanos());
     passed.and_then(|nanos| Time::try_from(nanos).ok()).unwrap_or(0)
 }
 
-/// The moment at which the runtime's clock shows this.
+/// Converts true time to the runtime's clock.
 pub(crate) fn instant(at: Time) -> Instant {
     START.get().unwrap_or_else(Instant::now) + Duration::from_nanos(at)
 }
 
 const MILLION: u64 = 1_000_000;
 
-/// The clock of one machine: it starts anywhere and runs a little fast or slow.
+/// A machine's clock, with an arbitrary offset and a small drift.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// What it showed at `since`.
+    /// Its reading at `since`.
     shown: u64,
     since: Time,
-    /// How much it shows in a million nanoseconds.
+    /// Its advance per million nanoseconds of true time.
     rate: u64,
 }
 
 impl Clock {
-    /// A clock that shows `shown` at `since` and is `drift_ppm` millionths fast.
+    /// A clock that reads `shown` at `since` and runs `drift_ppm` parts per million fast.
     pub(crate) const fn new(shown: u64, since: Time, drift_ppm: i32) -> Self {
         Self { shown, since, rate: MILLION.saturating_add_signed(drift_ppm as i64) }
     }
 
-    /// What it shows.
+    /// Its reading at a true time.
     pub(crate) fn at(&self, time: Time) -> u64 {
         self.shown + scaled(time.saturating_sub(self.since), self.rate, MILLION)
     }
 
-    /// The first moment at which it shows `local` or more.
+    /// The first true time at which it reads at least `local`.
     pub(crate) fn when(&self, local: u64) -> Time {
         let passed = local.saturating_sub(self.shown);
         self.since.saturating_add(scaled(passed, MILLION, self.rate)) + u64::from(self.rounds_down(passed))
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_shows_what_it_should_from_the_first_moment_at_which_it_does() {
+    fn when_is_the_first_time_with_that_reading() {
         for drift in [-10_000, -333, 0, 1, 2_500, 10_000] {
             let clock = Clock::new(7 * SECOND, 5 * SECOND, drift);
             for ahead in [0, 1, 2, 3, 999, MILLISECOND + 1, SECOND, 250 * SECOND + 17, 300 * MINUTE] {

@@ -1,4 +1,4 @@
-//! What has happened: a digest of all of it, and the last lines for people.
+//! The trace of a run: a digest of all events, and the max_lines recent ones as text.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,7 +10,7 @@ use ticketing_engine::{Epoch, Fate, Seq};
 use crate::network::endpoint::Endpoint;
 use crate::time::{SECOND, Time};
 
-/// One thing that happened and that somebody who looks for a fault wants to know.
+/// An event that helps to diagnose a failure.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Line {
     Began { nodes: u8, clients: u8, durable: bool },
@@ -63,9 +63,9 @@ impl fmt::Display for Endpoint {
     }
 }
 
-struct Ways<'a>(&'a [(Endpoint, Endpoint)]);
+struct Links<'a>(&'a [(Endpoint, Endpoint)]);
 
-impl fmt::Display for Ways<'_> {
+impl fmt::Display for Links<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(from, to)| write!(f, " {from} -> {to};"))
     }
@@ -81,10 +81,10 @@ impl fmt::Display for Line {
             Self::Down(who, how) => write!(f, "{who}: down ({how})"),
             Self::Up(who, id) => write!(f, "{who}: up, id {id}"),
             Self::Draining(who) => write!(f, "{who}: drains"),
-            Self::Paused(who) => write!(f, "{who}: stopped"),
-            Self::Resumed(who) => write!(f, "{who}: goes on"),
-            Self::Cut(ways) => write!(f, "cut:{}", Ways(ways)),
-            Self::Healed(ways) => write!(f, "healed:{}", Ways(ways)),
+            Self::Paused(who) => write!(f, "{who}: paused"),
+            Self::Resumed(who) => write!(f, "{who}: resumed"),
+            Self::Cut(links) => write!(f, "cut:{}", Links(links)),
+            Self::Healed(links) => write!(f, "healed:{}", Links(links)),
             Self::Slow(who, by) => write!(f, "{who}: slower by {} ms", by / 1_000_000),
             Self::Broken { conn, client, slot } => {
                 write!(f, "connection {conn} of client {client} and node {slot} breaks")
@@ -93,15 +93,15 @@ impl fmt::Display for Line {
                 write!(f, "the proxy of client {client} fails for {} ms", lasts / 1_000_000)
             }
             Self::Refusing(on) => {
-                write!(f, "leaders {} writes", if *on { "refuse some" } else { "take all" })
+                write!(f, "leaders {} writes", if *on { "reject some" } else { "accept all" })
             }
-            Self::Burst(on) => write!(f, "clients are {}", if *on { "in haste" } else { "at ease" }),
+            Self::Burst(on) => write!(f, "a burst {}", if *on { "starts" } else { "ends" }),
             Self::Calm => f.write_str("no more faults"),
             Self::Elected { node, slot, term, last } => {
                 write!(f, "node {slot}: elected, id {node}, term {term}, last entry {last}")
             }
-            Self::SteppedDown { slot, term } => write!(f, "node {slot}: does not lead term {term} any more"),
-            Self::Truncated { slot, from } => write!(f, "node {slot}: drops its entries from {from} on"),
+            Self::SteppedDown { slot, term } => write!(f, "node {slot}: steps down in term {term}"),
+            Self::Truncated { slot, from } => write!(f, "node {slot}: truncates its log at {from}"),
             Self::Installed { slot, index } => write!(f, "node {slot}: snapshot of {index}"),
             Self::Replaced { old, new } => write!(f, "voter {old} is replaced by {new}"),
             Self::Release { slot, reads } => {
@@ -115,14 +115,14 @@ impl fmt::Display for Line {
                 write!(f, "node {slot}: {epoch} batch {seq}: {fate:?}")
             }
             Self::Asked { client, owner, key, wait, lease } => {
-                write!(f, "client {client}: {owner:x} asks for {key}, wait {wait}, lease {lease}")
+                write!(f, "client {client}: {owner:x} requests {key}, wait {wait}, lease {lease}")
             }
             Self::Granted { client, owner, token, left_ms, verified } => {
                 let how = if *verified { "verified" } else { "granted" };
                 write!(f, "client {client}: {owner:x} {how}, token {token}, {left_ms} ms left")
             }
             Self::Refused { client, owner, why } => write!(f, "client {client}: {owner:x} {why}"),
-            Self::Releases { client, token } => write!(f, "client {client}: gives {token} back"),
+            Self::Releases { client, token } => write!(f, "client {client}: releases {token}"),
             Self::Released { client, token, how } => write!(f, "client {client}: {token} {how}"),
         }
     }
@@ -131,30 +131,30 @@ impl fmt::Display for Line {
 #[derive(Debug)]
 pub(crate) struct Trace {
     lines: VecDeque<(Time, Line)>,
-    most: usize,
+    max_lines: usize,
     digest: DefaultHasher,
 }
 
 impl Trace {
-    /// One that keeps so many lines.
-    pub(crate) fn new(most: usize) -> Self {
-        Self { lines: VecDeque::new(), most: most.max(1), digest: DefaultHasher::new() }
+    /// A trace that keeps the last `max_lines` lines.
+    pub(crate) fn new(max_lines: usize) -> Self {
+        Self { lines: VecDeque::new(), max_lines: max_lines.max(1), digest: DefaultHasher::new() }
     }
 
     pub(crate) fn note(&mut self, now: Time, line: Line) {
         (now, &line).hash(&mut self.digest);
-        if self.lines.len() == self.most {
+        if self.lines.len() == self.max_lines {
             self.lines.pop_front();
         }
         self.lines.push_back((now, line));
     }
 
-    /// The same for two runs in which the same happened.
+    /// Equal for identical runs.
     pub(crate) fn digest(&self) -> u64 {
         self.digest.finish()
     }
 
-    /// The last lines, for people.
+    /// The max_lines recent lines.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.lines.iter().map(|(at, line)| format!("{}  {line}", At(*at))).collect()
     }

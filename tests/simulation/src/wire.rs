@@ -1,4 +1,4 @@
-//! What a client and a server tell each other, as the judges overhear it at the client's end.
+//! Decodes the traffic at the client's socket for the checkers.
 
 use std::task::Waker;
 
@@ -17,14 +17,14 @@ pub(crate) struct Wire {
     client: (u8, u32),
     conn: u64,
     sent: Lines<ToServer>,
-    heard: Lines<ToClient>,
-    /// Acquires that have no answer.
+    received: Lines<ToClient>,
+    /// Acquires without a response.
     pending: Vec<(u64, Vec<u8>)>,
-    /// The owners of attaches that no grant has answered.
+    /// The owners of attaches that have not been granted.
     attached: Vec<u64>,
 }
 
-/// Frames behind the one line of the handshake.
+/// The frames that follow the handshake line.
 #[derive(Debug)]
 struct Lines<D> {
     open: bool,
@@ -32,7 +32,7 @@ struct Lines<D> {
 }
 
 impl<D> Lines<D> {
-    /// The bytes of them that are frames.
+    /// Strips the handshake line.
     fn frames<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         if self.open {
             return bytes;
@@ -46,11 +46,11 @@ impl<D> Lines<D> {
 impl Wire {
     pub(crate) fn new(client: (u8, u32), conn: u64) -> Self {
         let sent = Lines { open: false, decoder: Decoder::with(Extensions::ALL) };
-        let heard = Lines { open: false, decoder: Decoder::with(Extensions::ALL) };
-        Self { client, conn, sent, heard, pending: Vec::new(), attached: Vec::new() }
+        let received = Lines { open: false, decoder: Decoder::with(Extensions::ALL) };
+        Self { client, conn, sent, received, pending: Vec::new(), attached: Vec::new() }
     }
 
-    /// The client's kernel has taken these bytes.
+    /// The client's kernel accepted these bytes.
     pub(crate) fn sent(&mut self, ctx: &mut Context, bytes: &[u8]) {
         let greets = !self.sent.open;
         let Self { conn, sent, pending, attached, .. } = self;
@@ -64,38 +64,38 @@ impl Wire {
                     pending.push((owner, bytes));
                 }
             }
-            ClientMessage::Frame(ClientFrame::Release { token, .. }) => ctx.ledger.given_back(token),
+            ClientMessage::Frame(ClientFrame::Release { token, .. }) => ctx.ledger.release_sent(token),
             ClientMessage::Attach { owner, .. } => attached.push(owner),
             ClientMessage::Frame(_) | ClientMessage::Renew { .. } => {}
         });
-        self.judge(ctx, outcome);
+        self.check_framing(ctx, outcome);
         if greets && self.sent.open {
             self.send_again(ctx);
         }
     }
 
-    /// A mistake that is put in: what an earlier connection has lost is sent once more.
+    /// The `SendsAgain` mutant: resends the acquires that an earlier connection lost.
     fn send_again(&self, ctx: &mut Context) {
         let lost = ctx.lost.extract_if(.., |(client, _)| *client == self.client).collect::<Vec<_>>();
         for (_, frame) in lost {
             let Context { now, queue, random, network, .. } = ctx;
-            let way = (self.conn, Side::Server);
-            // A small buffer cuts it short, which is a mistake too.
-            let _ = network.write(*now, queue, random, way, &frame, Waker::noop());
+            let link = (self.conn, Side::Server);
+            // A small buffer truncates the frame, which is also a bug.
+            let _ = network.write(*now, queue, random, link, &frame, Waker::noop());
         }
     }
 
     /// The client has read these bytes.
-    pub(crate) fn heard(&mut self, ctx: &mut Context, bytes: &[u8]) {
-        let Self { heard, pending, attached, .. } = self;
-        let frames = heard.frames(bytes);
-        let outcome = heard.decoder.feed(frames, |message| match message {
+    pub(crate) fn received(&mut self, ctx: &mut Context, bytes: &[u8]) {
+        let Self { received, pending, attached, .. } = self;
+        let frames = received.frames(bytes);
+        let outcome = received.decoder.feed(frames, |message| match message {
             ServerMessage::Frame(
                 ServerFrame::Granted { token, owner, .. } | ServerFrame::GrantedUntil { token, owner, .. },
             ) => {
                 pending.retain(|(pending, _)| *pending != owner);
                 attached.retain(|&attached| attached != owner);
-                ctx.heard(owner, token);
+                ctx.received(owner, token);
             }
             ServerMessage::Frame(ServerFrame::TimedOut { owner, .. } | ServerFrame::Busy { owner, .. }) => {
                 pending.retain(|(pending, _)| *pending != owner);
@@ -105,16 +105,16 @@ impl Wire {
             | ServerMessage::Unknown { .. }
             | ServerMessage::Renewed { .. } => {}
         });
-        self.judge(ctx, outcome);
+        self.check_framing(ctx, outcome);
     }
 
-    fn judge(&self, ctx: &mut Context, outcome: Result<(), Malformed>) {
+    fn check_framing(&self, ctx: &mut Context, outcome: Result<(), Malformed>) {
         if let Err(malformed) = outcome {
             ctx.ledger.fail("Framing", format!("connection {}: {malformed}", self.conn));
         }
     }
 
-    /// The connection is over at this end.
+    /// The connection closed on this side.
     pub(crate) fn ends(&mut self, ctx: &mut Context) {
         self.attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner));
         ctx.lost.extend(self.pending.drain(..).map(|(_, frame)| (self.client, frame)));

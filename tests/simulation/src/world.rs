@@ -1,4 +1,4 @@
-//! A run: all processes, the one queue of what will happen, and its end.
+//! A run: all processes, the event loop and the final checks.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 use crate::client::{self, Client};
 use crate::cluster::elect;
 use crate::cluster::members::Members;
-use crate::context::{self, Context, Mood};
+use crate::context::{self, Context, Workload};
 use crate::events::{Event, NodeEvent, Queue, WorldEvent};
 use crate::executor;
 use crate::ledger::{Broken, Count, Ledger};
@@ -25,33 +25,33 @@ use crate::server::{self, Node};
 use crate::time::{self, MILLISECOND, MINUTE, SECOND, Time};
 use crate::trace::{Line, Trace};
 
-/// After the last fault: the longest wait, an overdue answer, a verify, a release.
-const LONGEST_REQUEST: Time = (255 + 5 + 30 + 5 + 15) * SECOND;
+/// The time to settle after the last fault: the longest wait, an overdue response, a verify and a release.
+const MAX_REQUEST_TIME: Time = (255 + 5 + 30 + 5 + 15) * SECOND;
 
-/// A key that is free must be granted within that.
+/// A free key must be granted within this time.
 const PROBE: Time = 20 * SECOND;
 
-/// Longer than any lease, and than a tombstone and a minute.
-const LONGEST_MEMORY: Time = (600 + 60) * SECOND;
+/// Longer than any lease, and a minute longer than a tombstone's lifetime.
+const MAX_STATE_LIFETIME: Time = (600 + 60) * SECOND;
 
-/// How a run went.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// Simulated time.
     pub simulated: Duration,
-    /// Events that happened in it or were still to come.
+    /// The number of scheduled events.
     pub events: u64,
-    /// Equal for two runs in which the same happened.
+    /// Equal for identical runs.
     pub digest: u64,
-    /// How much happened.
+    /// Event counts.
     pub count: Count,
-    /// The rule that was broken first.
+    /// The first violation.
     pub broken: Option<Broken>,
-    /// What happened last.
+    /// The last lines of the trace.
     pub trace: Vec<String>,
 }
 
-/// All processes and what they share, while none of their tasks runs.
+/// All processes and their shared state, while no task is running.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) ctx: Box<Context>,
@@ -59,21 +59,21 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
 }
 
-/// Who may end a run when a rule is broken.
+/// The checkers that can end a run on a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Judges {
-    /// The ledger, and the checks of what each process relies on in its own state.
+pub(crate) enum Checkers {
+    /// The ledger, and each process's internal invariants.
     All,
-    /// The ledger alone, which must see a fault by what comes of it.
+    /// Only the ledger, which must detect a bug from its effects.
     Ledger,
-    /// Nobody: it is judged afterwards.
+    /// None: the history is checked afterwards.
     #[cfg(feature = "seeded-faults")]
-    Nobody,
+    None,
 }
 
-/// Runs to the end, or to the first broken rule.
-pub(crate) fn run(seed: u64, mutant: Option<Mutant>, lines: usize, judges: Judges) -> Outcome {
-    let Context { now, queue, ledger, trace, .. } = *simulate(seed, mutant, lines, judges).ctx;
+/// Runs to completion or to the first violation.
+pub(crate) fn run(seed: u64, mutant: Option<Mutant>, lines: usize, checkers: Checkers) -> Outcome {
+    let Context { now, queue, ledger, trace, .. } = *simulate(seed, mutant, lines, checkers).ctx;
     Outcome {
         simulated: Duration::from_nanos(now),
         events: queue.pushed(),
@@ -84,31 +84,31 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>, lines: usize, judges: Judge
     }
 }
 
-/// Runs to the end, whatever the ledger says; returns what was broken as clients see it.
+/// Runs to completion, ignoring the ledger, and returns the violations in the clients' history.
 #[cfg(feature = "seeded-faults")]
 pub(crate) fn run_for_clients(seed: u64) -> Vec<ticketing_history::Violation> {
-    let ctx = simulate(seed, None, 1, Judges::Nobody).ctx;
+    let ctx = simulate(seed, None, 1, Checkers::None).ctx;
     ctx.record.violations(&ctx.ledger)
 }
 
-/// A runtime gives the shipped code its timers. Its time stands still while anybody has something
-/// to do, and then jumps to the next timer.
-#[expect(clippy::expect_used, reason = "without a runtime there is nothing to judge")]
-fn simulate(seed: u64, mutant: Option<Mutant>, lines: usize, judges: Judges) -> World {
-    let ends_when_broken = matches!(judges, Judges::All | Judges::Ledger);
+/// The runtime provides the production code's timers. Its clock is paused while any task is ready,
+/// and then jumps to the next timer.
+#[expect(clippy::expect_used, reason = "a run is impossible without a runtime")]
+fn simulate(seed: u64, mutant: Option<Mutant>, lines: usize, checkers: Checkers) -> World {
+    let ends_when_broken = matches!(checkers, Checkers::All | Checkers::Ledger);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
         time::begin();
         executor::reset(Random::new(!seed));
-        World::new(seed, mutant, lines, judges == Judges::All).put();
+        World::new(seed, mutant, lines, checkers == Checkers::All).put();
         let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
         poll_fn(|cx| {
             loop {
                 match executor::step(cx.waker()) {
                     Ok(true) => continue,
                     Ok(false) => {}
-                    Err(restless) => {
-                        context::with(|ctx| ctx.ledger.fail("Liveness", restless));
+                    Err(livelock) => {
+                        context::with(|ctx| ctx.ledger.fail("Liveness", livelock));
                         return Poll::Ready(());
                     }
                 }
@@ -155,7 +155,7 @@ impl World {
             checks,
             calm: false,
             fair: false,
-            mood: watch::Sender::default(),
+            workload: watch::Sender::default(),
             refusal: 0.0,
             lost: Vec::new(),
             over: false,
@@ -163,7 +163,7 @@ impl World {
         });
         let Plan { nodes, clients, durable, .. } = ctx.plan;
         ctx.note(Line::Began { nodes, clients, durable });
-        let nodes = (0..nodes).map(|slot| Node::founder(&mut ctx, slot)).collect();
+        let nodes = (0..nodes).map(|slot| Node::initial_member(&mut ctx, slot)).collect();
         let clients = (0..clients).map(|number| Client::new(&mut ctx, number)).collect();
         ctx.world_in(SECOND, WorldEvent::Elect);
         ctx.world_in(ctx.plan.fault_pause, WorldEvent::Fault);
@@ -172,10 +172,10 @@ impl World {
         Self { ctx, nodes, clients }
     }
 
-    /// Takes everything away from the tasks, of which none runs now.
-    #[expect(clippy::expect_used, reason = "whoever takes it puts it back")]
+    /// Takes the shared state back from the tasks, none of which is running.
+    #[expect(clippy::expect_used, reason = "every `take` is followed by a `put`")]
     fn take() -> Self {
-        let ctx = context::take().expect("a run that has begun");
+        let ctx = context::take().expect("a run is in progress");
         Self { ctx, nodes: server::take(), clients: client::take() }
     }
 
@@ -186,16 +186,18 @@ impl World {
         client::put(clients);
     }
 
-    /// Lets the next thing happen.
+    /// Processes the next event.
     fn step(&mut self) {
         let Some(event) = self.ctx.queue.pop() else { return };
         let ctx = &mut *self.ctx;
         match event {
-            Event::Node { slot, life, what } => {
+            Event::Node { slot, incarnation, what } => {
                 let node = self.nodes.get_mut(usize::from(slot));
-                let Some(node) = node.filter(|node| node.is_up() && node.life == life) else { return };
+                let Some(node) = node.filter(|node| node.is_up() && node.incarnation == incarnation) else {
+                    return;
+                };
                 if node.paused {
-                    return node.deferred.push(Event::Node { slot, life, what });
+                    return node.deferred.push(Event::Node { slot, incarnation, what });
                 }
                 let promotes = matches!(what, NodeEvent::Peer(_)) && !ctx.members.learners.is_empty();
                 node_event(ctx, node, what);
@@ -207,8 +209,8 @@ impl World {
                 let Context { now, queue, random, network, .. } = ctx;
                 network.arrive(*now, queue, random, conn, to);
             }
-            Event::Doomed { conn, side } => {
-                if ctx.network.is_doomed(ctx.now, conn) {
+            Event::CheckAlive { conn, side } => {
+                if ctx.network.is_dead(ctx.now, conn) {
                     ctx.network.give_up(conn, side);
                 }
             }
@@ -228,10 +230,10 @@ impl World {
         }
     }
 
-    /// A client wants to connect: the kernel of a machine answers, whatever its process does.
+    /// Handles a connection attempt. The kernel accepts it even if the process is paused.
     fn connect(&mut self, client: u8, slot: u8, answer: oneshot::Sender<Option<u64>>) {
         let Some(node) = self.nodes.get(usize::from(slot)).filter(|node| node.is_up()) else {
-            // Whoever has asked may be gone.
+            // The client may have exited.
             let _ = answer.send(None);
             return;
         };
@@ -263,36 +265,36 @@ impl World {
                 }
             }
             WorldEvent::Operate => self.operate(),
-            WorldEvent::Agree(slot, life) => self.look_at_readers(slot, life),
+            WorldEvent::Agree(slot, incarnation) => self.poll_feature_levels(slot, incarnation),
             WorldEvent::Join(slot) => self.join(slot),
             WorldEvent::Connect { client, slot, answer } => self.connect(client, slot, answer),
-            WorldEvent::Heard(token) => self.ctx.ledger.check_wanted(token),
+            WorldEvent::GrantReceived(token) => self.ctx.ledger.check_wanted(token),
             WorldEvent::Burst(on) => {
                 if !self.ctx.calm {
-                    self.ctx.mood.send_replace(if on { Mood::InHaste } else { Mood::AtEase });
+                    self.ctx.workload.send_replace(if on { Workload::Burst } else { Workload::Normal });
                     self.ctx.note(Line::Burst(on));
                 }
             }
             WorldEvent::Calm => {
-                self.calm_down();
+                self.end_faults();
                 self.ctx.world_in(MINUTE, WorldEvent::Fair);
                 self.ctx.world_in(3 * MINUTE, WorldEvent::Quiet);
             }
-            WorldEvent::Fair => self.ctx.fair = !self.ctx.ledger.is_over,
+            WorldEvent::Fair => self.ctx.fair = !self.ctx.ledger.state_lost,
             WorldEvent::Quiet => {
-                self.ctx.mood.send_replace(Mood::Quiet);
-                self.ctx.world_in(LONGEST_REQUEST, WorldEvent::Settled);
+                self.ctx.workload.send_replace(Workload::Quiet);
+                self.ctx.world_in(MAX_REQUEST_TIME, WorldEvent::Settled);
             }
             WorldEvent::Settled => {
                 self.check_that_all_is_settled();
                 for client in &mut self.clients {
-                    client.ask_whether_all_is_well(&self.ctx);
+                    client.start_probe(&self.ctx);
                 }
                 self.ctx.world_in(PROBE, WorldEvent::Probed);
             }
             WorldEvent::Probed => {
                 self.check_probes();
-                self.ctx.world_in(LONGEST_MEMORY, WorldEvent::End);
+                self.ctx.world_in(MAX_STATE_LIFETIME, WorldEvent::End);
             }
             WorldEvent::End => {
                 if self.clients.iter().any(|client| client.up) {
@@ -302,14 +304,14 @@ impl World {
                     self.ctx.world_in(15 * SECOND, WorldEvent::End);
                 } else {
                     self.check_that_nothing_is_left();
-                    self.ctx.record.judge(&mut self.ctx.ledger);
+                    self.ctx.record.check(&mut self.ctx.ledger);
                     self.ctx.over = true;
                 }
             }
         }
     }
 
-    /// A process without an id asks whoever leads for one.
+    /// A process without an ID requests one from the leader.
     fn join(&mut self, slot: u8) {
         let ctx = &mut *self.ctx;
         let leader = elect::leader(ctx, &self.nodes);
@@ -324,16 +326,16 @@ impl World {
             let pause = ctx.random.between(300 * MILLISECOND, 2 * SECOND);
             return ctx.world_in(pause, WorldEvent::Join(slot));
         };
-        node.id = ctx.members.admit((slot, node.life), node.release.reads);
+        node.id = ctx.members.admit((slot, node.incarnation), node.release.reads);
         let learner = node.id;
-        self.with_node(leader, |ctx, leader| leader.teach(ctx, learner));
+        self.with_node(leader, |ctx, leader| leader.add_learner(ctx, learner));
     }
 }
 
 fn node_event(ctx: &mut Context, node: &mut Node, what: NodeEvent) {
     match what {
-        NodeEvent::Peer(message) => node.hear(ctx, *message),
-        NodeEvent::Leads => node.look(ctx),
+        NodeEvent::Peer(message) => node.receive(ctx, *message),
+        NodeEvent::Leads => node.refresh_leadership(ctx),
         NodeEvent::Propose(command) => node.propose(ctx, *command),
         NodeEvent::Fate { epoch, seq, fate } => node.fate(ctx, epoch, seq, fate),
         NodeEvent::Epoch { epoch, begun } => node.epoch(ctx, epoch, begun),

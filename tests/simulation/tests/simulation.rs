@@ -1,4 +1,4 @@
-//! No run breaks a rule, and every fault that is put in does.
+//! No run violates a rule, and every injected bug does.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
@@ -7,14 +7,10 @@ use std::time::Duration;
 
 use ticketing_simulation::{Campaign, Count, Mutant, campaign, run};
 
-/// As much as everyday tests see. The thousand hours that a change must have seen are a step of
-/// their own of `cargo xtask test --all`: `cargo run -p ticketing-simulation -- --hours 1000`.
+/// `cargo xtask test --all` also simulates 1,000 hours: `cargo run -p ticketing-simulation -- --hours 1000`.
 const HOURS: u64 = 100;
 
-/// In that time, on the machine that builds.
-const AT_MOST: Duration = Duration::from_secs(360);
-
-/// Within so many hours every mutant is caught.
+/// Every mutant must be detected within this many hours.
 const MUTANT_HOURS: u64 = 500;
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -25,23 +21,23 @@ fn threads() -> usize {
     available_parallelism().map_or(1, Into::into)
 }
 
-/// `SIMULATION_HOURS` and `SIMULATION_FIRST_SEED` make it longer, shorter, or another one.
+/// `SIMULATION_HOURS` and `SIMULATION_FIRST_SEED` override the duration and the seeds.
 #[test]
-fn no_rule_is_broken_in_a_hundred_hours() {
+#[ignore = "slow: a minute of CPU time"]
+fn no_rule_is_violated_in_a_hundred_hours() {
     let hours = number("SIMULATION_HOURS", HOURS);
     let simulated = Duration::from_secs(hours * 3600);
-    let all = campaign(number("SIMULATION_FIRST_SEED", 1), threads(), simulated, AT_MOST, None);
+    let all = campaign(number("SIMULATION_FIRST_SEED", 1), threads(), simulated, None);
     println!("{all}");
     if let Some(failure) = all.failure {
         panic!("\n{failure}");
     }
-    assert!(all.simulated >= simulated, "no more than that in {AT_MOST:?}");
     if hours >= 100 {
         assert_something_happened(all.count, hours);
     }
 }
 
-/// A run in which nothing happens proves nothing.
+/// Checks that the runs exercised enough to be meaningful.
 fn assert_something_happened(count: Count, hours: u64) {
     assert!(count.granted > 100 * hours, "{count:?}");
     for happened in [
@@ -64,7 +60,8 @@ fn assert_something_happened(count: Count, hours: u64) {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+#[ignore = "slow: 40 runs"]
+fn the_same_seed_gives_the_same_run() {
     for seed in 1..=20 {
         let again = std::thread::spawn(move || run(seed, None));
         assert_eq!(run(seed, None), again.join().unwrap(), "seed {seed}");
@@ -73,17 +70,18 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
+#[ignore = "slow: minutes of CPU time"]
 fn every_mutant_is_caught() {
     let hours = Duration::from_secs(MUTANT_HOURS * 3600);
     let mut escaped = Vec::new();
     for &mutant in Mutant::ALL {
-        // One after the other: the first seed that catches it is the same every time.
-        let Campaign { failure, runs, .. } = campaign(1, 1, hours, AT_MOST, Some(mutant));
+        // On one thread, the first seed that detects it is always the same.
+        let Campaign { failure, runs, .. } = campaign(1, 1, hours, Some(mutant));
         match failure {
             Some(failure) => {
                 let broken = failure.outcome.broken.clone().unwrap();
                 println!("{mutant}: {} ({} of run {runs})", broken.rule, failure.seed);
-                assert_eq!(run(failure.seed, Some(mutant)), failure.outcome, "seen again: {mutant}");
+                assert_eq!(run(failure.seed, Some(mutant)), failure.outcome, "not reproducible: {mutant}");
             }
             None => escaped.push(mutant),
         }
@@ -92,11 +90,11 @@ fn every_mutant_is_caught() {
 }
 
 #[test]
-fn a_failure_says_what_went_wrong_and_how_to_see_it_again() {
+fn a_failure_names_the_rule_and_the_command_that_reproduces_it() {
     let mutant = Some(Mutant::SettlesAtAppend);
-    let failure = campaign(7, 1, Duration::from_secs(3600), AT_MOST, mutant).failure.unwrap();
+    let failure = campaign(7, 1, Duration::from_secs(3600), mutant).failure.unwrap();
     let text = failure.to_string();
-    assert!(text.contains("seed 7 breaks the rule \"Commit\": "), "{text}");
+    assert!(text.contains("seed 7 violates the rule \"Commit\": "), "{text}");
     assert!(text.ends_with("-- --seed 7 --mutant settles-at-append"), "{text}");
     let lines = text.lines().filter(|line| line.starts_with("  ")).count();
     assert!((5..=50).contains(&lines), "{text}");

@@ -1,4 +1,4 @@
-//! The history itself: a checker that passes over nonsense proves nothing.
+//! The history is well-formed. Accepting a malformed history would prove nothing.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ pub(crate) fn check(history: &History, found: &mut Findings<'_>) {
                 found.add(Rule::Malformed, &[op], "it returned before it was invoked".to_owned());
             }
             if !fits(&op.call, returned.outcome) {
-                let seen = format!("{:?} is no outcome of such a request", returned.outcome);
+                let seen = format!("{:?} is not a valid outcome of this request", returned.outcome);
                 found.add(Rule::Malformed, &[op], seen);
             }
         }
@@ -31,7 +31,7 @@ pub(crate) fn check(history: &History, found: &mut Findings<'_>) {
     }
     for note in &history.notes {
         if note.from > note.to {
-            found.add(Rule::Malformed, &[], format!("it ended before it began: {note:?}"));
+            found.add(Rule::Malformed, &[], format!("a note ends before it starts: {note:?}"));
         }
         if let Event::Stray { text } = &note.event {
             found.add(Rule::Stray, &[], format!("at {}: {text}", found.time(note.from)));

@@ -1,16 +1,14 @@
-//! Tokens are dense: every missing one went to an acquire whose outcome nobody knows, or was lost
-//! with a connection.
+//! Tokens are dense: every missing token went to an indeterminate acquire or was lost with a connection.
 //!
-//! A missing token was given out at some time between the grants of its neighbours.
-//! Each can be explained by one acquire of which something was sent at or before that
-//! time. Tokens and times grow together, so handing out explanations greedily, the
-//! one that lapses first before the others, leaves a token unexplained only if every
-//! other way does too.
+//! A missing token was issued between the grants of its neighbours. It can be explained by one
+//! acquire that was sent by then. Tokens and times increase together, so a greedy assignment that
+//! uses the earliest-expiring explanation first leaves a token unexplained only if every other
+//! assignment does too.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::facts::{Facts, Grant, Silent};
+use crate::facts::{Facts, Grant, Unobserved};
 use crate::model::{Event, Nanos};
 use crate::report::{Findings, Rule};
 
@@ -20,14 +18,14 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
     }
     let mut grants: Vec<&Grant<'_>> = facts.grants().collect();
     grants.sort_by_key(|grant| (grant.token, grant.returned));
-    // What was granted later had been granted when the earliest of those returned.
+    // A token was issued before the earliest return of any higher token.
     let mut before: Vec<Nanos> = grants.iter().map(|grant| grant.returned).collect();
     for index in (1..before.len()).rev() {
         before[index - 1] = before[index - 1].min(before[index]);
     }
-    let mut silent: Vec<&Silent<'_>> = facts.keys.values().flat_map(|key| &key.silent).collect();
-    silent.sort_by_key(|silent| silent.op.invoked);
-    let mut silent = silent.into_iter().peekable();
+    let mut unobserved: Vec<&Unobserved<'_>> = facts.keys.values().flat_map(|key| &key.unobserved).collect();
+    unobserved.sort_by_key(|unobserved| unobserved.op.invoked);
+    let mut unobserved = unobserved.into_iter().peekable();
     let mut explanations: BinaryHeap<Reverse<Nanos>> = BinaryHeap::new();
     let mut lost_grants = facts.rules.lost_grants;
     let mut from = 0;
@@ -38,8 +36,8 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if missing == 0 || has_jumped(facts, from, to) {
             continue;
         }
-        while let Some(silent) = silent.next_if(|silent| silent.op.invoked <= to) {
-            explanations.push(Reverse(silent.until));
+        while let Some(unobserved) = unobserved.next_if(|unobserved| unobserved.op.invoked <= to) {
+            explanations.push(Reverse(unobserved.until));
         }
         while explanations.peek().is_some_and(|&Reverse(until)| until < from) {
             explanations.pop();

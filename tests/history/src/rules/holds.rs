@@ -1,8 +1,8 @@
-//! One holder at a time.
+//! Mutual exclusion.
 //!
-//! A greater token is the later grant, and a grant is made only when the one before it
-//! has ended. So no grant may have returned before an earlier one had surely ended,
-//! even if the earlier one's client heard of it later.
+//! A higher token is a later grant, and a key is granted only after its previous grant has ended.
+//! No grant may therefore return while an earlier one is certainly held, even if the earlier
+//! grant's response arrived later.
 
 use crate::facts::{Facts, Grant};
 use crate::report::{Findings, Rule};
@@ -33,7 +33,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if let Some(claimed) = grant.claimed
             && claimed > grant.returned.saturating_add(grant.lease)
         {
-            let seen = format!("held until {} by its own account", found.time(claimed));
+            let seen = format!("the client claims to hold it until {}", found.time(claimed));
             found.add(Rule::Overclaim, &[grant.op], seen);
         }
     }

@@ -1,8 +1,7 @@
-//! First come, first served: a queue is served in the order in which its acquires
-//! arrived, and nobody barges in.
+//! FIFO order: a queue is served in arrival order, without barging.
 //!
-//! Two acquires are known to have arrived in an order if they were sent on one
-//! connection, or if one had been seen in the queue before the other was sent.
+//! The arrival order of two acquires is known if they were sent on the same connection, or if one
+//! was observed in the queue before the other was sent.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -64,10 +63,8 @@ fn behind_the_queue(key: &KeyFacts<'_>, found: &mut Findings<'_>) {
             greatest = greatest.filter(|greatest| greatest.token >= ahead.token).or(Some(ahead));
         }
         if let Some(ahead) = greatest.filter(|ahead| ahead.token > grant.token) {
-            let seen = format!(
-                "token {} went past a request in the queue, which got token {}",
-                grant.token, ahead.token
-            );
+            let seen =
+                format!("token {} overtook a queued request, which got token {}", grant.token, ahead.token);
             found.add(Rule::Fifo, &[ahead.op, grant.op], seen);
         }
     }

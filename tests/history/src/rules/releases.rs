@@ -1,9 +1,8 @@
-//! A release tells the truth: a lock that is held is there to be released, once, and
-//! nothing else is.
+//! Release responses are truthful: a held lock can be released exactly once, and nothing else can.
 
 use std::collections::HashMap;
 
-use crate::facts::{Facts, Grant, KeyFacts, Releases, Silent};
+use crate::facts::{Facts, Grant, KeyFacts, Releases, Unobserved};
 use crate::model::{Nanos, Op, Outcome};
 use crate::report::{Findings, Rule};
 
@@ -19,14 +18,13 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
                     not_lost(facts, key, grant, releases, found);
                     current(grant, *next, releases, found);
                 }
-                None => invented(facts, key, token, releases, found),
+                None => unobserved_token(facts, key, token, releases, found),
             }
         }
     }
 }
 
-/// The grants by their tokens, each with the earliest grant of its key that is known
-/// to have come after it.
+/// Maps each token to its grant and to the earliest-returning later grant of the same key.
 fn with_the_next<'f, 'h>(key: &'f KeyFacts<'h>) -> HashMap<u64, (&'f Grant<'h>, Option<&'f Grant<'h>>)> {
     let mut next: Option<&Grant<'_>> = None;
     let mut grants = HashMap::with_capacity(key.grants.len());
@@ -63,13 +61,13 @@ fn not_lost(
     for &op in refused.filter(|op| op.invoked >= grant.returned) {
         let Some(returned) = op.returned.map(|returned| returned.at) else { continue };
         if key.surely_held_at(grant, returned) {
-            let seen = format!("not held, {} before its lease ended", lasting(grant.ends - returned));
+            let seen = format!("not held, {} before its lease ended", millis(grant.ends - returned));
             found.add(Rule::LostLock, &[op, grant.op], seen);
         } else if let Some(later) = confirmed.filter(|later| later.invoked > returned) {
             found.add(Rule::LostLock, &[op, later, grant.op], "not held, but released later".to_owned());
         }
     }
-    if let Some(over) = facts.lease_is_over(grant.returned, grant.lease)
+    if let Some(over) = facts.expired_by(grant.returned, grant.lease)
         && let Some(late) = confirmed.filter(|op| op.invoked > over)
     {
         let seen = format!("still held at {}", found.time(late.invoked));
@@ -77,11 +75,11 @@ fn not_lost(
     }
 }
 
-/// What was released was held: neither not yet, nor no longer.
+/// A released grant must have been current at that time.
 fn current(grant: &Grant<'_>, next: Option<&Grant<'_>>, releases: &Releases<'_>, found: &mut Findings<'_>) {
     for (op, returned) in confirmed(releases) {
         if returned < grant.op.invoked {
-            found.add(Rule::PhantomRelease, &[op, grant.op], "released before it was asked for".to_owned());
+            found.add(Rule::PhantomRelease, &[op, grant.op], "released before it was requested".to_owned());
         }
         if let Some(next) = next.filter(|next| next.returned < op.invoked) {
             let seen = format!("released when token {} had been granted", next.token);
@@ -90,9 +88,8 @@ fn current(grant: &Grant<'_>, next: Option<&Grant<'_>>, releases: &Releases<'_>,
     }
 }
 
-/// A token that nobody knows to have been granted: it must be one that an acquire of
-/// unknown outcome can have got by then.
-fn invented(
+/// A released token that no client observed must be one that an indeterminate acquire can have received.
+fn unobserved_token(
     facts: &Facts<'_>,
     key: &KeyFacts<'_>,
     token: u64,
@@ -100,17 +97,17 @@ fn invented(
     found: &mut Findings<'_>,
 ) {
     for (op, returned) in confirmed(releases) {
-        let fits = |silent: &Silent<'_>| {
-            let before = facts.greatest_seen_before(silent.op.invoked);
-            silent.op.invoked <= returned && before.is_none_or(|before| before.token < token)
+        let fits = |unobserved: &Unobserved<'_>| {
+            let before = facts.greatest_seen_before(unobserved.op.invoked);
+            unobserved.op.invoked <= returned && before.is_none_or(|before| before.token < token)
         };
-        let too_great = facts.least_asked_after(returned).is_some_and(|least| least <= token);
-        if too_great || !key.silent.iter().any(fits) {
+        let too_great = facts.least_requested_after(returned).is_some_and(|least| least <= token);
+        if too_great || !key.unobserved.iter().any(fits) {
             found.add(Rule::PhantomRelease, &[op], "released, but never granted".to_owned());
         }
     }
 }
 
-fn lasting(nanos: Nanos) -> String {
+fn millis(nanos: Nanos) -> String {
     format!("{} ms", nanos / 1_000_000)
 }

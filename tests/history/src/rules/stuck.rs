@@ -1,5 +1,5 @@
-//! A free key is granted: while an acquire waits, or is refused an immediate try,
-//! somebody else must be able to hold the key.
+//! A free key is granted: while an acquire waits, or when a try-acquire fails, another client must
+//! be able to hold the key.
 
 use std::collections::HashMap;
 
@@ -7,20 +7,19 @@ use crate::facts::{Facts, KeyFacts, Releases};
 use crate::model::{Call, Nanos, Outcome, Returned, SECOND};
 use crate::report::{Findings, Rule};
 
-/// From when until when somebody may hold a key.
+/// An interval in which a key may be held.
 type Span = (Nanos, Nanos);
 
 pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
     let Some(late) = facts.rules.late_answer else { return };
-    let mut refused: HashMap<&str, Vec<Span>> = HashMap::new();
+    let mut rejected: HashMap<&str, Vec<Span>> = HashMap::new();
     if facts.rules.busy {
-        // A grant that was on its way to the log, and came to nothing with its leader, has
-        // turned away others meanwhile.
+        // A grant that was lost with its leader before it committed blocked other acquires meanwhile.
         for op in &facts.history.ops {
             if let (Call::Acquire { .. }, Some(Returned { at, outcome: Outcome::Busy })) =
                 (&op.call, op.returned)
             {
-                refused.entry(&op.key).or_default().push((op.invoked, at));
+                rejected.entry(&op.key).or_default().push((op.invoked, at));
             }
         }
     }
@@ -28,8 +27,8 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         .keys
         .iter()
         .map(|(&name, key)| {
-            let refused = refused.remove(name).unwrap_or_default();
-            Some((name, spans(facts, key, refused, late)?))
+            let rejected = rejected.remove(name).unwrap_or_default();
+            Some((name, spans(facts, key, rejected, late)?))
         })
         .collect();
     let Some(spans) = spans else { return };
@@ -49,7 +48,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
             let begun = held.partition_point(|&(from, _)| from <= returned.at);
             let last = begun.checked_sub(1).and_then(|last| held.get(last));
             if last.is_none_or(|&(_, to)| to < op.invoked) {
-                found.add(Rule::Stuck, &[op], "refused, though nobody can hold the key".to_owned());
+                found.add(Rule::Stuck, &[op], "timed out although the key was free".to_owned());
             }
             continue;
         }
@@ -57,30 +56,30 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if from < to
             && let Some(free) = first_gap(held, from, to)
         {
-            let seen = format!("waited, though nobody can hold the key at {}", found.time(free));
+            let seen = format!("still waiting although the key was free at {}", found.time(free));
             found.add(Rule::Stuck, &[op], seen);
         }
     }
 }
 
-/// When somebody may hold the key, in order and apart from each other, beside these
-/// `spans`; `None`: it is not known when leases end.
+/// Returns the sorted, disjoint intervals in which the key may be held, including `spans`. Returns
+/// `None` if lease expiry is unbounded.
 fn spans(facts: &Facts<'_>, key: &KeyFacts<'_>, mut spans: Vec<Span>, late: Nanos) -> Option<Vec<Span>> {
     for grant in &key.grants {
-        let told_itself = grant.op.returned.is_some_and(|returned| returned.at == grant.returned);
-        let earliest = if told_itself { grant.returned.saturating_sub(late) } else { 0 };
+        let is_direct = grant.op.returned.is_some_and(|returned| returned.at == grant.returned);
+        let earliest = if is_direct { grant.returned.saturating_sub(late) } else { 0 };
         let released = key.releases.get(&grant.token).and_then(Releases::confirmed);
         let to = match released.and_then(|op| op.returned) {
             Some(released) => released.at,
-            None => facts.lease_is_over(grant.returned, grant.lease)?,
+            None => facts.expired_by(grant.returned, grant.lease)?,
         };
         spans.push((grant.op.invoked.max(earliest), to));
     }
-    for silent in &key.silent {
-        let Call::Acquire { wait_secs, lease_secs, .. } = silent.op.call else { continue };
+    for unobserved in &key.unobserved {
+        let Call::Acquire { wait_secs, lease_secs, .. } = unobserved.op.call else { continue };
         let wait = u64::from(wait_secs) * SECOND;
-        let granted = silent.op.invoked.saturating_add(wait).saturating_add(late).min(silent.until);
-        spans.push((silent.op.invoked, facts.lease_is_over(granted, u64::from(lease_secs) * SECOND)?));
+        let granted = unobserved.op.invoked.saturating_add(wait).saturating_add(late).min(unobserved.until);
+        spans.push((unobserved.op.invoked, facts.expired_by(granted, u64::from(lease_secs) * SECOND)?));
     }
     spans.sort_unstable();
     let mut merged: Vec<Span> = Vec::new();

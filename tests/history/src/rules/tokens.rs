@@ -1,4 +1,4 @@
-//! Tokens are unique, and grow in real time over all keys.
+//! Tokens are unique, and increase in real time across all keys.
 
 use crate::facts::{Facts, Grant};
 use crate::report::{Findings, Rule};
@@ -18,19 +18,19 @@ fn unique(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if let [first, second] = pair
             && first.token == second.token
         {
-            let seen = format!("token {} was given out twice", first.token);
+            let seen = format!("token {} was issued twice", first.token);
             found.add(Rule::UniqueToken, &[first.op, second.op], seen);
         }
     }
 }
 
-/// An acquire that began after a grant had been seen gets a greater token than that.
+/// An acquire invoked after a grant was observed gets a higher token.
 fn ordered(facts: &Facts<'_>, found: &mut Findings<'_>) {
     for grant in facts.grants() {
         let before = facts.greatest_seen_before(grant.op.invoked);
         if let Some(before) = before.filter(|before| before.token >= grant.token) {
             let seen =
-                format!("token {} had been seen when token {} was asked for", before.token, grant.token);
+                format!("token {} had been seen when token {} was requested", before.token, grant.token);
             found.add(Rule::TokenOrder, &[before.op, grant.op], seen);
         }
     }

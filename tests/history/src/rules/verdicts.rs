@@ -1,4 +1,4 @@
-//! What a verify says stays true: an acquire holds the lock, or it never will.
+//! The result of a verify remains true: the acquire holds the lock, or it never will.
 
 use crate::facts::{Facts, Grant, KeyFacts, Releases};
 use crate::model::{Op, Outcome, Returned};
@@ -12,7 +12,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
                 if let Outcome::Granted { token, .. } = outcome {
                     held(facts, key, grant, verify, token, found);
                 } else if outcome == Outcome::NotAcquired && key.surely_held_at(grant, at) {
-                    let seen = "not held, though its lease had not ended".to_owned();
+                    let seen = "not held, though its lease had not expired".to_owned();
                     found.add(Rule::Verdict, &[verify, grant.op], seen);
                 }
             }
@@ -37,13 +37,17 @@ fn held(
         found.add(
             Rule::Verdict,
             &[verify, acquire],
-            "held, though it was told that it never will be".to_owned(),
+            "held, although the acquire had failed definitively".to_owned(),
         );
     }
     let before = |op: &Op| op.returned.is_some_and(|returned| returned.at < verify.invoked);
     let mut verifies = facts.verifies.get(&acquire.id).into_iter().flatten();
     if let Some(&no) = verifies.find(|op| op.outcome() == Some(Outcome::NotAcquired) && before(op)) {
-        found.add(Rule::Verdict, &[no, verify, acquire], "held after all".to_owned());
+        found.add(
+            Rule::Verdict,
+            &[no, verify, acquire],
+            "held, although an earlier verify denied it".to_owned(),
+        );
     }
     let released = key.releases.get(&token).and_then(Releases::confirmed);
     if let Some(release) = released.filter(|op| before(op)) {

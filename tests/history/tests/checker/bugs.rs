@@ -1,4 +1,4 @@
-//! A service with a bug is found out by what its clients see.
+//! The checker detects each injected bug from what clients observe.
 
 use ticketing_history::{Rule, check};
 
@@ -7,9 +7,9 @@ use crate::world::Setting;
 
 const HISTORIES: u64 = 400;
 
-/// Of the histories of a service with this bug, so many at the least show one of these promises broken.
+/// For each bug, a minimum number of histories must violate one of the listed rules.
 #[test]
-fn every_bug_breaks_a_promise_that_clients_see() {
+fn every_bug_causes_a_visible_violation() {
     for (bug, rules, at_least) in [
         (Bug::ExpiresEarly, &[Rule::Exclusion, Rule::LostLock][..], 100),
         (Bug::NeverExpires, &[Rule::LateExpiry, Rule::Stuck], 50),
@@ -33,7 +33,7 @@ fn every_bug_breaks_a_promise_that_clients_see() {
         (Bug::ClientCountsFromReceipt, &[Rule::Overclaim], 50),
     ] {
         let caught = (0..HISTORIES).filter(|&seed| {
-            let setting = Setting { bug: Some(bug), trouble: 40, ..Setting::of(seed) };
+            let setting = Setting { bug: Some(bug), fault_rate: 40, ..Setting::of(seed) };
             let violations = check(&setting.run(), &setting.rules());
             violations.iter().any(|violation| rules.contains(&violation.rule))
         });

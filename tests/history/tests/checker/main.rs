@@ -1,11 +1,10 @@
-//! The checker on trial: silent about whatever a correct service can do, and heard
-//! whenever a promise is broken.
+//! Tests of the checker: it accepts everything that a correct service can do, and reports every violation.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bugs;
 mod mutations;
 mod scale;
+mod scenario;
 mod service;
 mod soundness;
-mod story;
 mod world;

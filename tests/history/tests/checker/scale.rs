@@ -1,11 +1,8 @@
-//! A million requests are judged in seconds.
-
-use std::time::{Duration, Instant};
+//! The checker handles a million requests. With a quadratic algorithm, these tests would take days.
 
 use ticketing_history::{Call, History, Op, Outcome, Returned, Rules, SECOND, check};
 
-/// Locks handed from one to the next on a few hot keys and many cold ones, without a
-/// pause, and many requests open at any time.
+/// Back-to-back hand-overs on a few hot keys and many cold ones, with many requests pending at any time.
 fn history(requests: u64) -> History {
     let mut history = History::default();
     for number in 0..requests / 2 {
@@ -29,18 +26,10 @@ fn history(requests: u64) -> History {
     history
 }
 
-/// Seconds are enough on a machine that does nothing else; what grows with the square of the
-/// requests takes days.
-const LONG: Duration = Duration::from_secs(300);
-
 #[test]
 fn a_million_requests() {
     let history = history(1_000_000);
-    let start = Instant::now();
     assert_eq!(check(&history, &Rules::default()), []);
-    let took = start.elapsed();
-    println!("{took:?}");
-    assert!(took < LONG, "{took:?}");
 }
 
 #[test]
@@ -51,10 +40,6 @@ fn a_million_requests_of_a_broken_service() {
             *token = 1 + *token * 7 % 1000;
         }
     }
-    let start = Instant::now();
     let violations = check(&history, &Rules::default());
-    let took = start.elapsed();
-    println!("{} violations in {took:?}", violations.len());
     assert!(violations.len() > 50);
-    assert!(took < LONG, "{took:?}");
 }

@@ -1,4 +1,4 @@
-//! A lock service in a few lines, correct unless it is told to have a bug.
+//! A minimal lock service, correct unless a bug is injected.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use ticketing_history::{Nanos, SECOND};
 
-/// What the service does wrong.
+/// An injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     ExpiresEarly,
@@ -30,7 +30,7 @@ pub(crate) enum Bug {
     ClientCountsFromReceipt,
 }
 
-/// An acquire as the service knows it; its number is that of the operation.
+/// An acquire inside the service, identified by its operation's index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiter {
     pub(crate) op: usize,
@@ -40,15 +40,15 @@ pub(crate) struct Waiter {
     pub(crate) lease: Nanos,
 }
 
-/// What the service does next, for the world to carry out.
+/// An effect for the world to apply.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Act {
+pub(crate) enum Effect {
     Granted { waiter: Waiter, key: usize, token: u64 },
     TimedOut(Waiter),
     Busy(Waiter),
-    // Look at the wait of this operation then.
+    // Check this operation's wait at that time.
     WakeWait(Nanos, usize, usize),
-    // Look at the lease of this grant then.
+    // Check this grant's lease at that time.
     WakeLease(Nanos, usize, u64),
 }
 
@@ -66,9 +66,9 @@ pub(crate) struct Service {
     tombstones: HashSet<usize>,
     pub(crate) bug: Option<Bug>,
     random: StdRng,
-    /// At most so late does it notice the end of a lease.
+    /// The maximum delay in detecting an expired lease.
     slack: Nanos,
-    pub(crate) acts: Vec<Act>,
+    pub(crate) effects: Vec<Effect>,
 }
 
 impl Service {
@@ -80,7 +80,7 @@ impl Service {
             bug,
             random: StdRng::seed_from_u64(seed),
             slack,
-            acts: Vec::new(),
+            effects: Vec::new(),
         }
     }
 
@@ -91,20 +91,20 @@ impl Service {
     pub(crate) fn acquire(&mut self, now: Nanos, key: usize, waiter: Waiter) {
         let barges = self.has(Bug::GrantsWhatIsHeld) && waiter.wait == 0;
         if self.tombstones.contains(&waiter.op) || self.has(Bug::RefusesForNothing) {
-            self.acts.push(Act::Busy(waiter));
+            self.effects.push(Effect::Busy(waiter));
         } else if self.keys[key].holder.is_none() || barges {
             self.grant(now, key, waiter);
         } else if waiter.wait == 0 {
             if self.bug == Some(Bug::LetsImmediateTriesBarge) {
                 self.keys[key].queue.push_front(waiter);
             } else {
-                self.acts.push(Act::TimedOut(waiter));
+                self.effects.push(Effect::TimedOut(waiter));
             }
         } else {
             self.keys[key].queue.push_back(waiter);
             let wait = if self.has(Bug::TimesOutEarly) { waiter.wait / 10 * 8 } else { waiter.wait };
             if self.bug != Some(Bug::NeverTimesOut) {
-                self.acts.push(Act::WakeWait(now + wait, key, waiter.op));
+                self.effects.push(Effect::WakeWait(now + wait, key, waiter.op));
             }
         }
     }
@@ -121,9 +121,9 @@ impl Service {
         let lease = if self.has(Bug::ExpiresEarly) { waiter.lease / 2 } else { waiter.lease };
         if self.bug != Some(Bug::NeverExpires) {
             let over = now + lease + self.random.random_range(0..=self.slack);
-            self.acts.push(Act::WakeLease(over, key, token));
+            self.effects.push(Effect::WakeLease(over, key, token));
         }
-        self.acts.push(Act::Granted { waiter, key, token });
+        self.effects.push(Effect::Granted { waiter, key, token });
     }
 
     fn pass_on(&mut self, now: Nanos, key: usize) {
@@ -139,7 +139,7 @@ impl Service {
         }
     }
 
-    /// Whether it was held under that token, and so is released now.
+    /// Returns whether the lock was held under this token and is now released.
     pub(crate) fn release(&mut self, now: Nanos, key: usize, token: u64) -> bool {
         let held = self.keys[key].holder.is_some_and(|(_, current)| current == token);
         if held && self.has(Bug::LosesLocks) {
@@ -152,33 +152,35 @@ impl Service {
         held || any || self.bug == Some(Bug::ReleasesTwice) && self.keys[key].last_released == Some(token)
     }
 
-    pub(crate) fn wait_is_over(&mut self, key: usize, op: usize) {
-        if let Some(place) = self.place(key, op) {
-            let waiter = self.keys[key].queue[place];
+    pub(crate) fn expire_wait(&mut self, key: usize, op: usize) {
+        if let Some(position) = self.position(key, op) {
+            let waiter = self.keys[key].queue[position];
             if !self.has(Bug::GrantsAfterTimeout) {
-                self.keys[key].queue.remove(place);
+                self.keys[key].queue.remove(position);
             }
-            self.acts.push(Act::TimedOut(waiter));
+            self.effects.push(Effect::TimedOut(waiter));
         }
     }
 
-    pub(crate) fn lease_is_over(&mut self, now: Nanos, key: usize, token: u64) {
+    pub(crate) fn expire_lease(&mut self, now: Nanos, key: usize, token: u64) {
         if self.keys[key].holder.is_some_and(|(_, current)| current == token) {
             self.pass_on(now, key);
         }
     }
 
-    pub(crate) fn place(&self, key: usize, op: usize) -> Option<usize> {
+    pub(crate) fn position(&self, key: usize, op: usize) -> Option<usize> {
         self.keys[key].queue.iter().position(|waiter| waiter.op == op)
     }
 
     pub(crate) fn cancel(&mut self, key: usize, op: usize) {
-        if let Some(waiter) = self.place(key, op).and_then(|place| self.keys[key].queue.remove(place)) {
-            self.acts.push(Act::Busy(waiter));
+        if let Some(waiter) =
+            self.position(key, op).and_then(|position| self.keys[key].queue.remove(position))
+        {
+            self.effects.push(Effect::Busy(waiter));
         }
     }
 
-    /// The token under which the operation holds the key; else it never will.
+    /// Returns the token if the operation holds the key. Otherwise ensures that it never will.
     pub(crate) fn verify(&mut self, key: usize, op: usize) -> Option<u64> {
         if let Some((_, token)) = self.keys[key].holder.filter(|(holder, _)| *holder == op)
             && !self.has(Bug::LiesToVerify)
@@ -192,24 +194,24 @@ impl Service {
         None
     }
 
-    /// The waiters of a connection that is gone leave.
+    /// Removes the waiters of a closed connection.
     pub(crate) fn gone(&mut self, connection: usize) {
         for key in &mut self.keys {
             key.queue.retain(|waiter| waiter.connection != connection);
         }
     }
 
-    /// Gives back what was granted to nobody.
+    /// Releases a grant that could not be delivered.
     pub(crate) fn undelivered(&mut self, now: Nanos, key: usize, token: u64) {
-        self.lease_is_over(now, key, token);
+        self.expire_lease(now, key, token);
     }
 
-    /// A leader ends; the waiters it had are told.
+    /// Ends the leader's epoch and returns its waiters.
     pub(crate) fn end_epoch(&mut self) -> Vec<Waiter> {
         self.keys.iter_mut().flat_map(|key| std::mem::take(&mut key.queue)).collect()
     }
 
-    /// Another leader begins.
+    /// Starts the epoch of a new leader.
     pub(crate) fn begin_epoch(&mut self) {
         if self.has(Bug::ForgetsOnFailover) {
             self.forget();
@@ -228,7 +230,7 @@ impl Service {
     }
 }
 
-/// Of a client that knows how long its acquire waited, or does not.
+/// The expiry that a client computes from how long its acquire waited.
 pub(crate) fn claimed_end(
     bug: Option<Bug>,
     sent: Nanos,

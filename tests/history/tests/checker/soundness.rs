@@ -1,4 +1,4 @@
-//! A correct service is never accused.
+//! The checker reports no violation for a correct service.
 
 use ticketing_history::{Rules, Summary, check};
 
@@ -37,12 +37,12 @@ fn ten_thousand_correct_histories_pass() {
     }
 }
 
-/// The histories are as late as their settings allow, so the bounds are put to the test.
+/// The histories use the full delays that their settings allow, so the bounds are tight.
 #[test]
 fn tighter_bounds_are_broken() {
     let broken = |tighten: fn(&mut Rules, &Setting)| {
         let broken = (0..500).filter(|&seed| {
-            let setting = Setting { trouble: 40, ..Setting::of(seed) };
+            let setting = Setting { fault_rate: 40, ..Setting::of(seed) };
             let mut rules = setting.rules();
             tighten(&mut rules, &setting);
             !check(&setting.run(), &rules).is_empty()

@@ -1,9 +1,8 @@
-//! Clients, a network and a service in virtual time: every history is one that a
-//! correct service can have, unless it has a bug.
+//! Clients, a network and a service in virtual time. Without an injected bug, every history is correct.
 //!
-//! Messages of one connection keep their order and may take long. Connections end
-//! with requests and answers on the way. Leaders die, and for a while nobody decides
-//! anything. Clients forget locks, release twice, cancel, verify, and are killed.
+//! Messages on a connection are ordered and may be delayed. Connections close with requests and
+//! responses in flight. Leaders crash, causing an outage. Clients forget locks, release twice,
+//! cancel, verify, and are killed.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,11 +11,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use ticketing_history::{Call, Event, History, Nanos, Note, Op, Outcome, Returned, Rules, SECOND, Sent};
 
-use crate::service::{Act, Bug, Service, Waiter, claimed_end};
+use crate::service::{Bug, Effect, Service, Waiter, claimed_end};
 
 pub(crate) const MS: Nanos = 1_000_000;
 
-/// What a history is made from; all of it is drawn from the seed.
+/// The parameters of a history, all generated from the seed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     pub(crate) seed: u64,
@@ -24,13 +23,13 @@ pub(crate) struct Setting {
     pub(crate) clients: usize,
     pub(crate) keys: usize,
     pub(crate) turns: usize,
-    /// The longest way of a message.
+    /// The maximum delay of a message.
     pub(crate) delay: Nanos,
-    /// The longest time without a leader; 0: leaders do not die.
+    /// The maximum time without a leader. With 0, leaders never crash.
     pub(crate) outage: Nanos,
-    /// Chance, in a thousandth a turn, that something is cut, killed or restarted.
-    pub(crate) trouble: u32,
-    /// Whether a restart may forget who holds what.
+    /// The probability per step of a disconnect, kill or restart, in thousandths.
+    pub(crate) fault_rate: u32,
+    /// Whether a restart may lose the lock table.
     pub(crate) forgets: bool,
 }
 
@@ -45,15 +44,15 @@ impl Setting {
             turns: random.random_range(20..=60),
             delay: [MS, 20 * MS, 400 * MS][random.random_range(0..3)],
             outage: [0, 0, SECOND, 4 * SECOND][random.random_range(0..4)],
-            trouble: [0, 10, 40][random.random_range(0..3)],
+            fault_rate: [0, 10, 40][random.random_range(0..3)],
             forgets: random.random_ratio(1, 4),
         }
     }
 
-    /// As tight as the setting allows.
+    /// The tightest bounds that these parameters allow.
     pub(crate) fn rules(&self) -> Rules {
         Rules {
-            // There and back, and once more for a release that is sent again.
+            // Two round trips, because a release may be resent.
             late_answer: Some(4 * self.delay),
             late_expiry: Some(self.outage + SLACK),
             busy: self.outage > 0,
@@ -68,26 +67,26 @@ impl Setting {
     }
 }
 
-/// The longest time after which a service notices that a lease is over.
+/// The service's maximum delay in detecting an expired lease.
 const SLACK: Nanos = 200 * MS;
 
 #[derive(Clone, Copy, Debug)]
-enum Ask {
+enum Request {
     Acquire,
     Release(u64),
     Verify(usize),
     Cancel,
-    Place,
-    /// Of a token that came for nobody: no operation of the history.
-    GiveBack(u64),
+    Position,
+    /// Releases the grant of an abandoned acquire. It is not recorded in the history.
+    ReleaseAbandoned(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Happening {
+enum Scheduled {
     Turn(usize),
-    Arrive { connection: usize, op: usize, ask: Ask },
-    Answer { connection: usize, op: usize, outcome: Outcome },
-    Place { connection: usize, op: usize },
+    Arrive { connection: usize, op: usize, request: Request },
+    Respond { connection: usize, op: usize, outcome: Outcome },
+    Position { connection: usize, op: usize },
     Wait(usize, usize),
     Lease(usize, u64),
     Gone(usize),
@@ -97,12 +96,12 @@ enum Happening {
 struct Connection {
     client: usize,
     sent: u64,
-    /// When the last message on its way arrives, to the service and back.
+    /// The arrival times of the last messages in flight, to the service and to the client.
     there: Nanos,
     back: Nanos,
     open: bool,
     known_gone: bool,
-    /// What was under way to the service when it was cut still arrives.
+    /// Whether requests in flight still arrive after the connection is cut.
     delivers: bool,
 }
 
@@ -121,12 +120,12 @@ struct World {
     service: Service,
     now: Nanos,
     heap: BinaryHeap<Reverse<(Nanos, u64)>>,
-    happenings: Vec<Happening>,
+    events: Vec<Scheduled>,
     connections: Vec<Connection>,
     clients: Vec<Client>,
     up_at: Nanos,
     history: History,
-    /// Beside each operation: its connection, and whether its release was sent before.
+    /// For each operation: its connection, and whether it is a resent release.
     sent: Vec<(usize, bool)>,
 }
 
@@ -138,7 +137,7 @@ impl World {
             service: Service::new(setting.keys, setting.seed, SLACK, setting.bug),
             now: 1000 * SECOND,
             heap: BinaryHeap::new(),
-            happenings: Vec::new(),
+            events: Vec::new(),
             connections: Vec::new(),
             clients: (0..setting.clients)
                 .map(|_| Client { turns: setting.turns, ..Client::default() })
@@ -150,7 +149,7 @@ impl World {
         for client in 0..setting.clients {
             let connections = (0..world.random.random_range(1..=2)).map(|_| world.connect(client)).collect();
             world.clients[client].connections = connections;
-            world.later(0, Happening::Turn(client));
+            world.later(0, Scheduled::Turn(client));
         }
         world
     }
@@ -158,9 +157,9 @@ impl World {
     fn run(mut self) -> History {
         while let Some(Reverse((at, number))) = self.heap.pop() {
             self.now = at;
-            let happening = self.happenings[usize::try_from(number).unwrap()];
-            self.happen(happening);
-            self.carry_out();
+            let event = self.events[usize::try_from(number).unwrap()];
+            self.dispatch(event);
+            self.apply_effects();
         }
         let end =
             Note { from: self.now + 10_000 * SECOND, to: self.now + 10_000 * SECOND, event: Event::End };
@@ -168,9 +167,9 @@ impl World {
         self.history
     }
 
-    fn later(&mut self, after: Nanos, happening: Happening) {
-        self.heap.push(Reverse((self.now + after, self.happenings.len() as u64)));
-        self.happenings.push(happening);
+    fn later(&mut self, after: Nanos, event: Scheduled) {
+        self.heap.push(Reverse((self.now + after, self.events.len() as u64)));
+        self.events.push(event);
     }
 
     fn chance(&mut self, thousandths: u32) -> bool {
@@ -185,33 +184,33 @@ impl World {
         self.connections.len() - 1
     }
 
-    fn send(&mut self, connection: usize, op: usize, ask: Ask) {
+    fn send(&mut self, connection: usize, op: usize, request: Request) {
         let arrival = self.now + self.random.random_range(0..=self.setting.delay);
         let there = &mut self.connections[connection].there;
         *there = arrival.max(*there);
         let after = *there - self.now;
-        self.later(after, Happening::Arrive { connection, op, ask });
+        self.later(after, Scheduled::Arrive { connection, op, request });
     }
 
-    fn answer(&mut self, connection: usize, happening: Happening) {
+    fn respond(&mut self, connection: usize, event: Scheduled) {
         let arrival = self.now + self.random.random_range(0..=self.setting.delay);
         let back = &mut self.connections[connection].back;
         *back = arrival.max(*back);
         let after = *back - self.now;
-        self.later(after, happening);
+        self.later(after, event);
     }
 
-    fn invoke(&mut self, connection: usize, key: usize, call: Call, ask: Ask) -> usize {
+    fn invoke(&mut self, connection: usize, key: usize, call: Call, request: Request) -> usize {
         let op = self.history.ops.len();
-        let place = &mut self.connections[connection];
-        place.sent += 1;
-        let sent = Some(Sent { connection: connection as u64, order: place.sent });
-        let process = place.client as u64;
+        let state = &mut self.connections[connection];
+        state.sent += 1;
+        let sent = Some(Sent { connection: connection as u64, order: state.sent });
+        let process = state.client as u64;
         let key = format!("key-{key}");
         let (id, invoked) = (op as u64, self.now);
         self.history.ops.push(Op { id, process, sent, key, call, invoked, returned: None });
         self.sent.push((connection, false));
-        self.send(connection, op, ask);
+        self.send(connection, op, request);
         op
     }
 
@@ -223,28 +222,28 @@ impl World {
         self.history.ops[op].returned = Some(Returned { at: self.now, outcome });
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Turn(client) => self.turn(client),
-            Happening::Arrive { connection, op, ask } => self.arrive(connection, op, ask),
-            Happening::Answer { connection, op, outcome } => self.receive(connection, op, outcome),
-            Happening::Place { connection, op } => {
+    fn dispatch(&mut self, event: Scheduled) {
+        match event {
+            Scheduled::Turn(client) => self.turn(client),
+            Scheduled::Arrive { connection, op, request } => self.arrive(connection, op, request),
+            Scheduled::Respond { connection, op, outcome } => self.receive(connection, op, outcome),
+            Scheduled::Position { connection, op } => {
                 if self.connections[connection].open
                     && let Call::Acquire { queued, .. } = &mut self.history.ops[op].call
                 {
                     queued.get_or_insert(self.now);
                 }
             }
-            Happening::Wait(key, op) => self.service.wait_is_over(key, op),
-            Happening::Lease(key, token) if self.is_down() => {
-                self.later(self.up_at - self.now, Happening::Lease(key, token));
+            Scheduled::Wait(key, op) => self.service.expire_wait(key, op),
+            Scheduled::Lease(key, token) if self.is_down() => {
+                self.later(self.up_at - self.now, Scheduled::Lease(key, token));
             }
-            Happening::Lease(key, token) => self.service.lease_is_over(self.now, key, token),
-            Happening::Gone(connection) => {
+            Scheduled::Lease(key, token) => self.service.expire_lease(self.now, key, token),
+            Scheduled::Gone(connection) => {
                 self.connections[connection].known_gone = true;
                 self.service.gone(connection);
             }
-            Happening::Up => self.service.begin_epoch(),
+            Scheduled::Up => self.service.begin_epoch(),
         }
     }
 
@@ -252,64 +251,69 @@ impl World {
         self.now < self.up_at
     }
 
-    fn arrive(&mut self, connection: usize, op: usize, ask: Ask) {
-        let place = &self.connections[connection];
-        if place.known_gone || !place.open && !place.delivers {
+    fn arrive(&mut self, connection: usize, op: usize, request: Request) {
+        let state = &self.connections[connection];
+        if state.known_gone || !state.open && !state.delivers {
             return;
         }
         let key = self.key(op);
         if self.is_down() {
-            if matches!(ask, Ask::Acquire) && self.random.random() {
-                self.answer(connection, Happening::Answer { connection, op, outcome: Outcome::Busy });
+            if matches!(request, Request::Acquire) && self.random.random() {
+                self.respond(connection, Scheduled::Respond { connection, op, outcome: Outcome::Busy });
             } else {
                 self.cut(connection);
             }
             return;
         }
-        let outcome = match ask {
-            Ask::Acquire => {
+        let outcome = match request {
+            Request::Acquire => {
                 let Call::Acquire { wait_secs, lease_secs, .. } = self.history.ops[op].call else { panic!() };
                 let (wait, lease) = (u64::from(wait_secs) * SECOND, u64::from(lease_secs) * SECOND);
                 let waiter = Waiter { op, connection, arrived: self.now, wait, lease };
                 return self.service.acquire(self.now, key, waiter);
             }
-            Ask::Cancel => return self.service.cancel(key, op),
-            Ask::GiveBack(token) => {
+            Request::Cancel => return self.service.cancel(key, op),
+            Request::ReleaseAbandoned(token) => {
                 self.service.release(self.now, key, token);
                 return;
             }
-            Ask::Place => {
-                if self.service.place(key, op).is_some() {
-                    self.answer(connection, Happening::Place { connection, op });
+            Request::Position => {
+                if self.service.position(key, op).is_some() {
+                    self.respond(connection, Scheduled::Position { connection, op });
                 }
                 return;
             }
-            Ask::Release(token) if self.service.release(self.now, key, token) => Outcome::Released,
-            Ask::Release(_) => Outcome::NotHeld { retried: self.sent[op].1 },
-            Ask::Verify(of) => match self.service.verify(key, of) {
+            Request::Release(token) if self.service.release(self.now, key, token) => Outcome::Released,
+            Request::Release(_) => Outcome::NotHeld { retried: self.sent[op].1 },
+            Request::Verify(of) => match self.service.verify(key, of) {
                 Some(token) => Outcome::Granted { token, ends: None },
                 None => Outcome::NotAcquired,
             },
         };
-        self.answer(connection, Happening::Answer { connection, op, outcome });
+        self.respond(connection, Scheduled::Respond { connection, op, outcome });
     }
 
-    fn carry_out(&mut self) {
-        while !self.service.acts.is_empty() {
-            for act in std::mem::take(&mut self.service.acts) {
+    fn apply_effects(&mut self) {
+        while !self.service.effects.is_empty() {
+            for act in std::mem::take(&mut self.service.effects) {
                 match act {
-                    Act::Granted { waiter, key, token } => self.granted(waiter, key, token),
-                    Act::TimedOut(Waiter { connection, op, .. }) => {
-                        self.answer(
+                    Effect::Granted { waiter, key, token } => self.granted(waiter, key, token),
+                    Effect::TimedOut(Waiter { connection, op, .. }) => {
+                        self.respond(
                             connection,
-                            Happening::Answer { connection, op, outcome: Outcome::TimedOut },
+                            Scheduled::Respond { connection, op, outcome: Outcome::TimedOut },
                         );
                     }
-                    Act::Busy(Waiter { connection, op, .. }) => {
-                        self.answer(connection, Happening::Answer { connection, op, outcome: Outcome::Busy });
+                    Effect::Busy(Waiter { connection, op, .. }) => {
+                        self.respond(
+                            connection,
+                            Scheduled::Respond { connection, op, outcome: Outcome::Busy },
+                        );
                     }
-                    Act::WakeWait(at, key, op) => self.later(at - self.now, Happening::Wait(key, op)),
-                    Act::WakeLease(at, key, token) => self.later(at - self.now, Happening::Lease(key, token)),
+                    Effect::WakeWait(at, key, op) => self.later(at - self.now, Scheduled::Wait(key, op)),
+                    Effect::WakeLease(at, key, token) => {
+                        self.later(at - self.now, Scheduled::Lease(key, token));
+                    }
                 }
             }
         }
@@ -326,23 +330,23 @@ impl World {
             claimed_end(self.service.bug, sent, self.now + self.setting.delay, self.now - arrived, lease)
         });
         let outcome = Outcome::Granted { token, ends };
-        self.answer(connection, Happening::Answer { connection, op, outcome });
+        self.respond(connection, Scheduled::Respond { connection, op, outcome });
     }
 
     fn receive(&mut self, connection: usize, op: usize, outcome: Outcome) {
-        let place = &self.connections[connection];
-        if !place.open {
+        let state = &self.connections[connection];
+        if !state.open {
             return;
         }
-        let (client, key) = (place.client, self.key(op));
+        let (client, key) = (state.client, self.key(op));
         match (outcome, self.history.ops[op].outcome()) {
             (Outcome::Granted { token, .. }, Some(Outcome::GivenBack)) => {
-                self.send(connection, op, Ask::GiveBack(token));
+                self.send(connection, op, Request::ReleaseAbandoned(token));
             }
             (_, Some(_)) => {}
             (Outcome::Granted { token, .. }, None) if self.chance(20) => {
                 if matches!(self.history.ops[op].call, Call::Acquire { .. }) {
-                    self.send(connection, op, Ask::GiveBack(token));
+                    self.send(connection, op, Request::ReleaseAbandoned(token));
                     self.end(op, Outcome::GivenBack);
                 } else {
                     self.end(op, Outcome::Indeterminate);
@@ -363,31 +367,31 @@ impl World {
         self.clients[client].turns -= 1;
         let pause = [10 * MS, 100 * MS, 500 * MS, 2 * SECOND][self.random.random_range(0..4)];
         let pause = self.random.random_range(0..=pause);
-        self.later(pause, Happening::Turn(client));
+        self.later(pause, Scheduled::Turn(client));
         let connections = &self.clients[client].connections;
         let connection = connections[self.random.random_range(0..connections.len())];
         match self.random.random_range(0..10) {
-            0..=3 => self.ask(connection),
-            4..=6 => self.let_go(client, connection),
-            7 => self.meddle(client, connection),
-            8 => self.clear_up(client, connection),
+            0..=3 => self.request(connection),
+            4..=6 => self.release(client, connection),
+            7 => self.release_stale(client, connection),
+            8 => self.resolve(client, connection),
             _ => {}
         }
-        if self.chance(self.setting.trouble) {
-            self.trouble(client, connection);
+        if self.chance(self.setting.fault_rate) {
+            self.inject_fault(client, connection);
         }
     }
 
-    fn ask(&mut self, connection: usize) {
+    fn request(&mut self, connection: usize) {
         for _ in 0..self.random.random_range(1..=3) {
             let key = self.random.random_range(0..self.setting.keys);
             let wait = [0, 1, 2, 8][self.random.random_range(0..4)];
             let lease = [1, 2, 5, 30][self.random.random_range(0..4)];
-            self.invoke(connection, key, Call::acquire(wait, lease), Ask::Acquire);
+            self.invoke(connection, key, Call::acquire(wait, lease), Request::Acquire);
         }
     }
 
-    fn let_go(&mut self, client: usize, connection: usize) {
+    fn release(&mut self, client: usize, connection: usize) {
         let tickets = self.clients[client].tickets.len();
         if tickets == 0 {
             return;
@@ -396,29 +400,29 @@ impl World {
         if self.chance(100) {
             return;
         }
-        let release = self.invoke(connection, key, Call::Release { token }, Ask::Release(token));
+        let release = self.invoke(connection, key, Call::Release { token }, Request::Release(token));
         if self.chance(100) {
             self.end(release, Outcome::Indeterminate);
         }
         if self.chance(100) {
-            self.invoke(connection, key, Call::Release { token }, Ask::Release(token));
+            self.invoke(connection, key, Call::Release { token }, Request::Release(token));
         }
         self.clients[client].old.push((key, token));
     }
 
-    /// Releases what it holds no longer or never did.
-    fn meddle(&mut self, client: usize, connection: usize) {
+    /// Releases a stale or invented token.
+    fn release_stale(&mut self, client: usize, connection: usize) {
         let old = self.clients[client].old.len();
         let (key, token) = if old > 0 && self.random.random() {
             self.clients[client].old[self.random.random_range(0..old)]
         } else {
             (self.random.random_range(0..self.setting.keys), self.random.random_range(1..1000))
         };
-        self.invoke(connection, key, Call::Release { token }, Ask::Release(token));
+        self.invoke(connection, key, Call::Release { token }, Request::Release(token));
     }
 
-    /// Asks about acquires that are under way or unknown.
-    fn clear_up(&mut self, client: usize, connection: usize) {
+    /// Cancels, queries or verifies pending and indeterminate acquires.
+    fn resolve(&mut self, client: usize, connection: usize) {
         for op in 0..self.history.ops.len() {
             let it = &mut self.history.ops[op];
             let (there, _) = self.sent[op];
@@ -430,24 +434,24 @@ impl World {
                 None if self.connections[there].open => match self.random.random_range(0..3) {
                     0 => {
                         *cancelled = true;
-                        self.send(there, op, Ask::Cancel);
+                        self.send(there, op, Request::Cancel);
                     }
-                    1 => self.send(there, op, Ask::Place),
+                    1 => self.send(there, op, Request::Position),
                     _ => {
                         self.end(op, Outcome::GivenBack);
-                        self.send(there, op, Ask::Cancel);
+                        self.send(there, op, Request::Cancel);
                     }
                 },
                 Some(Outcome::Indeterminate) => {
                     let (key, of) = (self.key(op), op as u64);
-                    self.invoke(connection, key, Call::Verify { of }, Ask::Verify(op));
+                    self.invoke(connection, key, Call::Verify { of }, Request::Verify(op));
                 }
                 _ => {}
             }
         }
     }
 
-    fn trouble(&mut self, client: usize, connection: usize) {
+    fn inject_fault(&mut self, client: usize, connection: usize) {
         match self.random.random_range(0..6) {
             0..=2 => self.cut(connection),
             3 if self.setting.outage > 0 && !self.is_down() => self.lose_leader(),
@@ -461,13 +465,13 @@ impl World {
         self.history.notes.push(Note { from: self.now, to: self.now, event });
     }
 
-    /// The client sees the end of the connection now, the service some time later.
+    /// The client detects the disconnect now, and the service some time later.
     fn cut(&mut self, connection: usize) {
         if !std::mem::replace(&mut self.connections[connection].open, false) {
             return;
         }
         let later = self.random.random_range(0..=3 * self.setting.delay);
-        self.later(later, Happening::Gone(connection));
+        self.later(later, Scheduled::Gone(connection));
         let client = self.connections[connection].client;
         let new = self.connect(client);
         for there in &mut self.clients[client].connections {
@@ -488,7 +492,7 @@ impl World {
             {
                 self.sent[op] = (new, true);
                 self.history.ops[op].sent = None;
-                self.send(new, op, Ask::Release(token));
+                self.send(new, op, Request::Release(token));
             } else {
                 self.end(op, Outcome::Indeterminate);
             }
@@ -498,11 +502,11 @@ impl World {
     fn lose_leader(&mut self) {
         let outage = self.random.random_range(0..=self.setting.outage);
         self.up_at = self.now + outage;
-        self.later(outage, Happening::Up);
+        self.later(outage, Scheduled::Up);
         self.note(Event::Remark { text: "the leader died".to_owned() });
         for waiter in self.service.end_epoch() {
             if self.random.random() {
-                self.service.acts.push(Act::Busy(waiter));
+                self.service.effects.push(Effect::Busy(waiter));
             } else {
                 self.cut(waiter.connection);
             }

@@ -1,4 +1,4 @@
-//! How a client connects to a server.
+//! Simulated outgoing connections.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -14,31 +14,31 @@ use crate::network::endpoint::Endpoint;
 use crate::server::address;
 use crate::socket::Socket;
 
-/// Connects the process whose task runs to `host:port`.
+/// Connects the current process to `host:port`.
 pub(super) fn connect(to: &str) -> Connecting {
     let slot = (0..u8::MAX).find(|&slot| address(slot) == to);
     Box::pin(async move {
-        let (Some((Endpoint::Client(client), life)), Some(slot)) = (executor::current(), slot) else {
+        let (Some((Endpoint::Client(client), incarnation)), Some(slot)) = (executor::current(), slot) else {
             return Err(ErrorKind::AddrNotAvailable.into());
         };
         let (this, other) = (Endpoint::Client(client), Endpoint::Node(slot));
-        let way = context::with(|ctx| {
+        let link = context::with(|ctx| {
             let open = ctx.network.connected(this, other);
             open.then(|| ctx.network.delay(&mut ctx.random, this, other))
         });
-        // What is sent into a cut is lost, and the client waits for an answer.
-        let Some(delay) = way.flatten() else { return pending().await };
+        // A partition drops the SYN, so the client keeps waiting.
+        let Some(delay) = link.flatten() else { return pending().await };
         sleep(Duration::from_nanos(delay)).await;
-        accepted(client, life, slot).await
+        accepted(client, incarnation, slot).await
     })
 }
 
-/// Asks the kernel of the server's machine.
-async fn accepted(client: u8, life: u32, slot: u8) -> io::Result<Box<dyn ByteStream>> {
+/// Delivers the connection attempt to the server's kernel.
+async fn accepted(client: u8, incarnation: u32, slot: u8) -> io::Result<Box<dyn ByteStream>> {
     let (answer, accepted) = tokio::sync::oneshot::channel();
     context::with(|ctx| ctx.world_in(0, WorldEvent::Connect { client, slot, answer }));
     match accepted.await {
-        Ok(Some(conn)) => Ok(Box::new(Socket::of_client(conn, (client, life)))),
+        Ok(Some(conn)) => Ok(Box::new(Socket::of_client(conn, (client, incarnation)))),
         Ok(None) => Err(ErrorKind::ConnectionRefused.into()),
         Err(_) => pending().await,
     }

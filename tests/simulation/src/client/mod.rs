@@ -1,4 +1,4 @@
-//! A client process: the shipped broker over simulated connections, and workers who want locks.
+//! A client process: the production client over simulated connections, and workers that acquire locks.
 
 mod dial;
 mod start;
@@ -20,34 +20,34 @@ thread_local! {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) number: u8,
-    /// How many processes there were in its place.
-    pub(crate) life: u32,
+    /// The incarnation number, incremented on every restart.
+    pub(crate) incarnation: u32,
     pub(crate) up: bool,
-    /// Stopped by a signal: what comes meanwhile waits.
+    /// Paused, as by SIGSTOP. Events are deferred meanwhile.
     pub(crate) paused: bool,
     clock: Clock,
     broker: Option<TicketBroker>,
-    /// How many workers wait for something.
+    /// The number of workers with a request in progress.
     waiting: u32,
     pub(crate) probe: Option<&'static str>,
 }
 
-/// Puts all clients there for the tasks of their processes.
+/// Makes the clients available to their tasks.
 pub(crate) fn put(clients: Vec<Client>) {
     CLIENTS.set(clients);
 }
 
-/// Takes them away.
+/// Takes the clients back from their tasks.
 pub(crate) fn take() -> Vec<Client> {
     CLIENTS.take()
 }
 
-/// Lets a task of a process use its client, as long as that process lives.
-fn with<R>((number, life): (u8, u32), act: impl FnOnce(&mut Context, &mut Client) -> R) -> Option<R> {
+/// Gives a task access to its client, unless that process has exited.
+fn with<R>((number, incarnation): (u8, u32), act: impl FnOnce(&mut Context, &mut Client) -> R) -> Option<R> {
     let used = context::with(|ctx| {
         CLIENTS.with_borrow_mut(|clients| {
             let client = clients.get_mut(usize::from(number));
-            let client = client.filter(|client| client.up && client.life == life)?;
+            let client = client.filter(|client| client.up && client.incarnation == incarnation)?;
             Some(act(ctx, client))
         })
     });
@@ -56,24 +56,24 @@ fn with<R>((number, life): (u8, u32), act: impl FnOnce(&mut Context, &mut Client
 
 impl Client {
     pub(crate) const fn who(&self) -> (u8, u32) {
-        (self.number, self.life)
+        (self.number, self.incarnation)
     }
 
     const fn process(&self) -> ProcessId {
-        (Endpoint::Client(self.number), self.life)
+        (Endpoint::Client(self.number), self.incarnation)
     }
 
     pub(crate) const fn runs(&self) -> bool {
         self.up && !self.paused
     }
 
-    /// A process is stopped by a signal, or goes on.
+    /// Pauses or resumes the process.
     pub(crate) fn pause(&mut self, paused: bool) {
         self.paused = paused;
         executor::pause(self.process(), paused);
     }
 
-    /// The process ends; what it held nobody acts on any more.
+    /// Terminates the process, which stops acting on its locks.
     pub(crate) fn end(&mut self, ctx: &mut Context) {
         ctx.ledger.died(ctx.now, self.who());
         ctx.record.died(ctx.now, self.who());
@@ -81,7 +81,7 @@ impl Client {
         (self.up, self.paused, self.waiting, self.broker) = (false, false, 0, None);
     }
 
-    /// Whether nobody waits for anything.
+    /// Whether no worker has a request in progress.
     pub(crate) const fn is_idle(&self) -> bool {
         self.waiting == 0
     }

@@ -1,4 +1,4 @@
-//! How a client process begins, and what it asks at the end of a run.
+//! Client startup, and the probe at the end of a run.
 
 use ticketing::TicketBroker;
 use ticketing::sans_io::Environment;
@@ -11,7 +11,7 @@ use crate::random::Random;
 use crate::server::address;
 use crate::time::{Clock, SECOND};
 
-/// What brokers take from the simulation.
+/// The simulated clock, randomness, network and executor for clients.
 const ENVIRONMENT: Environment = Environment {
     now: executor::local_time,
     random: executor::random,
@@ -23,7 +23,7 @@ impl Client {
     pub(crate) fn new(ctx: &mut Context, number: u8) -> Self {
         let mut client = Self {
             number,
-            life: 0,
+            incarnation: 0,
             up: false,
             paused: false,
             clock: Clock::new(0, 0, 0),
@@ -35,22 +35,22 @@ impl Client {
         client
     }
 
-    /// A process begins.
+    /// Starts a new process.
     pub(crate) fn begin(&mut self, ctx: &mut Context) {
         self.up = true;
-        self.life += 1;
+        self.incarnation += 1;
         let shown = ctx.random.between(3_600 * SECOND, 100_000_000 * SECOND);
         self.clock = Clock::new(shown, ctx.now, ctx.plan.client_drift(&mut ctx.random));
         executor::begin(self.process(), self.clock, Random::new(ctx.random.any()));
 
         let (who, process) = (self.who(), self.process());
-        let (nodes, workers, mood) = (ctx.plan.nodes, ctx.plan.workers, ctx.mood.subscribe());
+        let (nodes, workers, workload) = (ctx.plan.nodes, ctx.plan.workers, ctx.workload.subscribe());
         executor::spawn(process, async move {
             let addresses = (0..nodes).map(address);
             let broker = TicketBroker::builder()
                 .addresses(addresses)
                 .environment(ENVIRONMENT)
-                // Its length counts on the wire, and by default it is that of this program.
+                // The name's length affects the run, and the default is the name of the executable.
                 .client_name("simulation")
                 .build();
             let broker = match broker {
@@ -61,18 +61,18 @@ impl Client {
                 }
             };
             for _ in 0..workers {
-                let worker = Worker::new(who, broker.clone(), mood.clone());
+                let worker = Worker::new(who, broker.clone(), workload.clone());
                 executor::spawn(process, worker.run());
             }
             with(who, |_, client| client.broker = Some(broker));
         });
     }
 
-    /// One more wish, for a key of its own, which must come true if any can.
-    pub(crate) fn ask_whether_all_is_well(&mut self, ctx: &Context) {
+    /// Acquires a private key, which must be granted if the cluster is available.
+    pub(crate) fn start_probe(&mut self, ctx: &Context) {
         self.probe = None;
         if let Some(broker) = self.broker.clone() {
-            let worker = Worker::new(self.who(), broker, ctx.mood.subscribe());
+            let worker = Worker::new(self.who(), broker, ctx.workload.subscribe());
             executor::spawn(self.process(), worker.probe());
         }
     }

@@ -1,4 +1,4 @@
-//! What a node makes of the entries that count: the real replica, at the node's own time.
+//! Applies committed entries to the production replica, on the node's own clock.
 
 use ticketing_engine::{Broken, Fate, Replica};
 
@@ -8,7 +8,7 @@ use crate::mutant::Mutant;
 use crate::server::{Node, Saved};
 
 impl Node {
-    /// Applies what has committed and is here.
+    /// Applies the committed entries that this node has.
     pub(crate) fn apply(&mut self, ctx: &mut Context) {
         let end = self.raft.committed.min(self.raft.log.last());
         while self.raft.applied < end {
@@ -23,7 +23,7 @@ impl Node {
                         .fail("Replica", format!("node {}, entry {index}: {broken}", self.slot));
                 }
             };
-            // Those that apply it later come to the same state, and are checked now and then.
+            // Nodes that apply the entry later reach the same state, so they are only sampled.
             if ctx.ledger.is_new(index) || index % 16 == u64::from(self.slot) {
                 self.check_replica(ctx);
             }
@@ -31,7 +31,7 @@ impl Node {
             ledger.lagging = members.lagging();
             ledger.applied(*now, trace, (index, self.slot), &entry, counts, &self.replica);
             if let Some(waiting) = self.raft.waiting.remove(&index) {
-                self.tell(ctx, waiting, if counts { Fate::Applied } else { Fate::Refused });
+                self.report_outcome(ctx, waiting, if counts { Fate::Applied } else { Fate::Refused });
             }
         }
         if self.raft.applied - self.raft.log.base() > 2 * ctx.plan.log_kept {
@@ -40,12 +40,12 @@ impl Node {
         }
     }
 
-    /// What the node relies on holds in its applied state.
+    /// Checks the invariants of the applied state.
     pub(crate) fn check_replica(&self, ctx: &mut Context) {
         if ctx.checks
             && let Err(invariant) = self.replica.check()
         {
-            ctx.ledger.fail("Invariant", format!("node {}: not true that {invariant}", self.slot));
+            ctx.ledger.fail("Invariant", format!("node {}: violated: {invariant}", self.slot));
         }
     }
 
@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Writes the applied state down, where a node has a disk.
+    /// Persists the applied state, if the node has a disk.
     pub(crate) fn save(&mut self, ctx: &Context) {
         if ctx.plan.durable {
             let (index, table, progress) = (self.raft.applied, self.snapshot(ctx), self.replica.progress());
@@ -68,7 +68,7 @@ impl Node {
         }
     }
 
-    /// What was written down, at the time of the new life's clock.
+    /// Restores the persisted state, on the new incarnation's clock.
     pub(crate) fn load(&mut self, ctx: &mut Context) {
         self.raft.applied = 0;
         self.replica = Replica::new(self.hash_seed);

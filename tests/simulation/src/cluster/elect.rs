@@ -1,4 +1,4 @@
-//! Who leads: decided by the world, with the votes that there could be.
+//! Abstract elections: the world picks a winner among the nodes that could get a quorum of votes.
 
 use crate::context::Context;
 use crate::mutant::Mutant;
@@ -6,7 +6,7 @@ use crate::network::endpoint::Endpoint;
 use crate::server::Node;
 use crate::trace::Line;
 
-/// Voters that run and can talk to each other, this one included.
+/// The running voters that this node can exchange messages with, including itself.
 fn reachable(ctx: &Context, nodes: &[Node], one: &Node) -> Vec<usize> {
     let talks = |node: &Node| {
         let (this, other) = (Endpoint::Node(one.slot), Endpoint::Node(node.slot));
@@ -15,7 +15,7 @@ fn reachable(ctx: &Context, nodes: &[Node], one: &Node) -> Vec<usize> {
     (0..nodes.len()).filter(|&index| nodes.get(index).is_some_and(talks)).collect()
 }
 
-/// The node that leads and can get something done.
+/// The leader that can reach a quorum.
 pub(crate) fn leader(ctx: &Context, nodes: &[Node]) -> Option<usize> {
     let leads = |node: &Node| node.runs() && node.raft.leading.is_some() && ctx.members.is_voter(node.id);
     let best = (0..nodes.len()).filter(|&index| nodes.get(index).is_some_and(leads));
@@ -24,10 +24,10 @@ pub(crate) fn leader(ctx: &Context, nodes: &[Node]) -> Option<usize> {
     let followers = reachable(ctx, nodes, node).into_iter();
     let followers =
         followers.filter(|&index| nodes.get(index).is_some_and(|it| it.raft.term <= node.raft.term));
-    (followers.count() >= ctx.members.majority()).then_some(best)
+    (followers.count() >= ctx.members.quorum()).then_some(best)
 }
 
-/// Elects somebody else than the leader that there is, if anybody can be.
+/// Elects a node other than the current leader, if one is eligible.
 pub(crate) fn elect(ctx: &mut Context, nodes: &mut [Node]) {
     let blind = ctx.plan.is(Mutant::BlindVote);
     let mut candidates = Vec::new();
@@ -36,16 +36,16 @@ pub(crate) fn elect(ctx: &mut Context, nodes: &mut [Node]) {
             continue;
         }
         let mut votes = reachable(ctx, nodes, node);
-        let knows = node.raft.log.knowledge();
+        let knows = node.raft.log.last_id();
         votes.retain(|&voter| {
-            blind || nodes.get(voter).is_some_and(|voter| voter.raft.log.knowledge() <= knows)
+            blind || nodes.get(voter).is_some_and(|voter| voter.raft.log.last_id() <= knows)
         });
         let leads = node.raft.leading.is_some() && node.raft.term == ctx.members.term;
-        if votes.len() >= ctx.members.majority() && !leads {
+        if votes.len() >= ctx.members.quorum() && !leads {
             candidates.push((index, votes));
         }
     }
-    // Who is about to end is elected only if nobody else can be.
+    // A draining node is elected only if no other is eligible.
     let drains = |index: usize| nodes.get(index).is_some_and(|node| node.server.draining);
     if candidates.iter().any(|&(index, _)| !drains(index)) {
         candidates.retain(|&(index, _)| !drains(index));
@@ -66,12 +66,10 @@ pub(crate) fn elect(ctx: &mut Context, nodes: &mut [Node]) {
     }
 }
 
-/// A learner that has all that the leader has takes the place of the process that
-/// was in its slot before, and that is gone for good.
+/// Promotes each learner that has caught up, replacing the permanently lost voter with the same member name.
 ///
-/// In any majority of the voters from then on there is one that has every entry
-/// that could have been committed: of a majority before, those that live are all
-/// still voters.
+/// Every later quorum contains a voter with all entries that could have been committed, because the
+/// surviving members of any earlier quorum are still voters.
 pub(crate) fn promote(ctx: &mut Context, nodes: &mut [Node]) {
     for learner in ctx.members.learners.clone() {
         let Some(best) = leader(ctx, nodes) else { return };

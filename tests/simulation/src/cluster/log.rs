@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use ticketing_engine::{Epoch, Seq};
 
-/// What an entry of the log says.
+/// The payload of a log entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// A leader begins an epoch.
+    /// Starts a leader's epoch.
     Epoch { epoch: Epoch, first_token: u64 },
     /// Effects of an engine.
     Batch { epoch: Epoch, seq: Seq, record: Box<[u8]> },
@@ -30,7 +30,7 @@ pub(crate) struct Entry {
     pub(crate) command: Rc<Command>,
 }
 
-/// Entries from behind `base` on; the first one ever has index 1.
+/// The entries after `base`. Indices start at 1.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     base: u64,
@@ -47,17 +47,17 @@ impl Log {
         self.base + self.entries.len() as u64
     }
 
-    /// Term and index of the last entry: of two logs the greater one knows more.
-    pub(crate) fn knowledge(&self) -> (u64, u64) {
+    /// The term and index of the last entry. The greater of two logs is more up to date.
+    pub(crate) fn last_id(&self) -> (u64, u64) {
         (self.term(self.last()).unwrap_or(0), self.last())
     }
 
-    fn place(&self, index: u64) -> Option<usize> {
+    fn offset(&self, index: u64) -> Option<usize> {
         usize::try_from(index.checked_sub(self.base + 1)?).ok()
     }
 
     pub(crate) fn get(&self, index: u64) -> Option<&Entry> {
-        self.entries.get(self.place(index)?)
+        self.entries.get(self.offset(index)?)
     }
 
     pub(crate) fn term(&self, index: u64) -> Option<u64> {
@@ -71,17 +71,17 @@ impl Log {
 
     /// Entries from an index on.
     pub(crate) fn from(&self, index: u64) -> Vec<Entry> {
-        self.place(index).map_or_else(Vec::new, |place| self.entries.iter().skip(place).cloned().collect())
+        self.offset(index).map_or_else(Vec::new, |offset| self.entries.iter().skip(offset).cloned().collect())
     }
 
     /// Drops the entries from an index on.
     pub(crate) fn truncate(&mut self, index: u64) {
-        if let Some(place) = self.place(index) {
-            self.entries.truncate(place);
+        if let Some(offset) = self.offset(index) {
+            self.entries.truncate(offset);
         }
     }
 
-    /// Forgets the entries up to an index, which stay in a snapshot.
+    /// Compacts the entries up to an index, which a snapshot covers.
     pub(crate) fn purge(&mut self, index: u64) {
         while self.base < index
             && let Some(entry) = self.entries.pop_front()
@@ -91,7 +91,7 @@ impl Log {
         }
     }
 
-    /// Begins anew behind a snapshot. What is known to follow it is kept.
+    /// Restarts the log after a snapshot, keeping the entries that are known to follow it.
     pub(crate) fn begin_at(&mut self, (index, term): (u64, u64)) {
         if self.term(index) == Some(term) {
             self.purge(index);

@@ -1,5 +1,5 @@
-//! Who belongs to the cluster. That is known to all at once, which real ones take
-//! a round of messages for; it changes only where that makes no difference.
+//! Cluster membership. All nodes learn of a change instantly, whereas real ones need a round of
+//! messages. It changes only when that makes no difference.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,26 @@ use ticketing_cluster::Readers;
 
 use crate::time::Time;
 
-/// Ids of replacements begin above those of the founders.
+/// Replacement nodes get IDs above those of the initial members.
 const FIRST_LATER_ID: u64 = 1 << 32;
 
 #[derive(Debug)]
 pub(crate) struct Members {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
-    /// Slot and life of the process that has, or had, an id.
+    /// The slot and incarnation of the process that has, or had, each ID.
     place: BTreeMap<u64, (u8, u32)>,
-    /// The records that each of them reads, or has read.
+    /// The feature level that each of them supports.
     reads: BTreeMap<u64, u8>,
     next_id: u64,
-    /// The last term that somebody was elected in.
+    /// The latest term with an elected leader.
     pub(crate) term: u64,
-    /// When the last message from one slot to another arrives: nothing overtakes it.
+    /// The arrival time of the last message between two slots, which preserves their order.
     pub(crate) last_message: BTreeMap<(u8, u8), Time>,
 }
 
 impl Members {
-    /// The founders have the ids from 1 on.
+    /// The initial members have IDs from 1.
     pub(crate) fn new(nodes: u8, reads: u8) -> Self {
         Self {
             voters: (1..=u64::from(nodes)).collect(),
@@ -39,26 +39,26 @@ impl Members {
         }
     }
 
-    pub(crate) fn majority(&self) -> usize {
+    pub(crate) fn quorum(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// A new id for the process in a slot.
+    /// Assigns a new ID to the process in a slot.
     pub(crate) fn admit(&mut self, process: (u8, u32), reads: u8) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         self.learners.push(id);
-        self.begin_life(id, process, reads);
+        self.restarted(id, process, reads);
         id
     }
 
-    /// The process that has an id has begun a new life.
-    pub(crate) fn begin_life(&mut self, id: u64, process: (u8, u32), reads: u8) {
+    /// Records that the process with this ID has restarted.
+    pub(crate) fn restarted(&mut self, id: u64, process: (u8, u32), reads: u8) {
         self.place.insert(id, process);
         self.reads.insert(id, reads);
     }
 
-    /// A member of the release before, if there is one.
+    /// A member that runs the previous release, if any.
     pub(crate) fn lagging(&self) -> Option<u64> {
         self.all().find(|id| self.reads.get(id).is_none_or(|&reads| reads < Readers::RENEWALS))
     }
@@ -71,7 +71,7 @@ impl Members {
         self.voters.contains(&id)
     }
 
-    /// The voter that had the slot of this learner before.
+    /// The voter that this learner replaces.
     pub(crate) fn predecessor(&self, learner: u64) -> Option<u64> {
         self.voter_of(self.place(learner)?.0)
     }
@@ -93,7 +93,7 @@ impl Members {
         self.voters.iter().chain(&self.learners).copied()
     }
 
-    /// Everybody but this one.
+    /// All members except this one.
     pub(crate) fn others(&self, id: u64) -> Vec<u64> {
         self.all().filter(|&other| other != id).collect()
     }

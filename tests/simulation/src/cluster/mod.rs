@@ -1,10 +1,10 @@
-//! The replicated log, as far as a lock server can tell one from another: entries
-//! get into it by a write on a term, are copied to a majority, can be dropped with a
-//! deposed leader's tail, and reach nodes that fell behind as a snapshot.
+//! A model of the replicated log, with the behaviour that a lock server can observe. Entries are
+//! appended in a given term and replicated to a quorum. They can be truncated with a deposed
+//! leader's tail, and lagging nodes receive them as a snapshot.
 //!
-//! Elections are abstract: they take no messages, but keep the rules. A node is
-//! elected by a majority of voters that it can talk to and that do not know more
-//! than it does; whoever could not be talked to does not know of it.
+//! Elections exchange no messages but follow Raft's rules: a node is elected by a quorum of
+//! reachable voters whose logs are not more up to date than its own. Unreachable nodes do not learn
+//! of the election.
 
 mod apply;
 pub(crate) mod elect;
@@ -20,7 +20,7 @@ use ticketing_engine::Progress;
 use crate::time::Time;
 use log::Entry;
 
-/// What nodes tell each other.
+/// A message between nodes.
 #[derive(Debug)]
 pub(crate) enum Message {
     Append {
@@ -30,15 +30,15 @@ pub(crate) enum Message {
         before: (u64, u64),
         entries: Vec<Entry>,
         committed: u64,
-        /// Whether an answer is wanted although there are no entries.
+        /// Whether a response is required even without entries.
         ask: bool,
     },
     Answer {
         from: u64,
         term: u64,
-        /// Up to where the logs are equal; `None`: not as far as was thought.
+        /// The last matching index, or `None` if the consistency check failed.
         matched: Option<u64>,
-        /// No further than this, at any rate.
+        /// An upper bound on the matching index.
         last: u64,
     },
     Snapshot {
@@ -48,7 +48,7 @@ pub(crate) enum Message {
         last: (u64, u64),
         table: Rc<[u8]>,
         progress: Progress,
-        /// How long its leases had been running, as the ledger counts them.
+        /// The ages of its leases, as the ledger counts them.
         ages: Vec<(u64, Time)>,
     },
 }

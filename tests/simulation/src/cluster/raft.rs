@@ -1,4 +1,4 @@
-//! What a node knows of the consensus.
+//! A node's Raft state.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use ticketing_engine::{Epoch, Seq};
 use super::log::Log;
 use crate::time::Time;
 
-/// What a node knows of the log and of its leader.
+/// A node's log, and its view of the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Raft {
     pub(crate) term: u64,
@@ -15,26 +15,26 @@ pub(crate) struct Raft {
     /// Entries up to here will never change.
     pub(crate) committed: u64,
     pub(crate) applied: u64,
-    /// If it leads, as far as it knows.
+    /// Present while the node believes that it is the leader.
     pub(crate) leading: Option<Leading>,
-    /// Since when it has known that it does not lead any more.
+    /// When it learned that it was deposed.
     pub(crate) deposed_at: Time,
-    /// The slot of whoever leads, as far as it knows.
+    /// The slot of the leader, as far as this node knows.
     pub(crate) leader: Option<u8>,
     /// Proposals of this node that are in its log, by index.
     pub(crate) waiting: BTreeMap<u64, Waiting>,
-    /// Proposals are taken in the order in which they were made.
+    /// The time of the last proposal, which keeps proposals in order.
     pub(crate) proposal_at: Time,
 }
 
-/// Who waits for an entry to be applied.
+/// A proposal that waits for its entry to be applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Waiting {
     Epoch(Epoch),
     Batch(Epoch, Seq),
 }
 
-/// What a leader knows of the others.
+/// A leader's replication state.
 #[derive(Debug, Default)]
 pub(crate) struct Leading {
     pub(crate) peers: BTreeMap<u64, Progress>,
@@ -44,9 +44,9 @@ pub(crate) struct Leading {
 pub(crate) struct Progress {
     /// The next entry to be sent.
     pub(super) next: u64,
-    /// Up to here the logs are known to be equal.
+    /// The highest index that is known to match.
     pub(crate) matched: u64,
-    /// A snapshot is on its way.
+    /// A snapshot is in flight.
     pub(super) in_transfer: bool,
 }
 

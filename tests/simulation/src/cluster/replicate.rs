@@ -1,4 +1,4 @@
-//! How entries get from the leader to the others, and when they count.
+//! Log replication and commitment.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::Line;
 
 impl Node {
-    /// Takes a proposal: appends it if this node leads in the term that is meant.
+    /// Appends a proposal if this node is the leader of the proposal's term.
     pub(crate) fn propose(&mut self, ctx: &mut Context, command: Command) {
         let waiting = match &command {
             Command::Epoch { epoch, .. } => Waiting::Epoch(*epoch),
@@ -25,11 +25,11 @@ impl Node {
         };
         let leads = self.raft.leading.is_some() && self.raft.term == command.term();
         if !leads || (ctx.refusal > 0.0 && ctx.random.chance(ctx.refusal)) {
-            return self.tell(ctx, waiting, Fate::Refused);
+            return self.report_outcome(ctx, waiting, Fate::Refused);
         }
         let index = self.raft.log.push(Entry { term: self.raft.term, command: Rc::new(command) });
         if ctx.plan.is(Mutant::SettlesAtAppend) && matches!(waiting, Waiting::Batch(..)) {
-            self.tell(ctx, waiting, Fate::Applied);
+            self.report_outcome(ctx, waiting, Fate::Applied);
         } else {
             self.raft.waiting.insert(index, waiting);
         }
@@ -37,34 +37,34 @@ impl Node {
         self.commit(ctx);
     }
 
-    /// Reports the fate of a proposal to the driver.
-    pub(crate) fn tell(&mut self, ctx: &mut Context, waiting: Waiting, fate: Fate) {
-        // What different parts of a server tell overtakes each other.
-        let pause = ctx.random.between(0, ctx.plan.telling);
+    /// Reports the outcome of a proposal to the driver.
+    pub(crate) fn report_outcome(&mut self, ctx: &mut Context, waiting: Waiting, fate: Fate) {
+        // Notifications from different parts of a server can be reordered.
+        let pause = ctx.random.between(0, ctx.plan.outcome_delay);
         let what = match waiting {
             Waiting::Epoch(epoch) => NodeEvent::Epoch { epoch, begun: fate == Fate::Applied },
             Waiting::Batch(epoch, seq) => NodeEvent::Fate { epoch, seq, fate },
         };
         if let (Waiting::Batch(epoch, seq), true) = (waiting, ctx.random.chance(0.02)) {
-            // A second word changes nothing, whenever it comes.
+            // A duplicate notification must have no effect, whenever it arrives.
             let again = NodeEvent::Fate { epoch, seq, fate };
             let later = ctx.random.between(0, SECOND);
-            ctx.node_in(pause + later, self.slot, self.life, again);
+            ctx.node_in(pause + later, self.slot, self.incarnation, again);
         }
-        ctx.node_in(pause, self.slot, self.life, what);
+        ctx.node_in(pause, self.slot, self.incarnation, what);
     }
 
     fn send(&self, ctx: &mut Context, to: u64, message: Message, longer: Time) {
-        let Some((slot, life)) = ctx.members.place(to) else { return };
+        let Some((slot, incarnation)) = ctx.members.place(to) else { return };
         let (from, end) = (Endpoint::Node(self.slot), Endpoint::Node(slot));
         let Some(delay) = ctx.network.message(&mut ctx.random, from, end) else { return };
         let last = ctx.members.last_message.entry((self.slot, slot)).or_default();
         *last = (*last).max(ctx.now + delay + longer);
         let what = NodeEvent::Peer(Box::new(message));
-        ctx.queue.push(*last, Event::Node { slot, life, what });
+        ctx.queue.push(*last, Event::Node { slot, incarnation, what });
     }
 
-    /// Sends everybody what they lack.
+    /// Sends every peer the entries that it lacks.
     pub(crate) fn replicate(&mut self, ctx: &mut Context) {
         let peers = self.raft.leading.iter().flat_map(|leading| leading.peers.keys().copied());
         for peer in peers.collect::<Vec<_>>() {
@@ -72,7 +72,7 @@ impl Node {
         }
     }
 
-    /// Begins again behind what is known to have arrived, as after messages were lost.
+    /// Resumes replication from each peer's matched index, as after message loss.
     pub(crate) fn resync(&mut self, ctx: &mut Context) {
         let last = self.raft.log.last();
         let Some(leading) = &mut self.raft.leading else { return };
@@ -114,7 +114,7 @@ impl Node {
         let (table, progress) = (self.snapshot(ctx).into(), self.replica.progress());
         let ages = ctx.ledger.ages(ctx.now, self.slot);
         let snapshot = Message::Snapshot { from: self.id, term: self.raft.term, last, table, progress, ages };
-        // A large one takes its time.
+        // A large snapshot takes long to transfer.
         let longer = if ctx.random.chance(0.2) { ctx.random.between(0, 20 * SECOND) } else { 0 };
         self.send(ctx, peer, snapshot, longer);
     }
@@ -131,8 +131,8 @@ impl Node {
         bytes
     }
 
-    /// A message of another node.
-    pub(crate) fn hear(&mut self, ctx: &mut Context, message: Message) {
+    /// Handles a message from another node.
+    pub(crate) fn receive(&mut self, ctx: &mut Context, message: Message) {
         match message {
             Message::Append { from, term, before, entries, committed, ask } => {
                 if term < self.raft.term {
@@ -187,7 +187,7 @@ impl Node {
         self.send(ctx, to, answer, 0);
     }
 
-    /// Takes over entries of the leader; returns up to where the logs are equal now.
+    /// Appends the leader's entries and returns the last matching index.
     fn append(&mut self, ctx: &mut Context, before: (u64, u64), entries: Vec<Entry>) -> Option<u64> {
         let (mut index, base) = (before.0, self.raft.log.base());
         if index >= base && self.raft.log.term(index) != Some(before.1) {
@@ -206,17 +206,17 @@ impl Node {
         Some(index.max(base))
     }
 
-    /// Another leader's log has something else from an index on.
+    /// Truncates the entries that conflict with the new leader's log.
     fn drop_tail(&mut self, ctx: &mut Context, from: u64) {
         ctx.note(Line::Truncated { slot: self.slot, from });
         if from <= self.raft.committed {
-            let text = format!("node {} drops entry {from}, which it took for committed", self.slot);
+            let text = format!("node {} truncates the committed entry {from}", self.slot);
             ctx.ledger.fail("Log", text);
         }
         self.raft.log.truncate(from);
         let fate = if ctx.plan.is(Mutant::DroppedIsApplied) { Fate::Applied } else { Fate::Unknown };
         for waiting in self.raft.waiting.split_off(&from).into_values() {
-            self.tell(ctx, waiting, fate);
+            self.report_outcome(ctx, waiting, fate);
         }
     }
 
@@ -228,13 +228,13 @@ impl Node {
         self.replica = replica;
         self.check_replica(ctx);
         ctx.ledger.installed(last.0, self.slot, &self.replica);
-        // What its own proposals came to is in there, but it cannot tell.
+        // The snapshot includes the outcomes of this node's proposals, but does not reveal them.
         let known = last.0 + 1..=self.raft.log.last();
         let waiting = std::mem::take(&mut self.raft.waiting).into_iter();
         let (kept, lost) = waiting.partition::<BTreeMap<_, _>, _>(|(index, _)| known.contains(index));
         self.raft.waiting = kept;
         for waiting in lost.into_values() {
-            self.tell(ctx, waiting, Fate::Unknown);
+            self.report_outcome(ctx, waiting, Fate::Unknown);
         }
         self.save(ctx);
         self.apply(ctx);
@@ -263,7 +263,7 @@ impl Node {
         self.commit(ctx);
     }
 
-    /// Counts who has what.
+    /// Advances the commit index.
     pub(crate) fn commit(&mut self, ctx: &mut Context) {
         let Some(leading) = &self.raft.leading else { return };
         let last = self.raft.log.last();
@@ -276,7 +276,7 @@ impl Node {
         };
         let mut matched = ctx.members.voters.iter().map(|voter| has(voter).unwrap_or(0)).collect::<Vec<_>>();
         matched.sort_unstable_by(|one, other| other.cmp(one));
-        let common = matched.get(ctx.members.majority() - 1).copied().unwrap_or(0);
+        let common = matched.get(ctx.members.quorum() - 1).copied().unwrap_or(0);
         if common > self.raft.committed && self.raft.log.term(common) == Some(self.raft.term) {
             self.raft.committed = common;
             self.apply(ctx);
@@ -284,7 +284,7 @@ impl Node {
         }
     }
 
-    /// There is a leader of this term, perhaps a known one.
+    /// Observes a leader of this term, whose ID may be unknown.
     pub(crate) fn follow(&mut self, ctx: &mut Context, term: u64, leader: Option<u64>) {
         let before = (self.raft.leading.is_some(), self.raft.leader);
         if term > self.raft.term {
@@ -303,7 +303,7 @@ impl Node {
         }
     }
 
-    /// This node was elected.
+    /// Becomes the leader.
     pub(crate) fn lead(&mut self, ctx: &mut Context, term: u64) {
         let last = self.raft.log.last();
         let peers = ctx.members.others(self.id).into_iter().map(|peer| (peer, Progress::unknown(last)));
@@ -315,8 +315,8 @@ impl Node {
         self.resync(ctx);
     }
 
-    /// A learner is to be told everything.
-    pub(crate) fn teach(&mut self, ctx: &mut Context, learner: u64) {
+    /// Starts replicating to a learner.
+    pub(crate) fn add_learner(&mut self, ctx: &mut Context, learner: u64) {
         let last = self.raft.log.last();
         if let Some(leading) = &mut self.raft.leading {
             leading.peers.insert(learner, Progress::unknown(last));
@@ -324,17 +324,17 @@ impl Node {
         }
     }
 
-    /// The driver hears of a change soon.
+    /// Notifies the driver of a change, after a short delay.
     pub(crate) fn notice(&self, ctx: &mut Context) {
         let pause = ctx.random.between(0, 10 * MILLISECOND);
-        ctx.node_in(pause, self.slot, self.life, NodeEvent::Leads);
+        ctx.node_in(pause, self.slot, self.incarnation, NodeEvent::Leads);
     }
 }
 
 fn empty_queues(table: &mut Table) {
     let places: Vec<u64> = table.places().map(|queued| queued.place).collect();
     for place in places {
-        // It cannot fail: a place is worth no node.
+        // This cannot fail: removing a queue entry never breaks a node.
         let _ = table.apply(0, Effect::Leave { place });
     }
 }

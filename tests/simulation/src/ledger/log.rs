@@ -1,4 +1,4 @@
-//! What is in the log, and what nodes make of it.
+//! The committed log, and the state that nodes derive from it.
 
 use std::rc::Rc;
 
@@ -41,13 +41,16 @@ impl Ledger {
             return;
         }
         if index != self.entries.len() as u64 + 1 {
-            return self.fail("Log", format!("node {slot} applies {index}, and nobody the one before"));
+            return self.fail(
+                "Log",
+                format!("node {slot} applies {index}, but no node has applied its predecessor"),
+            );
         }
         self.entries.push((entry.clone(), hash, progress));
         self.count.committed += 1;
         trace.note(now, Line::Committed { index, term: entry.term, what: describe(&entry.command, counts) });
-        if self.is_over && index > self.last_acknowledged {
-            self.fail("Identity", format!("entry {index} commits although a majority has lost its memory"));
+        if self.state_lost && index > self.last_acknowledged {
+            self.fail("Identity", format!("entry {index} commits although a quorum has lost its state"));
         }
         if let (Some(node), Command::Batch { record, .. }) = (self.lagging, &*entry.command)
             && record::decode(record).into_iter().flatten().any(is_of_this_release)
@@ -55,13 +58,15 @@ impl Ledger {
             self.fail("Upgrade", format!("entry {index} commits, and member {node} cannot read it"));
         }
         match &*entry.command {
-            Command::Batch { epoch, record, .. } if counts => self.book(now, *epoch, progress, record),
+            Command::Batch { epoch, record, .. } if counts => {
+                self.record_batch(now, *epoch, progress, record)
+            }
             Command::Batch { .. } => self.count.skipped += 1,
             Command::Epoch { epoch, .. } => self.epoch = Some(*epoch),
         }
     }
 
-    /// A node has begun anew from a snapshot of this entry.
+    /// A node installed a snapshot at this index.
     pub(crate) fn installed(&mut self, index: u64, slot: u8, replica: &Replica) {
         self.count.snapshots += 1;
         let state = (replica.table().hash(), replica.progress());
@@ -71,8 +76,8 @@ impl Ledger {
         }
     }
 
-    /// Books the effects of a batch, when it is applied for the first time.
-    fn book(&mut self, now: Time, epoch: Epoch, progress: Progress, record: &[u8]) {
+    /// Records the effects of a batch when it is first applied.
+    fn record_batch(&mut self, now: Time, epoch: Epoch, progress: Progress, record: &[u8]) {
         let effects = match record::decode(record) {
             Ok(effects) => effects,
             Err(bad) => return self.fail("Log", format!("{epoch}: {bad}")),
@@ -85,10 +90,10 @@ impl Ledger {
                     }
                     self.grant((key, owner, None), token, lease_secs, epoch, progress);
                 }
-                Effect::Release { key, token } => self.end(now, key, token, End::GivenBack, epoch),
+                Effect::Release { key, token } => self.end(now, key, token, End::Released, epoch),
                 Effect::Expire { key, token } => self.end(now, key, token, End::Expired, epoch),
                 Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
-                    // Whoever comes back for a grant gets it anew.
+                    // An owner that claims a grant receives a new token.
                     let is_claim = !expired && self.grants.get(&ended).is_some_and(|it| it.owner == owner);
                     let count = if is_claim { &mut self.count.claimed } else { &mut self.count.handed_off };
                     *count += 1;
@@ -97,7 +102,7 @@ impl Ledger {
                     } else if is_claim && self.has_lost_attach(owner) {
                         End::Superseded
                     } else {
-                        End::GivenBack
+                        End::Released
                     };
                     self.end(now, key, ended, end, epoch);
                     self.grant((key, owner, is_claim.then_some(ended)), token, lease_secs, epoch, progress);
@@ -111,18 +116,26 @@ impl Ledger {
                 Effect::Wait { owner, place, .. } => {
                     self.count.places += 1;
                     if let Some(other) = self.places.insert(place, owner) {
-                        self.fail("Place", format!("{place} is {other:x}'s, and is given to {owner:x}"));
+                        self.fail(
+                            "Place",
+                            format!("queue entry {place} belongs to {other:x}, but is assigned to {owner:x}"),
+                        );
                     }
                     match self.asks.get_mut(&owner) {
                         Some(ask) => (ask.had_place, ask.has_place) = (true, true),
-                        None => self.fail("Owner", format!("{owner:x} has place {place}, and never asked")),
+                        None => self.fail(
+                            "Owner",
+                            format!("{owner:x} has queue entry {place}, but never sent an acquire"),
+                        ),
                     }
                 }
                 Effect::Leave { place } => {
                     let ask = self.places.remove(&place).and_then(|owner| self.asks.get_mut(&owner));
                     match ask {
                         Some(ask) => ask.has_place = false,
-                        None => self.fail("Place", format!("{place} leaves, and nobody was there")),
+                        None => {
+                            self.fail("Place", format!("queue entry {place} is removed, but does not exist"))
+                        }
                     }
                 }
                 Effect::Bury { .. } | Effect::Forget { .. } => {}
@@ -144,15 +157,15 @@ impl Ledger {
         }
         self.last_token = token;
         match self.asks.get_mut(&owner) {
-            None => self.fail("Owner", format!("{token} is granted to {owner:x}, who never asked")),
+            None => self.fail("Owner", format!("{token} is granted to {owner:x}, which never requested it")),
             Some(ask) => {
                 let (refused, had_place) = (ask.refused, ask.had_place);
                 let before = ask.token.replace(token);
                 if let Some(no) = refused.filter(|_| !had_place) {
-                    self.fail("Answer", format!("{token} is granted to {owner:x}, who was told {no:?}"));
+                    self.fail("Answer", format!("{token} is granted to {owner:x}, which received {no:?}"));
                 }
                 if let Some(before) = before.filter(|_| before != instead_of) {
-                    let text = format!("{owner:x} asked once and is granted {before} and {token}");
+                    let text = format!("{owner:x} acquired once and is granted both {before} and {token}");
                     self.fail("Once", text);
                 }
             }
@@ -165,14 +178,14 @@ impl Ledger {
             lease,
             epoch,
             ended: None,
-            heard_at: None,
-            run_out: None,
+            applied_at: None,
+            expired_at: None,
             renewed_until: None,
             release_at: None,
             undelivered: None,
             kept: None,
-            heard: false,
-            given_back: false,
+            received: false,
+            release_sent: false,
             is_claim: instead_of.is_some(),
             holder: None,
         };
@@ -186,26 +199,29 @@ impl Ledger {
         let Some(grant) = self.grants.get_mut(&token) else { return };
         grant.ended = Some(end);
         let is_orphan = grant.undelivered == Some(epoch) && grant.epoch == epoch;
-        // Its owner may be at work under the token of a grant that this one has superseded.
+        // Its owner may be working under the token of a grant that this one superseded.
         let kept = self.asks.get(&grant.owner).and_then(|ask| ask.kept);
         let held = kept.and_then(|kept| self.grants.get(&kept)).is_some_and(|kept| {
             kept.holder.is_some_and(|(_, until)| until > now) && kept.release_at.is_none()
         });
         match end {
             End::Superseded => self.count.superseded += u64::from(held),
-            End::GivenBack if held => {
-                self.fail("Lost lock", format!("{token} is given back while its holder may act"));
+            End::Released if held => {
+                self.fail("Lost lock", format!("{token} is released while its holder may act"));
             }
-            End::GivenBack => {}
-            End::Expired if held => self.fail("Lease", format!("{token} runs out while its holder may act")),
+            End::Released => {}
+            End::Expired if held => self.fail("Lease", format!("{token} expires while its holder may act")),
             End::Expired if is_orphan => {
-                self.fail("Orphan", format!("{token} never left the server, and its lease had to end it"));
+                self.fail(
+                    "Orphan",
+                    format!("{token} never left the server, but was held until its lease expired"),
+                );
             }
             End::Expired => self.count.expired += 1,
         }
     }
 
-    /// A node's own lease of each grant in this entry begins, or ends.
+    /// Starts or ends a node's local lease timer for each grant in this entry.
     fn run(&mut self, now: Time, slot: u8, entry: &Entry) {
         let Command::Batch { record, .. } = &*entry.command else { return };
         let running = self.running.entry(slot).or_default();
@@ -226,102 +242,102 @@ impl Ledger {
         }
     }
 
-    /// How long each lease has been running at a node: what a snapshot carries.
+    /// The age of each lease at a node, as a snapshot carries it.
     pub(crate) fn ages(&self, now: Time, slot: u8) -> Vec<(u64, Time)> {
         let running = self.running.get(&slot).into_iter().flatten();
         running.map(|(&token, &since)| (token, now - since)).collect()
     }
 
-    /// A node has begun anew with a snapshot: its leases go on from there.
+    /// A node restored a snapshot, and its leases continue from these ages.
     pub(crate) fn resumed(&mut self, now: Time, slot: u8, ages: &[(u64, Time)]) {
         let running = ages.iter().map(|&(token, age)| (token, now.saturating_sub(age)));
         self.running.insert(slot, running.collect());
     }
 
-    /// The engine that granted it hears that it was applied, from when on it counts.
+    /// The granting engine learned that the grant was applied, which starts its lease.
     pub(crate) fn begins(&mut self, now: Time, token: u64) {
         if let Some(grant) = self.grants.get_mut(&token) {
-            grant.heard_at.get_or_insert(now);
+            grant.applied_at.get_or_insert(now);
         }
     }
 
-    /// The node that leads decides that a lease is longer.
+    /// The leader decided to renew a lease.
     pub(crate) fn renews(&mut self, now: Time, epoch: Epoch, token: u64, lease_secs: u8) {
         if let Some(grant) = self.grants.get_mut(&token) {
-            // An earlier leader, cut off from the others, may have let it run out for itself alone.
-            grant.run_out = grant.run_out.filter(|&(_, by)| by >= Some(epoch));
+            // An earlier, isolated leader may have expired it locally.
+            grant.expired_at = grant.expired_at.filter(|&(_, by)| by >= Some(epoch));
             let until = now + u64::from(lease_secs) * SECOND / 1_000 * 1_011;
             grant.renewed_until = grant.renewed_until.max(Some(until));
         }
     }
 
-    /// The node that leads has kept a grant of which nobody had heard, and which was to wait for its owner
-    /// until then. False: a client knows of it.
+    /// The leader held an undelivered grant, which was to wait for its owner until `until`. Returns
+    /// `false` if a client knows of the grant.
     pub(crate) fn keeps(&mut self, now: Time, token: u64, until: Time, ready: Time) -> bool {
         let Some(grant) = self.grants.get(&token) else { return true };
-        if grant.heard || grant.given_back || grant.is_claim || self.is_verified(grant.owner) {
+        if grant.received || grant.release_sent || grant.is_claim || self.is_verified(grant.owner) {
             return false;
         }
-        // It begins to wait no sooner than it has committed.
-        let since = grant.heard_at.unwrap_or(now);
+        // The grace period starts no earlier than the commit.
+        let since = grant.applied_at.unwrap_or(now);
         if now > until.max(ready).max(since) + PROMPT {
-            self.fail("Orphan", format!("nobody came for {token}, and it was kept too long"));
+            self.fail("Orphan", format!("{token} was unclaimed and held too long"));
         }
         true
     }
 
-    /// The node that leads decides that a lease is over. It could do so since `ready`.
+    /// The leader decided that a lease has expired. It has been able to decide since `ready`.
     pub(crate) fn expires(&mut self, now: Time, (slot, epoch): (u8, Option<Epoch>), token: u64, ready: Time) {
         let since = self.running.get(&slot).and_then(|running| running.get(&token)).copied();
         let is_verified = self.grants.get(&token).is_some_and(|grant| self.is_verified(grant.owner));
         let Some(grant) = self.grants.get_mut(&token) else { return };
-        // One that was deposed and has not heard of it knows of no renewal since, and what it decides
-        // never commits.
+        // A leader that is unaware of being deposed misses later renewals, and its decisions never commit.
         let is_deposed = epoch.is_some_and(|epoch| Some(epoch) < self.epoch);
         if !is_deposed {
-            grant.run_out.get_or_insert((now, epoch));
+            grant.expired_at.get_or_insert((now, epoch));
         } else if grant.renewed_until.is_some() {
             return;
         }
         if let Some((_, until)) = grant.holder.filter(|&(_, until)| until > now && grant.release_at.is_none())
         {
             let early = (until - now) / 1_000_000;
-            return self.fail("Lease", format!("{token} ends {early} ms before its holder's own end"));
+            return self.fail("Lease", format!("{token} expires {early} ms before its holder's deadline"));
         }
         if let Some((until, noted_in)) = grant.kept
             && epoch == Some(noted_in)
             && !is_verified
             && now > until.max(ready) + PROMPT
         {
-            return self.fail("Orphan", format!("nobody came for {token}, and its lease had to end it"));
+            return self.fail("Orphan", format!("{token} was unclaimed, but held until its lease expired"));
         }
         // It may have been granted by this epoch, and not be applied yet.
         let Some(since) = since else { return };
-        let (least, most) = (grant.lease / 10_000 * 9_974, grant.lease / 1_000 * 1_011);
+        let (min, max) = (grant.lease / 10_000 * 9_974, grant.lease / 1_000 * 1_011);
         if let Some(until) = grant.renewed_until {
-            // It runs from the decision, and no node but that one knows when that was: its holder's
-            // own end is the measure of what is early.
-            if now > until.max(since + most).max(ready) + PROMPT {
-                self.fail("Lease", format!("{token}, which was renewed, ends too late"));
+            // A renewal runs from the decision, whose time only that node knows. Early expiry is
+            // therefore checked only against the holder's deadline.
+            if now > until.max(since + max).max(ready) + PROMPT {
+                self.fail("Lease", format!("{token}, which was renewed, expires too late"));
             }
             return;
         }
-        // A short lease must not run out before its owner can be back; a verify tells of the grant meanwhile.
+        // A short lease must not expire before its owner can reconnect. Meanwhile, a verify reports
+        // the grant.
         let may_be_away = grant.holder.is_none() || is_verified;
-        let most = if may_be_away { most.max(PLACE_GRACE) } else { most };
-        if now < since + least {
-            self.fail("Lease", format!("{token} ends after {} ms", (now - since) / 1_000_000));
+        let max = if may_be_away { max.max(PLACE_GRACE) } else { max };
+        if now < since + min {
+            self.fail("Lease", format!("{token} expires after {} ms", (now - since) / 1_000_000));
             return;
         }
-        let since = grant.heard_at.filter(|_| epoch == Some(grant.epoch)).unwrap_or(since);
-        if now > (since + most).max(ready) + PROMPT {
-            let late = (now - (since + most).max(ready)) / 1_000_000;
-            self.fail("Lease", format!("{token} ends {late} ms after it could have been ended"));
+        let since = grant.applied_at.filter(|_| epoch == Some(grant.epoch)).unwrap_or(since);
+        if now > (since + max).max(ready) + PROMPT {
+            let late = (now - (since + max).max(ready)) / 1_000_000;
+            self.fail("Lease", format!("{token} expires {late} ms late"));
         }
     }
 }
 
-/// Whether the release before does not know such records.
+/// Whether the previous release cannot read this record.
 const fn is_of_this_release(effect: Effect<'_>) -> bool {
     match effect {
         Effect::Renew { .. } | Effect::Wait { .. } | Effect::Leave { .. } => true,
@@ -334,7 +350,7 @@ const fn is_of_this_release(effect: Effect<'_>) -> bool {
     }
 }
 
-/// A command, for people.
+/// Formats a command for the trace.
 fn describe(command: &Command, counts: bool) -> String {
     let what = match command {
         Command::Epoch { epoch, .. } => epoch.to_string(),
@@ -352,7 +368,7 @@ fn describe(command: &Command, counts: bool) -> String {
                 Effect::Renew { token, lease_secs, .. } => format!(" renew {token} for {lease_secs} s;"),
                 Effect::Wait { owner, place, .. } => format!(" {owner:x} waits at {place};"),
                 Effect::Leave { place } => format!(" {place} leaves;"),
-                Effect::Bury { owner, .. } => format!(" bury {owner:x};"),
+                Effect::Bury { owner, .. } => format!(" tombstone {owner:x};"),
                 Effect::Forget { owner, .. } => format!(" forget {owner:x};"),
             });
             format!("{epoch} batch {seq}:{}", effects.collect::<String>())

@@ -1,8 +1,8 @@
-//! The judge: it sees all processes at once, in true time, and believes none of them.
+//! The omniscient checker: it observes all processes in true time and trusts none of them.
 //!
-//! It keeps its own books: what is in the log ([`log`]), what clients were told and
-//! what they may believe ([`clients`]), and who waits for what at the node that leads
-//! ([`queues`]). Where two of them disagree, a rule is broken.
+//! It keeps its own records of the log ([`log`]), of the responses that clients received
+//! ([`clients`]), and of the leader's queues ([`queues`]). A disagreement between them is a
+//! violation.
 
 mod clients;
 mod log;
@@ -18,54 +18,54 @@ use ticketing_engine::Epoch;
 use crate::cluster::log::Entry;
 use crate::time::{MILLISECOND, SECOND, Time};
 
-/// What may pass between the moment at which something is due and the moment at
-/// which a server that can has decided it: messages inside of it, and turns.
+/// The maximum delay between a deadline and an available server's decision, for internal messages
+/// and batching.
 pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 
-/// How long places outlive their connection, by default.
+/// The default grace period of queue entries after their connection closes.
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
 
-/// What went wrong.
+/// A violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The rule.
     pub rule: &'static str,
-    /// What broke it.
+    /// The observation.
     pub text: String,
 }
 
-/// How much happened. A run in which nothing happens proves nothing.
+/// Event counts, to check that a run exercised enough to be meaningful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Count {
-    /// Acquires that clients began.
+    /// Acquires that clients started.
     pub asked: u64,
-    /// Of them: granted to a caller in time, verified ones included.
+    /// Acquires granted to a caller in time, including verified ones.
     pub granted: u64,
-    /// Of them: their wait ran out.
+    /// Acquires that timed out.
     pub timed_out: u64,
-    /// Of them: refused.
+    /// Acquires rejected as busy.
     pub busy: u64,
-    /// Of them: without an answer.
+    /// Indeterminate acquires.
     pub uncertain: u64,
-    /// Leases that became longer.
+    /// Renewals.
     pub renewed: u64,
-    /// Places that were written to the log.
+    /// Queue entries written to the log.
     pub places: u64,
-    /// Uncertain ones that a verify cleared up.
+    /// Indeterminate acquires that a verify resolved.
     pub verified: u64,
-    /// Leases that ran out.
+    /// Expired leases.
     pub expired: u64,
-    /// Locks that went straight to the next in line.
+    /// Locks handed directly to the next waiter.
     pub handed_off: u64,
-    /// Grants that their owners got anew on another connection.
+    /// Grants that their owners claimed on another connection.
     pub claimed: u64,
-    /// Of them: by an attach that was so late that its owner was at work already.
+    /// Claims by an attach so late that the owner was already using the lock.
     pub superseded: u64,
     /// Entries that committed.
     pub committed: u64,
-    /// Of them: batches that did not count.
+    /// Committed batches that were skipped.
     pub skipped: u64,
-    /// Epochs that began.
+    /// Epochs started.
     pub epochs: u64,
     /// Snapshots that were installed.
     pub snapshots: u64,
@@ -77,9 +77,9 @@ pub struct Count {
     pub faults: u64,
 }
 
-/// How a client is told that it did not get a lock.
+/// A definitive failure of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum No {
+pub(crate) enum Rejection {
     TimedOut,
     Busy,
     /// The verdict of a verify.
@@ -88,24 +88,24 @@ pub(crate) enum No {
 
 /// An acquire, from its first byte on.
 #[derive(Debug)]
-struct Ask {
+struct Acquire {
     client: (u8, u32),
     key: Arc<str>,
-    /// The greatest token that anybody had been told before.
+    /// The highest token that any client had received before it started.
     newer_than: u64,
-    /// Its client was told that it never will be granted.
-    refused: Option<No>,
-    /// A server was asked how it stands.
+    /// Its client learned that it will never be granted.
+    refused: Option<Rejection>,
+    /// A verify for it reached a server.
     verified: bool,
-    /// Its place was in the log. Its last word waits for no commit, so that another leader may still
-    /// give it its turn, of which it never hears.
+    /// It had a queue entry in the log. Its final response does not wait for a commit, so another
+    /// leader may still grant it without the client's last_id.
     had_place: bool,
-    /// It is there.
+    /// That entry still exists.
     has_place: bool,
-    /// An attach may arrive whose connection is over for its client.
+    /// An attach may still arrive on a connection that the client considers closed.
     has_lost_attach: bool,
     token: Option<u64>,
-    /// Its caller has taken this grant.
+    /// The grant that its caller accepted.
     kept: Option<u64>,
 }
 
@@ -117,26 +117,26 @@ struct Grant {
     lease: Time,
     epoch: Epoch,
     ended: Option<End>,
-    /// When the engine that granted it heard that it was applied.
-    heard_at: Option<Time>,
-    /// When a server first decided that its lease is over, and in which epoch.
-    run_out: Option<(Time, Option<Epoch>)>,
-    /// Up to when a server has decided to renew its lease, whatever came of it.
+    /// When the granting engine learned that it was applied.
+    applied_at: Option<Time>,
+    /// When a server first decided that its lease had expired, and in which epoch.
+    expired_at: Option<(Time, Option<Epoch>)>,
+    /// The latest expiry that any server decided on in a renewal, whether or not it committed.
     renewed_until: Option<Time>,
-    /// When its caller asked to give it back.
+    /// When its caller requested the release.
     release_at: Option<Time>,
-    /// In this epoch no byte of its answer left.
+    /// The epoch in which no byte of its response was sent.
     undelivered: Option<Epoch>,
-    /// The same, but its owner may come back for it, up to when, in this epoch.
+    /// The same, but its owner may claim it until this time, in this epoch.
     kept: Option<(Time, Epoch)>,
-    /// Its client has read that it was granted.
-    heard: bool,
+    /// Its client received the grant.
+    received: bool,
     /// Its client has sent a release.
-    given_back: bool,
-    /// It took the place of one of the same owner, which may be at work with that: so it may last for its
-    /// whole lease though its answer never left.
+    release_sent: bool,
+    /// It replaced a grant that the same owner may still be using, so it may last its whole lease
+    /// even if its response was never sent.
     is_claim: bool,
-    /// Who may act on it, and up to when.
+    /// The client that may act on it, and until when.
     holder: Option<((u8, u32), Time)>,
 }
 
@@ -144,9 +144,10 @@ struct Grant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Expired,
-    GivenBack,
-    /// An attach that may have been late has got the key anew. Whoever acts on the old grant can neither
-    /// renew nor release it, and the new one must keep all others out for as long as the old one would have.
+    Released,
+    /// An attach, possibly a late one, was granted the key again. The holder of the old grant can
+    /// neither renew nor release it, and the new grant must exclude others for as long as the old
+    /// one would have.
     Superseded,
 }
 
@@ -154,35 +155,35 @@ enum End {
 pub(crate) struct Ledger {
     broken: Option<Broken>,
     pub(crate) count: Count,
-    /// The log as somebody applied it, from entry 1 on, with what the table was then.
+    /// The applied log from index 1, with the table's hash and progress after each entry.
     entries: Vec<(Entry, u64, ticketing_engine::Progress)>,
-    /// A member of the release before, which cannot read all records.
+    /// A member that runs the previous release and cannot read all records.
     pub(crate) lagging: Option<u64>,
-    /// The latest epoch that has begun.
+    /// The latest epoch.
     epoch: Option<Epoch>,
     last_token: u64,
     grants: BTreeMap<u64, Grant>,
-    asks: BTreeMap<u64, Ask>,
-    /// The owner of each place in the log.
+    asks: BTreeMap<u64, Acquire>,
+    /// The owner of each queue entry in the log.
     places: BTreeMap<u64, u64>,
     /// The current token of each key that is held.
     held: BTreeMap<Box<[u8]>, u64>,
-    /// Tokens that somebody may act on.
+    /// Tokens that a caller may act on.
     holders: Vec<u64>,
-    /// Grants whose answers never left, with the epoch and the connection, which has not parted yet.
+    /// Undelivered grants, with their epoch and their still-open connection.
     unclaimed: Vec<(Epoch, u64, u64)>,
-    /// For each slot: since when its lease of a token has been running, in true time.
+    /// For each slot, the start of each token's local lease, in true time.
     running: BTreeMap<u8, BTreeMap<u64, Time>>,
-    /// The greatest token that anybody was told.
-    told: u64,
-    /// The cluster has lost its memory: nothing may be decided any more.
-    pub(crate) is_over: bool,
-    /// The last entry that one of the lost voters had: its acknowledgement may still be on its way.
+    /// The highest token that any client has received.
+    max_observed: u64,
+    /// A quorum has lost its state, so nothing more may commit.
+    pub(crate) state_lost: bool,
+    /// The last entry that any lost voter had. Its acknowledgement may still be in flight.
     pub(crate) last_acknowledged: u64,
 }
 
 impl Ledger {
-    /// Notes that a rule is broken. The first one counts.
+    /// Records a violation. Only the first one is kept.
     pub(crate) fn fail(&mut self, rule: &'static str, text: String) {
         self.broken.get_or_insert(Broken { rule, text });
     }

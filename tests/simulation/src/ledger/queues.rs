@@ -1,5 +1,4 @@
-//! Who waits for what at the node that leads: written down when a request goes in,
-//! compared with what comes out.
+//! A model of the leader's queues, built from its inputs and compared with its outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,29 +6,29 @@ use ticketing_engine::{Answer, Nanos, Queued, SECOND, Table};
 
 use super::{Ledger, PROMPT};
 
-/// Whoever has waited since an earlier epoch is on no connection of this one.
+/// The connection of waiters from an earlier epoch that have not reattached.
 const FORMER: u64 = u64::MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
     arrivals: u64,
     keys: BTreeMap<Box<[u8]>, Vec<Waiter>>,
-    /// Keys of the grants of this turn, with the arrival of whoever got it.
+    /// The keys granted in this batch, with the arrival number of each recipient.
     granted: Vec<(Box<[u8]>, u64)>,
-    /// Tokens that were given out in this epoch and hold their keys. What an earlier one has given out is
-    /// kept for its whole lease: who was told of it is not known.
+    /// The held tokens issued in this epoch. A grant from an earlier epoch lasts its whole lease,
+    /// because it may have been delivered.
     held: BTreeSet<u64>,
-    /// Grants of which nobody has heard, by their tokens: the connection, and up to when they wait for their
-    /// owners. `None`: it is not over yet.
+    /// Undelivered grants by token: the connection, and the end of the grace period (`None` while
+    /// the connection is open).
     unclaimed: BTreeMap<u64, (u64, Option<Nanos>)>,
-    /// Keys for which places were written in this turn.
+    /// The keys whose queue entries were written in this batch.
     written: Vec<Box<[u8]>>,
-    /// Connections whose end was told in this turn.
+    /// The connections that closed in this batch.
     closed: Vec<u64>,
-    /// Owners that a request of this turn has taken out, on one connection or on all.
+    /// The owners withdrawn in this batch, from one connection or from all.
     withdrawn: Vec<(Option<u64>, u64)>,
-    /// Owners that came back in this turn, each as often as it did. It may have been granted its key before,
-    /// and gets it anew each time.
+    /// The owners that reattached in this batch, once per attach. An owner that was already granted
+    /// its key gets a new grant each time.
     claims: Vec<u64>,
 }
 
@@ -38,31 +37,31 @@ struct Waiter {
     conn: u64,
     owner: u64,
     arrival: u64,
-    /// Up to when, on the server's clock.
+    /// The deadline, on the server's clock.
     until: Nanos,
-    /// Whether it has a place in the queue that nobody may overtake.
+    /// Whether it has a queue position that must not be overtaken.
     queues: bool,
-    /// Its place can outlive its connection and its leader.
+    /// Whether its position can outlive its connection and its leader.
     keeps_place: bool,
-    /// The log has its place, or will.
+    /// Whether its entry is in the log, or will be.
     is_written: bool,
-    /// Its connection is over, and its place will be then.
+    /// Its connection has closed, and its position expires at this time.
     leaves_at: Option<Nanos>,
-    /// When it came back its place may have been gone.
+    /// Its position may have expired before it reattached.
     was_late: bool,
 }
 
 impl Waiter {
-    /// Whether it is certainly still there.
+    /// Whether it is certainly still queued.
     fn is_there(&self, now: Nanos) -> bool {
-        // It leaves without a word, when its wait is over too.
+        // A disconnected waiter also leaves silently when its wait expires.
         !self.was_late && self.leaves_at.is_none_or(|at| now + PROMPT < at && now < self.until)
     }
 }
 
 impl Queues {
-    /// Another epoch: whoever waited in the last one is told so, and those whose places the log has
-    /// stand before everybody who comes, up to `until` if they are not back.
+    /// Starts a new epoch. Waiters with entries in the log precede all new arrivals, and have until
+    /// `until` to reattach. The other waiters have been rejected.
     pub(crate) fn begin(&mut self, until: Nanos, table: &Table) {
         self.keys.clear();
         self.held.clear();
@@ -79,18 +78,18 @@ impl Queues {
         self.parted(FORMER, until);
     }
 
-    /// The server stops: whoever has no place in the log leaves, those who are away without a word.
+    /// The server drains: waiters without an entry in the log leave, the disconnected ones silently.
     pub(crate) fn drains(&mut self) {
         let away = self.keys.values_mut().flatten().filter(|waiter| waiter.leaves_at.is_some());
         away.for_each(|waiter| waiter.was_late = true);
     }
 
-    /// Whether nobody waits.
+    /// Whether no connected client is waiting.
     pub(crate) fn is_empty(&self) -> bool {
         !self.keys.values().flatten().any(|waiter| waiter.queues && waiter.leaves_at.is_none())
     }
 
-    /// An acquire goes into the engine: whether it queues, and can keep its place there.
+    /// An acquire enters the engine. The flags say whether it queues, and whether it can keep its position.
     pub(crate) fn asked(
         &mut self,
         conn: u64,
@@ -114,34 +113,34 @@ impl Queues {
         self.keys.entry(key.into()).or_default().push(waiter);
     }
 
-    /// The engine writes a place to the log.
+    /// The engine writes a queue entry to the log.
     pub(crate) fn writes(&mut self, key: &[u8], owner: u64) {
         let waiters = self.keys.get_mut(key).into_iter().flatten();
         waiters.filter(|waiter| waiter.owner == owner).for_each(|waiter| waiter.is_written = true);
         self.written.push(key.into());
     }
 
-    /// No byte of the answer of a grant has left.
+    /// No byte of a grant's response was sent.
     pub(crate) fn undelivered(&mut self, conn: u64, token: u64) {
         if self.held.contains(&token) {
             self.unclaimed.insert(token, (conn, None));
         }
     }
 
-    /// The engine ends a grant. If nobody had heard of it: the connection that had it, and up to when it
-    /// was to be kept.
+    /// The engine ends a grant. If it was undelivered, returns its connection and the end of its
+    /// grace period.
     pub(crate) fn ended(&mut self, token: u64) -> Option<(u64, Option<Nanos>)> {
         self.held.remove(&token);
         self.unclaimed.remove(&token)
     }
 
-    /// The engine is told that a connection has ended. Before that it may have
-    /// granted it something in this very turn, but no later.
+    /// The engine learns that a connection has closed. It may have granted it a key earlier in this
+    /// batch, but not later.
     pub(crate) fn closed(&mut self, conn: u64) {
         self.closed.push(conn);
     }
 
-    /// The engine is told that a connection has ended, whose places stay until then.
+    /// The engine learns that a connection has closed, and keeps its queue positions until `until`.
     pub(crate) fn parted(&mut self, conn: u64, until: Nanos) {
         for waiter in self.keys.values_mut().flatten().filter(|waiter| waiter.conn == conn) {
             waiter.leaves_at = Some(until);
@@ -151,13 +150,12 @@ impl Queues {
         }
     }
 
-    /// The engine is told that its server does not lead any more: all waiters leave, those who
-    /// are away without a word.
+    /// The engine learns that its server was deposed. All waiters leave, the disconnected ones silently.
     pub(crate) fn dismissed(&mut self) {
         self.keys.values_mut().for_each(|waiters| waiters.retain(|waiter| waiter.leaves_at.is_none()));
     }
 
-    /// An owner goes on on another connection.
+    /// An owner reattaches on another connection.
     pub(crate) fn attached(&mut self, now: Nanos, conn: u64, owner: u64, key: &[u8]) {
         self.claims.push(owner);
         let mut waiters = self.keys.get_mut(key).into_iter().flatten();
@@ -168,13 +166,14 @@ impl Queues {
         }
     }
 
-    /// The engine is told to take this owner out of its queue. It may have been granted the
-    /// key in this very turn, but no later; its answer may have to wait for earlier ones.
+    /// The engine removes this owner from its queue. It may have been granted the key earlier in
+    /// this batch, but not later. Its response may wait for earlier ones.
     pub(crate) fn withdrawn(&mut self, conn: Option<u64>, owner: u64) {
         self.withdrawn.push((conn, owner));
     }
 
-    /// The engine grants the key. `from`: the connection that has lost it, and its places with it.
+    /// The engine grants the key. `from` is the closed connection that lost it, together with its
+    /// queue positions.
     pub(crate) fn granted(
         &mut self,
         ledger: &mut Ledger,
@@ -185,8 +184,10 @@ impl Queues {
         self.held.insert(token);
         if let Some(waiter) = self.take(key, |waiter| waiter.owner == owner) {
             if from == Some(waiter.conn) {
-                ledger
-                    .fail("Orphan", format!("{owner:x} is granted a key, and is as gone as the one before"));
+                ledger.fail(
+                    "Orphan",
+                    format!("{owner:x} is granted a key on the closed connection that just lost it"),
+                );
             }
             if waiter.leaves_at.is_some() {
                 self.unclaimed.insert(token, (waiter.conn, waiter.leaves_at));
@@ -195,11 +196,11 @@ impl Queues {
         }
         match self.claims.iter().position(|&claim| claim == owner) {
             Some(claim) => _ = self.claims.swap_remove(claim),
-            None => ledger.fail("Orphan", format!("{owner:x} is granted a key and does not wait for it")),
+            None => ledger.fail("Orphan", format!("{owner:x} is granted a key that it is not waiting for")),
         }
     }
 
-    /// An answer comes out, `now`; the server could have said it since `ready`.
+    /// A response is sent at `now`. The server has been able to send it since `ready`.
     pub(crate) fn answered(
         &mut self,
         ledger: &mut Ledger,
@@ -213,11 +214,11 @@ impl Queues {
                 let Some(waiter) = waiter.filter(|waiter| waiter.queues) else { return };
                 if now < waiter.until {
                     let early = (waiter.until - now) / 1_000_000;
-                    ledger.fail("Wait", format!("that of {owner:x} runs out {early} ms early"));
+                    ledger.fail("Wait", format!("the wait of {owner:x} expires {early} ms early"));
                 }
                 if now > waiter.until.max(ready) + PROMPT {
                     let late = (now - waiter.until.max(ready)) / 1_000_000;
-                    ledger.fail("Wait", format!("that of {owner:x} runs out {late} ms late"));
+                    ledger.fail("Wait", format!("the wait of {owner:x} expires {late} ms late"));
                 }
             }
             Answer::Busy { owner, key } | Answer::Elsewhere { owner, key } => {
@@ -226,10 +227,8 @@ impl Queues {
             Answer::Unknown { owner, key } => {
                 let waiter = self.take(key, |waiter| (waiter.conn, waiter.owner) == (conn, owner));
                 if waiter.is_some_and(|waiter| waiter.queues && !waiter.was_late) {
-                    ledger.fail(
-                        "Place",
-                        format!("{owner:x} came back in time, and is told that it is unknown"),
-                    );
+                    ledger
+                        .fail("Place", format!("{owner:x} reattached in time, but was reported as unknown"));
                 }
             }
             Answer::Granted { .. }
@@ -246,7 +245,8 @@ impl Queues {
         }
     }
 
-    /// The turn is over, `now`, and could have been since `ready`: whoever was granted a key was the first of those who still wait.
+    /// Ends a batch at `now`, which was possible since `ready`. Checks that each key went to the
+    /// first remaining waiter.
     pub(crate) fn settle(&mut self, ledger: &mut Ledger, (now, ready): (Nanos, Nanos)) {
         self.claims.clear();
         let (closed, withdrawn) = (std::mem::take(&mut self.closed), std::mem::take(&mut self.withdrawn));
@@ -261,7 +261,7 @@ impl Queues {
                 !waiters.is_empty()
             });
         }
-        // Who is not back by then has lost its place.
+        // A waiter that has not reattached by now has lost its position.
         self.keys.retain(|_, waiters| {
             waiters.retain(|waiter| waiter.leaves_at.is_none_or(|at| now < at.max(ready) + PROMPT));
             !waiters.is_empty()
@@ -274,7 +274,7 @@ impl Queues {
                 is_here && !waiter.is_written && Some(waiter.arrival) < last
             };
             if let Some(waiter) = waiters().find(is_left_out) {
-                let text = format!("the log has those behind {:x}, and not its own place", waiter.owner);
+                let text = format!("the log has entries behind {:x}, but not its own", waiter.owner);
                 ledger.fail("Place", text);
             }
         }
@@ -283,7 +283,7 @@ impl Queues {
             let ahead =
                 waiters.filter(|waiter| waiter.queues && waiter.arrival < arrival && waiter.is_there(now));
             if let Some(waiter) = ahead.min_by_key(|waiter| waiter.arrival) {
-                ledger.fail("Order", format!("{:x} came first and still waits", waiter.owner));
+                ledger.fail("Order", format!("{:x} arrived earlier and is still waiting", waiter.owner));
             }
         }
     }

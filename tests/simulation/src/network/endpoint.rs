@@ -1,4 +1,4 @@
-//! Who talks to whom.
+//! Network endpoints.
 
 /// A process of the run: the nodes by slot, then the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

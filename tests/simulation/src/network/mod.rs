@@ -1,4 +1,4 @@
-//! What lies between processes: delays, partitions, and connections.
+//! The simulated network: delays, partitions and connections.
 
 pub(crate) mod endpoint;
 mod proxy;
@@ -17,14 +17,14 @@ use stream::{Connection, UNACKNOWLEDGED};
 pub(crate) struct Network {
     nodes: u8,
     endpoints: usize,
-    /// How many faults cut each way.
+    /// The number of active faults that cut each directed link.
     cuts: Vec<u8>,
     /// Added to every delay from or to this endpoint.
     slowness: Vec<Time>,
-    /// Up to when the proxy of a client fails.
+    /// The time until which each client's proxy fails.
     failing_proxies: BTreeMap<u8, Time>,
     delay: Time,
-    /// How large the buffers of a stream are.
+    /// The minimum and maximum buffer size of a stream.
     buffers: (u64, u64),
     conns: BTreeMap<u64, Connection>,
     next_conn: u64,
@@ -53,20 +53,20 @@ impl Network {
         }
     }
 
-    fn way(&self, from: Endpoint, to: Endpoint) -> usize {
+    fn link(&self, from: Endpoint, to: Endpoint) -> usize {
         self.index(from) * self.endpoints + self.index(to)
     }
 
-    /// Whether anything gets from one to the other.
+    /// Whether the link from one endpoint to the other is up.
     pub(crate) fn reaches(&self, from: Endpoint, to: Endpoint) -> bool {
-        from == to || self.cuts.get(self.way(from, to)).is_some_and(|&cuts| cuts == 0)
+        from == to || self.cuts.get(self.link(from, to)).is_some_and(|&cuts| cuts == 0)
     }
 
     pub(crate) fn connected(&self, one: Endpoint, other: Endpoint) -> bool {
         self.reaches(one, other) && self.reaches(other, one)
     }
 
-    /// How long something takes from one to the other.
+    /// A random one-link delay.
     pub(crate) fn delay(&self, random: &mut Random, from: Endpoint, to: Endpoint) -> Time {
         let slow = [from, to].map(|end| self.slowness.get(self.index(end)).copied().unwrap_or(0));
         let slow = slow.iter().sum::<Time>();
@@ -81,54 +81,54 @@ impl Network {
         }
     }
 
-    /// Cuts these ways, on top of other cuts.
+    /// Cuts these links. Cuts accumulate.
     pub(crate) fn cut(
         &mut self,
         now: Time,
         queue: &mut Queue,
         random: &mut Random,
-        ways: &[(Endpoint, Endpoint)],
+        links: &[(Endpoint, Endpoint)],
     ) {
-        for &(from, to) in ways {
-            let way = self.way(from, to);
-            if let Some(cuts) = self.cuts.get_mut(way) {
+        for &(from, to) in links {
+            let link = self.link(from, to);
+            if let Some(cuts) = self.cuts.get_mut(link) {
                 *cuts += 1;
             }
         }
-        for id in self.crossing(ways) {
+        for id in self.crossing(links) {
             let Some(conn) = self.conns.get_mut(&id).filter(|conn| conn.cut_since.is_none()) else {
                 continue;
             };
             conn.cut_since = Some(now);
             for side in [Side::Client, Side::Server] {
                 let at = now + UNACKNOWLEDGED + random.between(0, SECOND);
-                queue.push(at, Event::Doomed { conn: id, side });
+                queue.push(at, Event::CheckAlive { conn: id, side });
             }
         }
     }
 
-    /// Takes such cuts back.
+    /// Removes one cut from each of these links.
     pub(crate) fn heal(
         &mut self,
         now: Time,
         queue: &mut Queue,
         random: &mut Random,
-        ways: &[(Endpoint, Endpoint)],
+        links: &[(Endpoint, Endpoint)],
     ) {
-        for &(from, to) in ways {
-            let way = self.way(from, to);
-            if let Some(cuts) = self.cuts.get_mut(way) {
+        for &(from, to) in links {
+            let link = self.link(from, to);
+            if let Some(cuts) = self.cuts.get_mut(link) {
                 *cuts = cuts.saturating_sub(1);
             }
         }
-        for id in self.crossing(ways) {
+        for id in self.crossing(links) {
             let Some(conn) = self.conns.get(&id) else { continue };
             let open = [Side::Client, Side::Server].map(|to| {
                 let (from, to) = conn.ends(to);
                 self.reaches(from, to)
             });
             let delay = self.delay(random, Endpoint::Client(conn.client), Endpoint::Node(conn.slot));
-            // A sender that has tried in vain for long takes its time for the next try.
+            // After a long outage, retransmission has backed off.
             let delay = delay + if random.chance(0.3) { random.between(0, 3 * SECOND) } else { 0 };
             let Some(conn) = self.conns.get_mut(&id) else { continue };
             if open == [true, true] {
@@ -137,7 +137,7 @@ impl Network {
             for (to, open) in [Side::Client, Side::Server].into_iter().zip(open) {
                 let stream = conn.stream(to);
                 if open {
-                    // What was lost is sent again.
+                    // Retransmit the lost chunks.
                     for _ in 0..std::mem::take(&mut stream.held_up) {
                         stream.last_at = stream.last_at.max(now + delay);
                         queue.push(stream.last_at, Event::Arrives { conn: id, to });
@@ -147,30 +147,30 @@ impl Network {
         }
     }
 
-    /// Takes all cuts of these ways back.
-    pub(crate) fn mend(
+    /// Removes all cuts, and resumes the streams on these links.
+    pub(crate) fn heal_all(
         &mut self,
         now: Time,
         queue: &mut Queue,
         random: &mut Random,
-        ways: &[(Endpoint, Endpoint)],
+        links: &[(Endpoint, Endpoint)],
     ) {
         self.cuts.fill(0);
-        self.heal(now, queue, random, ways);
+        self.heal(now, queue, random, links);
     }
 
-    fn crossing(&self, ways: &[(Endpoint, Endpoint)]) -> Vec<u64> {
+    fn crossing(&self, links: &[(Endpoint, Endpoint)]) -> Vec<u64> {
         let crosses = |conn: &Connection| {
-            [Side::Client, Side::Server].into_iter().any(|to| ways.contains(&conn.ends(to)))
+            [Side::Client, Side::Server].into_iter().any(|to| links.contains(&conn.ends(to)))
         };
         self.conns.iter().filter(|(_, conn)| crosses(conn)).map(|(&id, _)| id).collect()
     }
 
-    /// How long until a message of this moment is there, or not at all.
+    /// The delay of a message sent now, or `None` if it is lost.
     pub(crate) fn message(&self, random: &mut Random, from: Endpoint, to: Endpoint) -> Option<Time> {
         self.reaches(from, to).then(|| self.delay(random, from, to))
     }
 }
 
-/// Beyond this a delay is a fault.
+/// Longer delays count as faults.
 pub(crate) const SLOW: Time = 200 * MILLISECOND;

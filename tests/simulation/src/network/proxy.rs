@@ -1,5 +1,6 @@
-//! A proxy between a client and the nodes that fails: it resets the client's connections, and passes on much
-//! later what it had taken. So a request of an old connection arrives after those of a new one.
+//! A failing proxy between a client and the nodes. It resets the client's connections and forwards
+//! their buffered bytes much later, so a request from an old connection can arrive after those of a
+//! new one.
 
 use super::Network;
 use super::endpoint::Side;
@@ -7,20 +8,20 @@ use crate::events::{Event, Queue};
 use crate::random::Random;
 use crate::time::{SECOND, Time};
 
-/// The share of writes that are the last of their connection.
+/// The fraction of writes after which the connection is reset.
 const LAST_WRITES: f64 = 0.3;
 
-/// How long it keeps them, at most: about a reconnect, a grace, a lease.
+/// Maximum forwarding delays, comparable to a reconnect, a grace period and a lease.
 const LAGS: [Time; 3] = [SECOND / 2, 4 * SECOND, 20 * SECOND];
 
 impl Network {
-    /// The proxy of this client fails up to then.
+    /// Makes this client's proxy fail until the given time.
     pub(crate) fn fail_proxy(&mut self, client: u8, until: Time) {
         self.failing_proxies.insert(client, until);
     }
 
-    /// A client is about to write. If its proxy fails at that, the connection is over for the client now,
-    /// and for the server soon after the bytes have arrived.
+    /// Called before a client writes. If its proxy fails, the connection closes immediately for the
+    /// client, and shortly after the bytes arrive for the server.
     pub(super) fn pass_proxy(&mut self, now: Time, queue: &mut Queue, random: &mut Random, id: u64) {
         let Some(conn) = self.conns.get_mut(&id).filter(|conn| !conn.half_open) else { return };
         let is_failing = self.failing_proxies.get(&conn.client).is_some_and(|&until| now < until);
@@ -31,11 +32,11 @@ impl Network {
         let arrives = conn.to_server.last_at.max(now + random.between(0, longest));
         conn.to_server.last_at = arrives;
         conn.half_open = true;
-        queue.push(now, Event::Doomed { conn: id, side: Side::Client });
-        // Before the answer has committed, or after.
+        queue.push(now, Event::CheckAlive { conn: id, side: Side::Client });
+        // This may be before or after the response has committed.
         queue.push(
             arrives + 1 + random.around(2 * self.delay),
-            Event::Doomed { conn: id, side: Side::Server },
+            Event::CheckAlive { conn: id, side: Side::Server },
         );
     }
 }

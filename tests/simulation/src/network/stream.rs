@@ -1,4 +1,4 @@
-//! One connection: a stream of bytes each way.
+//! A connection: one byte stream in each direction.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -7,10 +7,10 @@ use super::endpoint::{Endpoint, Side};
 use crate::events::{Event, Queue};
 use crate::time::{SECOND, Time};
 
-/// A kernel gives a connection up when nothing was acknowledged for so long.
+/// The kernel closes a connection after this long without an acknowledgement.
 pub(super) const UNACKNOWLEDGED: Time = 10 * SECOND;
 
-/// What comes out of a stream.
+/// A chunk of a stream.
 #[derive(Debug)]
 pub(super) enum Arrival {
     Bytes(Vec<u8>),
@@ -20,24 +20,24 @@ pub(super) enum Arrival {
 /// One direction of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
-    /// What is on its way.
+    /// The chunks in flight.
     pub(super) chunks: VecDeque<Arrival>,
-    /// What has arrived and was not read.
+    /// Received bytes that have not been read.
     pub(super) inbox: VecDeque<u8>,
-    /// Nothing comes behind it.
+    /// EOF has arrived.
     pub(super) ended: bool,
     /// Bytes that were written and not read.
     pub(super) unread: usize,
     pub(super) capacity: usize,
     /// Nothing arrives before this.
     pub(super) last_at: Time,
-    /// Arrivals that were due while the network was cut.
+    /// Arrivals that were due during a partition.
     pub(super) held_up: u32,
-    /// After so many more bytes the stream ends.
+    /// The stream ends after this many more bytes.
     pub(super) cut_after: Option<usize>,
     pub(super) reader_open: bool,
     pub(super) writer_open: bool,
-    /// Who waits for bytes, or for room.
+    /// The tasks that wait for bytes and for buffer space.
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
 }
@@ -47,9 +47,9 @@ pub(super) struct Stream {
 pub(crate) struct Connection {
     pub(crate) client: u8,
     pub(crate) slot: u8,
-    /// Since when a direction has been cut without a break.
+    /// The start of the current partition, in either direction.
     pub(super) cut_since: Option<Time>,
-    /// One end has vanished without a word.
+    /// One side disappeared without notifying the other.
     pub(super) half_open: bool,
     pub(super) to_server: Stream,
     pub(super) to_client: Stream,
@@ -82,7 +82,7 @@ impl Stream {
         queue.push(self.last_at, Event::Arrives { conn, to });
     }
 
-    /// Nobody reads it any more.
+    /// Discards all current and future input.
     pub(super) fn close_reader(&mut self) {
         self.reader_open = false;
         self.chunks.clear();

@@ -1,6 +1,5 @@
-//! The byte streams between clients and servers: they take as many bytes as their
-//! buffers hold, deliver them in order and in any pieces, stop where the network is
-//! cut, and can lose their end after any byte.
+//! The byte streams between clients and servers. They have bounded buffers, deliver in order and in
+//! arbitrary chunks, stall during partitions, and can be truncated after any byte.
 
 use std::io::{Error, ErrorKind, Result};
 use std::task::{Poll, Waker};
@@ -45,7 +44,7 @@ impl Network {
         self.conns.iter().filter(|(_, conn)| of(conn)).map(|(&id, _)| id).collect()
     }
 
-    /// Hands bytes to the socket of the other end of `to`; returns how many it took.
+    /// Writes bytes towards `to`, and returns how many the socket accepted.
     pub(crate) fn write(
         &mut self,
         now: Time,
@@ -73,7 +72,7 @@ impl Network {
         stream.unread += taken;
         let mut rest = bytes.get(..taken).unwrap_or_default();
         while !rest.is_empty() {
-            // Now and then it arrives in pieces.
+            // Occasionally split the write.
             let piece = if random.chance(0.05) { 1 + random.index(rest.len()) } else { rest.len() };
             let (piece, later) = rest.split_at(piece);
             rest = later;
@@ -112,7 +111,7 @@ impl Network {
         Poll::Ready(Ok(()))
     }
 
-    /// One end sends nothing more, which the other end learns behind what was written before.
+    /// Shuts down one side's writing. The other side receives EOF after the earlier bytes.
     pub(crate) fn shut_down(
         &mut self,
         now: Time,
@@ -128,7 +127,7 @@ impl Network {
         }
     }
 
-    /// One end closes its socket. Over bytes that it has not read, that resets the connection.
+    /// Closes one side's socket. With unread bytes, this resets the connection.
     pub(crate) fn close(&mut self, now: Time, queue: &mut Queue, random: &mut Random, (id, by): (u64, Side)) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         if conn.stream(by).inbox.is_empty() {
@@ -139,43 +138,42 @@ impl Network {
         self.give_up(id, by);
     }
 
-    /// One end learns that the other one is gone.
+    /// Delivers a reset to one side.
     fn reset(&mut self, now: Time, queue: &mut Queue, random: &mut Random, (id, side): (u64, Side)) {
         let Some((from, end)) = self.conns.get(&id).map(|conn| conn.ends(side)) else { return };
         let delay = self.delay(random, from, end);
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.half_open = true;
-            queue.push(now + delay, Event::Doomed { conn: id, side });
+            queue.push(now + delay, Event::CheckAlive { conn: id, side });
         }
     }
 
-    /// One end vanishes without a word. Returns nothing to the other one until its
-    /// kernel gives up.
+    /// One side disappears silently. The other notices only when its kernel times out.
     pub(crate) fn vanish(&mut self, now: Time, queue: &mut Queue, random: &mut Random, id: u64, side: Side) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.half_open = true;
         let at = now + UNACKNOWLEDGED + random.between(0, SECOND);
-        queue.push(at, Event::Doomed { conn: id, side: side.other() });
+        queue.push(at, Event::CheckAlive { conn: id, side: side.other() });
         self.give_up(id, side);
     }
 
-    /// The connection breaks: of what is on its way some bytes still arrive.
+    /// Breaks the connection. A prefix of the bytes in flight still arrives.
     pub(crate) fn break_off(&mut self, now: Time, queue: &mut Queue, random: &mut Random, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         for to in [Side::Client, Side::Server] {
             let stream = conn.stream(to);
             stream.writer_open = false;
             if stream.reader_open && stream.cut_after.is_none() {
-                let on_the_way = stream.unread.saturating_sub(stream.inbox.len());
-                stream.cut_after = Some(random.index(on_the_way + 1));
-                // Its turn comes when the bytes before it are through.
+                let in_flight = stream.unread.saturating_sub(stream.inbox.len());
+                stream.cut_after = Some(random.index(in_flight + 1));
+                // EOF is delivered after the preceding bytes.
                 stream.push(now, queue, (id, to), Arrival::End);
             }
             stream.wake();
         }
     }
 
-    /// The next piece is there, at this end.
+    /// Delivers the next chunk to this side.
     pub(crate) fn arrive(&mut self, now: Time, queue: &mut Queue, random: &mut Random, id: u64, to: Side) {
         let Some((from, end)) = self.conns.get(&id).map(|conn| conn.ends(to)) else { return };
         let open = self.reaches(from, end);
@@ -183,7 +181,7 @@ impl Network {
         let half_open = conn.half_open;
         let stream = conn.stream(to);
         if !stream.reader_open {
-            // The kernel of a process that has closed its socket says so.
+            // The kernel responds to bytes for a closed socket with a reset.
             if !half_open {
                 self.reset(now, queue, random, (id, to.other()));
             }
@@ -210,13 +208,13 @@ impl Network {
         }
     }
 
-    /// Whether the kernel of this end gives the connection up now.
-    pub(crate) fn is_doomed(&self, now: Time, id: u64) -> bool {
+    /// Whether this side's kernel closes the connection now.
+    pub(crate) fn is_dead(&self, now: Time, id: u64) -> bool {
         let Some(conn) = self.conns.get(&id) else { return false };
         conn.half_open || conn.cut_since.is_some_and(|since| now >= since + UNACKNOWLEDGED)
     }
 
-    /// This end is over: whatever was on its way is lost, and the other end learns nothing.
+    /// Closes this side. Bytes in flight are lost, and the other side is not notified.
     pub(crate) fn give_up(&mut self, id: u64, side: Side) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.stream(side).close_reader();

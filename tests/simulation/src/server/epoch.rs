@@ -1,4 +1,4 @@
-//! How a node takes an epoch, and gives it up, as its leadership comes and goes.
+//! Starts and ends epochs as a node gains and loses leadership.
 
 use ticketing_cluster::{ClusterState, Leader, Stage};
 use ticketing_engine::Epoch;
@@ -12,15 +12,15 @@ use crate::mutant::Mutant;
 use crate::time::{MILLISECOND, SECOND};
 use crate::trace::Line;
 
-/// Before an epoch that could not be taken is asked for again.
+/// The delay before a failed epoch proposal is retried.
 const RETRY: u64 = 5 * MILLISECOND;
 
-/// The fate of an epoch is not waited for longer.
-const PATIENCE: u64 = 5 * SECOND;
+/// The timeout of an epoch proposal.
+const TIMEOUT: u64 = 5 * SECOND;
 
 impl Node {
-    /// Looks who leads now, as one looks at a value that may have changed meanwhile.
-    pub(crate) fn look(&mut self, ctx: &mut Context) {
+    /// Rereads the leadership state, which may have changed.
+    pub(crate) fn refresh_leadership(&mut self, ctx: &mut Context) {
         let is_voter = ctx.members.is_voter(self.id);
         let leader = self
             .raft
@@ -44,13 +44,13 @@ impl Node {
         self.seek_epoch(ctx);
     }
 
-    /// The driver hears which records it may write.
-    pub(crate) fn tell_records(&self) {
+    /// Publishes to the driver which records it may write.
+    pub(crate) fn publish_records(&self) {
         let records = self.release.records;
         self.change_state(|state| state.records = records);
     }
 
-    /// The term in which this node leads.
+    /// The term in which this node is the leader.
     fn leads(&self) -> Option<u64> {
         self.raft.leading.is_some().then_some(self.raft.term)
     }
@@ -59,7 +59,7 @@ impl Node {
         self.server.state.borrow().epoch
     }
 
-    /// Changes what the driver sees.
+    /// Updates the state that the driver sees.
     fn change_state(&self, change: impl FnOnce(&mut ClusterState)) {
         self.server.state.send_if_modified(|state| {
             let before = state.clone();
@@ -68,7 +68,7 @@ impl Node {
         });
     }
 
-    /// Asks for an epoch if this node leads and has none.
+    /// Proposes an epoch if this node is the leader and has none.
     fn seek_epoch(&mut self, ctx: &mut Context) {
         let Some(term) = self.leads() else { return };
         if self.epoch_now().is_some() || self.server.asked || self.server.draining {
@@ -82,25 +82,25 @@ impl Node {
         self.server.last = Some(epoch);
         self.server.asked = true;
         self.propose_soon(ctx, Command::Epoch { epoch, first_token: ctx.plan.first_token });
-        ctx.node_in(PATIENCE, self.slot, self.life, NodeEvent::Epoch { epoch, begun: false });
+        ctx.node_in(TIMEOUT, self.slot, self.incarnation, NodeEvent::Epoch { epoch, begun: false });
         if ctx.plan.is(Mutant::EpochAtElection) {
             self.begin_epoch(ctx, epoch);
         }
     }
 
-    /// What became of a proposed epoch.
+    /// Handles the outcome of an epoch proposal.
     pub(crate) fn epoch(&mut self, ctx: &mut Context, epoch: Epoch, begun: bool) {
         if !self.server.asked || self.server.last != Some(epoch) {
             return;
         }
         self.server.asked = false;
         if !begun {
-            return ctx.node_in(RETRY, self.slot, self.life, NodeEvent::Leads);
+            return ctx.node_in(RETRY, self.slot, self.incarnation, NodeEvent::Leads);
         }
         if self.leads() == Some(epoch.term) {
             self.begin_epoch(ctx, epoch);
         } else {
-            // It may lead again, in a later term.
+            // It may be the leader again, in a later term.
             self.seek_epoch(ctx);
         }
     }
@@ -120,11 +120,11 @@ impl Node {
         self.change_state(|state| state.epoch = None);
     }
 
-    /// The driver has given an epoch up. If the node still leads, it takes another one.
+    /// The driver abandoned an epoch. If the node is still the leader, it starts another.
     pub(super) fn epoch_is_void(&mut self, ctx: &mut Context, epoch: Epoch) {
         if self.epoch_now() == Some(epoch) {
             self.end_epoch(ctx, epoch);
-            ctx.node_in(0, self.slot, self.life, NodeEvent::Leads);
+            ctx.node_in(0, self.slot, self.incarnation, NodeEvent::Leads);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The replicated log, as the driver of a process uses it.
+//! The replicated log as the driver sees it.
 
 use bytes::Bytes;
 use ticketing_cluster::ClusterState;
@@ -6,7 +6,7 @@ use ticketing_engine::{Effect, Epoch, Fate, Replica, Seq, record};
 use ticketing_server::sans_io::Log;
 use tokio::sync::watch;
 
-use super::{Node, Told, with};
+use super::{Node, PendingBatch, with};
 use crate::cluster::log::Command;
 use crate::context::Context;
 use crate::events::NodeEvent;
@@ -14,8 +14,8 @@ use crate::mutant::Mutant;
 use crate::time::{MILLISECOND, SECOND};
 use crate::trace::Line;
 
-/// With one mistake put in, no fate is waited for longer.
-const PATIENCE: u64 = 5 * SECOND;
+/// The proposal timeout of the `LateIsRefused` mutant.
+const TIMEOUT: u64 = 5 * SECOND;
 
 /// The log of the process in a slot.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Log for NodeLog {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        told: impl FnOnce(Fate) + Send + Sync + 'static,
+        notify: impl FnOnce(Fate) + Send + Sync + 'static,
     ) {
         with(self.process, |ctx, node| {
             let tokens = record::decode(&record).into_iter().flatten().filter_map(|effect| match effect {
@@ -66,12 +66,12 @@ impl Log for NodeLog {
                 | Effect::Bury { .. }
                 | Effect::Forget { .. } => None,
             });
-            let told = Told { tokens: tokens.collect(), tell: Box::new(told) };
-            node.server.untold.insert((epoch, seq), told);
+            let notify = PendingBatch { tokens: tokens.collect(), notify: Box::new(notify) };
+            node.server.pending_batches.insert((epoch, seq), notify);
             node.propose_soon(ctx, Command::Batch { epoch, seq, record: record.as_ref().into() });
             if ctx.plan.is(Mutant::LateIsRefused) {
                 let late = NodeEvent::Fate { epoch, seq, fate: Fate::Refused };
-                ctx.node_in(PATIENCE, node.slot, node.life, late);
+                ctx.node_in(TIMEOUT, node.slot, node.incarnation, late);
             }
         });
     }
@@ -83,22 +83,24 @@ impl Log for NodeLog {
 
 impl Node {
     pub(super) fn propose_soon(&mut self, ctx: &mut Context, command: Command) {
-        let worst = if ctx.random.chance(0.02) { 20 * MILLISECOND } else { ctx.plan.telling };
+        let worst = if ctx.random.chance(0.02) { 20 * MILLISECOND } else { ctx.plan.outcome_delay };
         let at = ctx.now + ctx.random.between(0, worst);
         self.raft.proposal_at = self.raft.proposal_at.max(at);
         let pause = self.raft.proposal_at - ctx.now;
-        ctx.node_in(pause, self.slot, self.life, NodeEvent::Propose(Box::new(command)));
+        ctx.node_in(pause, self.slot, self.incarnation, NodeEvent::Propose(Box::new(command)));
     }
 
-    /// The fate of a batch has come. The first word counts.
+    /// Delivers the outcome of a batch. Only the first one counts.
     pub(crate) fn fate(&mut self, ctx: &mut Context, epoch: Epoch, seq: Seq, fate: Fate) {
-        let Some(Told { tokens, tell }) = self.server.untold.remove(&(epoch, seq)) else { return };
+        let Some(PendingBatch { tokens, notify }) = self.server.pending_batches.remove(&(epoch, seq)) else {
+            return;
+        };
         if fate == Fate::Applied {
             tokens.into_iter().for_each(|token| ctx.ledger.begins(ctx.now, token));
         } else {
             ctx.note(Line::Fate { slot: self.slot, epoch, seq, fate });
         }
         let refused = fate == Fate::Refused && ctx.plan.is(Mutant::RefusedIsApplied);
-        tell(if refused { Fate::Applied } else { fate });
+        notify(if refused { Fate::Applied } else { fate });
     }
 }

@@ -1,4 +1,4 @@
-//! A server process: the shipped driver and sessions over a simulated log.
+//! A server process: the production driver and sessions over a simulated log.
 
 mod epoch;
 mod log;
@@ -28,14 +28,14 @@ thread_local! {
     static NODES: RefCell<Vec<Node>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The process in a slot. When it ends, another one begins in its place.
+/// The process in a slot. After it exits, a new incarnation replaces it.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) slot: u8,
-    /// How many processes there were in this slot.
-    pub(crate) life: u32,
+    /// The incarnation number, incremented on every restart.
+    pub(crate) incarnation: u32,
     up: bool,
-    /// Stopped by a signal: what comes meanwhile waits.
+    /// Paused, as by SIGSTOP. Events are deferred meanwhile.
     pub(crate) paused: bool,
     pub(crate) deferred: Vec<Event>,
     /// 0: none yet.
@@ -54,80 +54,81 @@ pub(crate) struct Node {
 pub(crate) struct Saved {
     pub(crate) index: u64,
     pub(crate) table: Vec<u8>,
-    /// How long its leases had been running, as the ledger counts them.
+    /// The ages of its leases, as the ledger counts them.
     pub(crate) ages: Vec<(u64, Time)>,
     pub(crate) progress: Progress,
 }
 
-/// What a process has beside its part in the log.
+/// A process's state apart from Raft.
 #[derive(Debug, Default)]
 pub(crate) struct Server {
     core: Option<Core>,
-    /// Where its node stands, as the driver sees it.
+    /// The node's state as the driver sees it.
     state: watch::Sender<ClusterState>,
     /// The last epoch that was proposed.
     last: Option<Epoch>,
-    /// Whether its fate is still to come.
+    /// Whether that proposal is pending.
     asked: bool,
-    /// Who is told the fates of batches.
-    untold: BTreeMap<(Epoch, Seq), Told>,
-    /// Before these moments nothing could be done in time.
+    /// The batches whose outcome is pending.
+    pending_batches: BTreeMap<(Epoch, Seq), PendingBatch>,
+    /// The server could not meet deadlines before these times.
     leading_since: Time,
     awake_since: Time,
-    /// The log takes no more batches for now.
+    /// The log is applying backpressure.
     waits: bool,
-    /// Who waits for what, as the ledger sees it, and in which epoch.
+    /// The ledger's model of the queues, and its epoch.
     queues: Queues,
     deciding: Option<Epoch>,
-    /// What its engines keep: batches in flight apart.
+    /// The engine's statistics, and the number of batches in flight.
     pub(crate) stats: (Stats, usize),
     turns: u64,
-    /// Something has gone into its decider, or come out, since that was checked.
+    /// The decider has had input or output since its last invariant check.
     has_decided: bool,
     pub(crate) draining: bool,
 }
 
-/// Who is told the fate of a batch, and the tokens that are given out in it.
-struct Told {
+/// The callback for a batch's outcome, and the tokens that the batch issues.
+struct PendingBatch {
     tokens: BTreeSet<u64>,
-    tell: Box<dyn FnOnce(Fate) + Send + Sync>,
+    notify: Box<dyn FnOnce(Fate) + Send + Sync>,
 }
 
-impl fmt::Debug for Told {
+impl fmt::Debug for PendingBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.tokens.fmt(f)
     }
 }
 
-/// Puts all nodes there for the tasks of their processes.
+/// Makes the nodes available to their tasks.
 pub(crate) fn put(nodes: Vec<Node>) {
     NODES.set(nodes);
 }
 
-/// Takes them away.
+/// Takes the nodes back from their tasks.
 pub(crate) fn take() -> Vec<Node> {
     NODES.take()
 }
 
-/// Lets a task of a process use its node, as long as that process lives.
-fn with<R>((slot, life): (u8, u32), act: impl FnOnce(&mut Context, &mut Node) -> R) -> Option<R> {
+/// Gives a task access to its node, unless that process has exited.
+fn with<R>((slot, incarnation): (u8, u32), act: impl FnOnce(&mut Context, &mut Node) -> R) -> Option<R> {
     let used = context::with(|ctx| {
         NODES.with_borrow_mut(|nodes| {
-            let node = nodes.get_mut(usize::from(slot)).filter(|node| node.up && node.life == life)?;
+            let node =
+                nodes.get_mut(usize::from(slot)).filter(|node| node.up && node.incarnation == incarnation)?;
             Some(act(ctx, node))
         })
     });
     used.flatten()
 }
 
-/// By what name the nodes call the one in a slot.
+/// The address of the node in a slot.
 pub(crate) fn address(slot: u8) -> String {
     format!("node-{slot}:5225")
 }
 
 impl Node {
     const fn process(&self) -> ProcessId {
-        (Endpoint::Node(self.slot), self.life)
+        (Endpoint::Node(self.slot), self.incarnation)
     }
 
     /// The time of its own clock.
@@ -139,12 +140,12 @@ impl Node {
         self.up
     }
 
-    /// Whether it does anything now.
+    /// Whether it is up and not paused.
     pub(crate) const fn runs(&self) -> bool {
         self.up && !self.paused
     }
 
-    /// The process is stopped by a signal, or goes on.
+    /// Pauses or resumes the process.
     pub(crate) fn pause(&mut self, ctx: &Context, paused: bool) {
         self.paused = paused;
         if !paused {
@@ -160,7 +161,7 @@ impl Node {
         }
     }
 
-    /// The server drains, as before a planned stop.
+    /// Drains the server, as in a graceful shutdown.
     pub(crate) fn drain(&mut self) {
         self.server.draining = true;
         if let Some(core) = &self.server.core {
@@ -175,7 +176,7 @@ impl Node {
 }
 
 impl Server {
-    /// Since when whatever is due could be done at once.
+    /// The time since which the server has been able to meet deadlines.
     fn ready(&self) -> Time {
         self.leading_since.max(self.awake_since)
     }

@@ -1,4 +1,4 @@
-//! How a server process begins and ends.
+//! Server startup and exit.
 
 use ticketing_engine::{Config, Replica};
 use ticketing_server::sans_io::Core;
@@ -15,19 +15,19 @@ use crate::random::Random;
 use crate::time::{Clock, SECOND};
 
 impl Node {
-    /// The first process in a slot, one of the founders.
-    pub(crate) fn founder(ctx: &mut Context, slot: u8) -> Self {
+    /// The first process in a slot, an initial member of the cluster.
+    pub(crate) fn initial_member(ctx: &mut Context, slot: u8) -> Self {
         let hash_seed = [ctx.random.any(), ctx.random.any()];
         let mut node = Self {
             slot,
-            life: 1,
+            incarnation: 1,
             up: true,
             paused: false,
             deferred: Vec::new(),
             id: u64::from(slot) + 1,
             clock: new_clock(ctx),
             hash_seed,
-            release: ctx.operator.founds(slot),
+            release: ctx.operator.initial_release(slot),
             raft: Raft::default(),
             replica: Replica::new(hash_seed),
             saved: None,
@@ -37,12 +37,12 @@ impl Node {
         node
     }
 
-    /// The process ends. What it had on disk stays.
+    /// Terminates the process. Its disk survives.
     pub(crate) fn end(&mut self, ctx: &mut Context) {
         executor::end(self.process());
         (self.up, self.paused) = (false, false);
         self.deferred.clear();
-        self.life += 1;
+        self.incarnation += 1;
         self.server = Server::default();
         self.raft.leading = None;
         self.raft.leader = None;
@@ -56,18 +56,18 @@ impl Node {
         }
     }
 
-    /// Another process begins in the slot: under the old id where a disk remembers it.
+    /// Starts a new process in the slot. It keeps the old ID if it has a disk.
     pub(crate) fn begin(&mut self, ctx: &mut Context) {
         self.up = true;
         self.hash_seed = [ctx.random.any(), ctx.random.any()];
-        // A process that was started again, or a machine.
+        // Either the process or the whole machine restarted.
         if ctx.random.chance(0.5) {
             self.clock = new_clock(ctx);
         }
         self.release = self.release.next(ctx.operator.installed(self.slot), ctx.plan.durable);
         self.load(ctx);
         if self.id != 0 {
-            ctx.members.begin_life(self.id, (self.slot, self.life), self.release.reads);
+            ctx.members.restarted(self.id, (self.slot, self.incarnation), self.release.reads);
         }
         self.start(ctx);
     }
@@ -76,22 +76,22 @@ impl Node {
         executor::begin(self.process(), self.clock, Random::new(ctx.random.any()));
         self.server.awake_since = ctx.now;
         let config = Config { hash_seed: self.hash_seed, ..Config::default() };
-        let (slot, life) = (self.slot, self.life);
-        let log = NodeLog::new((slot, life), self.server.state.subscribe());
-        match Core::new(executor::local_time, config, log, Tap::new((slot, life))) {
+        let (slot, incarnation) = (self.slot, self.incarnation);
+        let log = NodeLog::new((slot, incarnation), self.server.state.subscribe());
+        match Core::new(executor::local_time, config, log, Tap::new((slot, incarnation))) {
             Ok((core, driver)) => {
                 executor::spawn(self.process(), driver);
                 self.server.core = Some(core);
             }
             Err(error) => ctx.ledger.fail("Start", format!("node {slot}: {error}")),
         }
-        self.look(ctx);
-        ctx.world_in(0, WorldEvent::Agree(self.slot, self.life));
+        self.refresh_leadership(ctx);
+        ctx.world_in(0, WorldEvent::Agree(self.slot, self.incarnation));
     }
 }
 
-/// That of a machine that has just booted, or has been up for years. A clock near zero
-/// could not tell when a lease began that is older than the machine.
+/// The clock of a machine that has just booted or has been up for years. It does not start near
+/// zero, because it could then not represent the start of a lease that predates the boot.
 fn new_clock(ctx: &mut Context) -> Clock {
     let shown = ctx.random.between(1_000 * SECOND, 100_000_000 * SECOND);
     Clock::new(shown, ctx.now, ctx.plan.node_drift(&mut ctx.random))

@@ -1,5 +1,5 @@
-//! Between the driver and the decider of a process: the ledger learns what goes in and what comes
-//! out, and mistakes of a driver are put in.
+//! Intercepts the traffic between a process's driver and its decider, to feed the ledger and to
+//! inject driver bugs.
 
 use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Epoch, Input, Nanos, Request, Stats};
 use ticketing_server::sans_io::Interceptor;
@@ -10,18 +10,18 @@ use crate::ledger::PLACE_GRACE;
 use crate::mutant::Mutant;
 use crate::time::{SECOND, Time};
 
-/// A decider that keeps no more than that is checked after each turn, so that the turn is named that
-/// breaks something. The check walks the whole state: a larger one is checked every so many turns.
+/// Up to this size, the decider is checked after every batch, which identifies the faulty one. The
+/// check walks the whole state, so a larger decider is checked only periodically.
 const SMALL: u64 = 500;
 const TURNS_PER_CHECK: u64 = 100;
 
-/// What a driver may need to learn that its node does not lead any more.
+/// The maximum time for a driver to learn that its node was deposed.
 const DEPOSED: u64 = SECOND;
 
-/// What the ledger hears of one process.
+/// The interceptor of one process.
 #[derive(Debug)]
 pub(super) struct Tap(
-    /// Slot and life.
+    /// The slot and the incarnation.
     (u8, u32),
 );
 
@@ -35,7 +35,7 @@ impl Interceptor for Tap {
     fn input(&mut self, decider: &Decider, input: Input<'_>) -> bool {
         with(self.0, |ctx, node| {
             node.note_epoch(ctx, decider);
-            // What time alone does comes as an answer or in a batch.
+            // The effects of a tick appear as a response or in a batch.
             node.server.has_decided |= !matches!(input, Input::Tick);
             node.note_input(ctx, decider, input)
         })
@@ -77,11 +77,11 @@ impl Interceptor for Tap {
             }
             server.stats = (decider.stats(), decider.pending());
             server.turns += 1;
-            let told = node.raft.deposed_at.max(server.awake_since) + DEPOSED;
-            // What it has decided before may have no fate yet, and later answers about the same key wait for it.
+            let deadline = node.raft.deposed_at.max(server.awake_since) + DEPOSED;
+            // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;
-            if node.raft.leading.is_none() && ctx.now > told && is_settled && !server.queues.is_empty() {
-                let text = format!("node {} does not lead, and still lets clients wait", node.slot);
+            if node.raft.leading.is_none() && ctx.now > deadline && is_settled && !server.queues.is_empty() {
+                let text = format!("node {} is not the leader, but still has waiters", node.slot);
                 ctx.ledger.fail("Epoch", text);
             }
             let Stats { held, waiters, tombstones, connections, .. } = server.stats.0;
@@ -91,14 +91,14 @@ impl Interceptor for Tap {
                 && (is_small || server.turns.is_multiple_of(TURNS_PER_CHECK))
                 && let Err(invariant) = decider.check()
             {
-                ctx.ledger.fail("Invariant", format!("node {}: not true that {invariant}", node.slot));
+                ctx.ledger.fail("Invariant", format!("node {}: violated: {invariant}", node.slot));
             }
         });
     }
 }
 
 impl Node {
-    /// Whoever has a place in the log waits on, and has a grace to come back.
+    /// Waiters with entries in the log carry over into a new epoch, with a grace period to reattach.
     fn note_epoch(&mut self, ctx: &Context, decider: &Decider) {
         if decider.epoch().is_some() && decider.epoch() != self.server.deciding {
             self.server.queues.begin(self.local(ctx) + PLACE_GRACE, self.replica.table());
@@ -145,7 +145,7 @@ impl Node {
             Request::Acquire { wait_secs, owner, key, received, keeps_place, .. }
                 if decider.epoch().is_some() =>
             {
-                // No queue for whom a verify has buried, or for whom there is no time.
+                // An acquire with a tombstone or without a wait does not queue.
                 let queues = wait_secs > 0 && !ctx.ledger.is_verified(owner);
                 let until = received + u64::from(wait_secs) * SECOND;
                 self.server.queues.asked(id, owner, key, until, (queues, keeps_place));
@@ -168,7 +168,7 @@ impl Node {
     }
 
     fn note_effect(&mut self, ctx: &mut Context, epoch: Epoch, effect: Effect<'_>) {
-        // What the log had no room for was decided earlier.
+        // Under backpressure, the decision was made earlier.
         let ready = if self.server.waits { ctx.now } else { self.server.ready() };
         if let Effect::Expire { token, .. } | Effect::HandOff { ended: token, expired: true, .. } = effect {
             ctx.ledger.expires(ctx.now, (self.slot, Some(epoch)), token, ready);
@@ -195,7 +195,8 @@ impl Node {
         }
     }
 
-    /// A grant ends. Gives back the connection that had it, if that had not heard of it and is over.
+    /// Records the end of a grant. If it was undelivered and its connection has closed, returns
+    /// that connection.
     fn note_end(&mut self, ctx: &mut Context, token: u64, ready: Time) -> Option<u64> {
         let (conn, until) = self.server.queues.ended(token)?;
         let until = self.clock.when(until?);

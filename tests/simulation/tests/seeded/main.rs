@@ -1,5 +1,4 @@
-//! Mistakes that are put into the engine itself, one after the other: each is seen by a
-//! judge who knows nothing but what clients saw.
+//! Injects bugs into the engine, one at a time, and checks that each is detected.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
@@ -13,33 +12,32 @@ use ticketing_simulation::{Broken, as_clients_see_it, campaign, run, run_with_ch
 
 use stepped_server::SteppedServer;
 
-/// Within so many runs of the simulation a mistake is seen.
+/// The history checker must detect a common bug within this many runs.
 const RUNS: u64 = 60;
 
-/// In so much time the simulation's own ledger sees a mistake that seldom shows.
+/// The ledger must detect a rare bug within this much simulated time.
 const LEDGER_TIME: Duration = Duration::from_secs(400 * 3600);
 const THREADS: usize = 2;
 
-/// In so many runs it is seen when the check of the engine names one.
+/// The number of runs for a bug that the engine's own invariant check detects.
 const CHECKED_RUNS: u64 = 10;
 
-/// What brings a mistake to light, and what it breaks, whatever else it breaks with it.
-enum Way {
-    /// Chance, in clusters with faults of every other kind.
+/// How a bug is exposed, and a rule that it must violate.
+enum Detection {
+    /// Random simulation, with all other kinds of faults.
     Simulation(Rule),
-    /// Something that happens seldom, and that chance would take long to show to clients.
-    Story(fn() -> Vec<Violation>, Rule),
-    /// The same, so seldom that the ledger would take more than a thousand hours, too.
-    RareStory(fn() -> Vec<Violation>, Rule),
-    /// Clients may well be told what they are. Only the simulation's own ledger knows better.
+    /// A scripted scenario, because random simulation would take long to make it visible to clients.
+    Scenario(fn() -> Vec<Violation>, Rule),
+    /// The same, but so rare that even the ledger would need over 1,000 hours.
+    RareScenario(fn() -> Vec<Violation>, Rule),
+    /// The clients' history is valid. Only the ledger can detect it.
     Ledger,
-    /// Nothing comes of it that anybody could see. The engine's own check names it at the step that breaks
-    /// this invariant.
+    /// It has no observable effect. The engine's own check reports this invariant at the faulty step.
     Check(&'static str),
 }
 
-const fn expected(fault: Fault) -> Way {
-    use Way::{Check, Ledger, RareStory, Simulation, Story};
+const fn expected(fault: Fault) -> Detection {
+    use Detection::{Check, Ledger, RareScenario, Scenario, Simulation};
     match fault {
         Fault::ReleasesUnderAnyToken | Fault::ConfirmsEveryRelease => Simulation(Rule::PhantomRelease),
         Fault::SkipsTokens => Simulation(Rule::TokenGap),
@@ -52,11 +50,11 @@ const fn expected(fault: Fault) -> Way {
         | Fault::EndsLeasesThatItFinds
         | Fault::HandOffKeepsTheAge
         | Fault::SnapshotsAgeLeases => Simulation(Rule::Exclusion),
-        Fault::UnknownIsRefused => Story(a_lost_leader, Rule::TokenGap),
-        Fault::VerifyLeavesTheWaiter => Story(a_verified_waiter, Rule::TokenGap),
-        Fault::VerifyLeavesNoTombstone => Story(a_late_acquire, Rule::TokenGap),
-        Fault::ForgetsWhatItVerified => RareStory(a_verified_grant, Rule::LostLock),
-        Fault::GivesBackWhateverIsHeld => Story(a_late_give_back, Rule::LostLock),
+        Fault::UnknownIsRefused => Scenario(a_lost_leader, Rule::TokenGap),
+        Fault::VerifyLeavesTheWaiter => Scenario(a_verified_waiter, Rule::TokenGap),
+        Fault::VerifyLeavesNoTombstone => Scenario(a_late_acquire, Rule::TokenGap),
+        Fault::ForgetsWhatItVerified => RareScenario(a_verified_grant, Rule::LostLock),
+        Fault::GivesBackWhateverIsHeld => Scenario(a_late_compensation, Rule::LostLock),
         Fault::PlacesEndWithTheirConnection
         | Fault::NobodyIsTooLate
         | Fault::GivesBackBeforeTheWaitersLeave
@@ -87,7 +85,7 @@ fn every_fault_of_the_engine_is_caught() {
             Some(format!("{rule:?}, {}", seen.seen))
         };
         let by_chance = || {
-            let failure = campaign(1, THREADS, LEDGER_TIME, Duration::MAX, None).failure?;
+            let failure = campaign(1, THREADS, LEDGER_TIME, None).failure?;
             Fault::seed(None);
             assert_eq!(run(failure.seed, None).broken, None, "seed {}, without {fault:?}", failure.seed);
             Fault::seed(Some(fault));
@@ -95,18 +93,18 @@ fn every_fault_of_the_engine_is_caught() {
             Some(format!("{}, {}", broken.rule, broken.text))
         };
         let caught = match expected(fault) {
-            // Chance brings it about as well, and the ledger sees what clients do not.
-            Way::Story(story, rule) => by_chance().and_then(|_| the(rule, story())),
-            Way::RareStory(story, rule) => the(rule, story()),
-            Way::Simulation(rule) => (1..=RUNS).find_map(|seed| {
+            // Random simulation triggers it too, and the ledger sees what clients cannot.
+            Detection::Scenario(scenario, rule) => by_chance().and_then(|_| the(rule, scenario())),
+            Detection::RareScenario(scenario, rule) => the(rule, scenario()),
+            Detection::Simulation(rule) => (1..=RUNS).find_map(|seed| {
                 let seen = the(rule, as_clients_see_it(seed))?;
                 // The ledger knows more.
-                assert!(run(seed, None).broken.is_some(), "{fault:?}, seed {seed}: the ledger is silent");
+                assert!(run(seed, None).broken.is_some(), "{fault:?}, seed {seed}: the ledger missed it");
                 runs = runs.max(seed);
                 Some(seen)
             }),
-            Way::Ledger => by_chance(),
-            Way::Check(invariant) => named_at_once(invariant),
+            Detection::Ledger => by_chance(),
+            Detection::Check(invariant) => named_at_once(invariant),
         };
         match caught {
             Some(seen) => println!("{fault:?}: {seen}"),
@@ -116,8 +114,8 @@ fn every_fault_of_the_engine_is_caught() {
     Fault::seed(None);
     assert_eq!(escaped, []);
     for &fault in Fault::ALL {
-        if let Way::Story(story, _) | Way::RareStory(story, _) = expected(fault) {
-            assert_eq!(story(), [], "{fault:?} is not there");
+        if let Detection::Scenario(scenario, _) | Detection::RareScenario(scenario, _) = expected(fault) {
+            assert_eq!(scenario(), [], "without {fault:?}");
         }
     }
     for seed in 1..=runs {
@@ -125,8 +123,8 @@ fn every_fault_of_the_engine_is_caught() {
     }
 }
 
-/// What the check says in some runs, if it says that in each that breaks, and before even the log has a
-/// place.
+/// Returns the check's message if every failing run reports this invariant before any queue entry
+/// reaches the log.
 fn named_at_once(invariant: &str) -> Option<String> {
     let broken = (1..=CHECKED_RUNS).filter_map(|seed| {
         let outcome = run_with_checks(seed);
@@ -139,16 +137,16 @@ fn named_at_once(invariant: &str) -> Option<String> {
     broken.iter().all(is_named).then(|| Some(broken.first()?.0.text.clone()))?
 }
 
-/// Its grant is in the log, which the leader that made it does not know.
+/// A grant commits, but its leader never learns that.
 fn a_lost_leader() -> Vec<Violation> {
     let mut server = SteppedServer::new();
     server.acquire(1, "before", (0, 60));
     server.loses_its_leader(2, "k", (0, 60));
     server.acquire(1, "after", (0, 60));
-    server.judge()
+    server.finish()
 }
 
-/// Its client has lost the connection, the server has not; it is told "never".
+/// The client loses the connection before the server notices, and a verify reports "not acquired".
 fn a_verified_waiter() -> Vec<Violation> {
     let mut server = SteppedServer::new();
     let holds = server.acquire(1, "k", (0, 60));
@@ -158,42 +156,42 @@ fn a_verified_waiter() -> Vec<Violation> {
     server.acquire(3, "before", (0, 60));
     server.release(1, holds);
     server.acquire(3, "after", (0, 60));
-    server.judge()
+    server.finish()
 }
 
-/// It was on its way for longer than its client waited, and the client was told "never".
+/// An acquire arrives after its client has timed out and a verify has reported "not acquired".
 fn a_late_acquire() -> Vec<Violation> {
     let mut server = SteppedServer::new();
-    let late = server.sets_out("k", (10, 60));
+    let late = server.send("k", (10, 60));
     server.loses(late);
     server.verify(3, late);
     server.acquire(3, "before", (0, 60));
     server.arrives(2, late);
     server.acquire(3, "after", (0, 60));
-    server.judge()
+    server.finish()
 }
 
-/// Its answer never left the server, but a verify has told its client.
+/// A grant's response is never sent, but a verify reports the grant.
 fn a_verified_grant() -> Vec<Violation> {
     let mut server = SteppedServer::new();
-    let lost = server.sets_out("k", (0, 60));
+    let lost = server.send("k", (0, 60));
     server.loses(lost);
     server.arrives(2, lost);
     server.verify(3, lost);
     server.undelivered(lost);
     server.release(3, lost);
-    server.judge()
+    server.finish()
 }
 
-/// That its answer never left the server is found when its lease is over.
-fn a_late_give_back() -> Vec<Violation> {
+/// The server finds a grant undelivered only after its lease has expired.
+fn a_late_compensation() -> Vec<Violation> {
     let mut server = SteppedServer::new();
-    let lost = server.sets_out("k", (0, 5));
+    let lost = server.send("k", (0, 5));
     server.loses(lost);
     server.arrives(2, lost);
     server.passes(6);
     let next = server.acquire(3, "k", (0, 60));
     server.undelivered(lost);
     server.release(3, next);
-    server.judge()
+    server.finish()
 }

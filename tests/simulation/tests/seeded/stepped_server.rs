@@ -1,15 +1,14 @@
-//! A server whose requests arrive, and whose commits are heard of, when a story wants them to.
+//! A server for which a scenario controls when requests arrive and when commits are reported.
 
 use ticketing_engine::{Answer, Config, ConnId, Engine, Epoch, Input, Replica, Request, SECOND, Seq, record};
 use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Violation, check};
 
 const EPOCH: Epoch = Epoch { term: 1, run: 1 };
 
-/// The engine, and what its clients see. An acquire is known by its number, which is
-/// its owner.
+/// The engine, and its clients' history. An acquire's index is also its owner.
 pub(crate) struct SteppedServer {
     engine: Engine,
-    /// What a node that takes over finds: a record for each batch.
+    /// The log from which a new leader recovers, with one record per batch.
     log: Vec<Vec<u8>>,
     now: u64,
     history: History,
@@ -23,8 +22,8 @@ impl SteppedServer {
         Self { engine, log: Vec::new(), now: 1_000 * SECOND, history: History::default(), tokens: Vec::new() }
     }
 
-    /// A client sends an acquire, for so many seconds of wait and lease.
-    pub(crate) fn sets_out(&mut self, key: &str, (wait_secs, lease_secs): (u8, u8)) -> u64 {
+    /// A client sends an acquire with this wait and lease, in seconds.
+    pub(crate) fn send(&mut self, key: &str, (wait_secs, lease_secs): (u8, u8)) -> u64 {
         self.begins(key.to_owned(), Call::acquire(wait_secs, lease_secs))
     }
 
@@ -43,12 +42,12 @@ impl SteppedServer {
     }
 
     pub(crate) fn acquire(&mut self, connection: u64, key: &str, times: (u8, u8)) -> u64 {
-        let acquire = self.sets_out(key, times);
+        let acquire = self.send(key, times);
         self.arrives(connection, acquire);
         acquire
     }
 
-    /// Its client hears nothing more of an acquire.
+    /// The client receives no response to this acquire.
     pub(crate) fn loses(&mut self, acquire: u64) {
         self.ends(acquire, Outcome::Indeterminate);
     }
@@ -67,22 +66,22 @@ impl SteppedServer {
         self.handle(Input::Request(ConnId(connection), request), release);
     }
 
-    /// The server finds that no byte of the answer of this acquire has left.
+    /// The server finds that no byte of this acquire's response was sent.
     pub(crate) fn undelivered(&mut self, acquire: u64) {
         let (key, token) = (self.op(acquire).key.clone(), self.token(acquire));
         self.handle(Input::Undelivered { token, key: key.as_bytes() }, acquire);
     }
 
-    /// So many seconds pass.
+    /// Advances time.
     pub(crate) fn passes(&mut self, seconds: u64) {
         self.now += seconds * SECOND;
         self.engine.handle(self.now, Input::Tick);
     }
 
-    /// A client sends an acquire, and the leader loses its followers: what it decided commits,
-    /// but it never hears so. Another one takes over from the log.
+    /// A client sends an acquire and the leader loses its followers. The decision commits without
+    /// the leader learning of it, and a new leader recovers from the log.
     pub(crate) fn loses_its_leader(&mut self, connection: u64, key: &str, times: (u8, u8)) {
-        let acquire = self.sets_out(key, times);
+        let acquire = self.send(key, times);
         self.arrives_and(connection, acquire, Input::Unknown);
         let mut replica = Replica::new([1, 2]);
         assert!(replica.begin(EPOCH.term, EPOCH, 1));
@@ -92,7 +91,7 @@ impl SteppedServer {
         self.engine = Engine::restore(self.now, Config::default(), replica.table());
     }
 
-    pub(crate) fn judge(mut self) -> Vec<Violation> {
+    pub(crate) fn finish(mut self) -> Vec<Violation> {
         self.now += SECOND;
         self.history.notes.push(Note { from: self.now, to: self.now, event: Event::End });
         check(&self.history, &Rules::default())
@@ -119,12 +118,12 @@ impl SteppedServer {
         self.history.ops[usize::try_from(number).unwrap()].returned.get_or_insert(Returned { at, outcome });
     }
 
-    /// What is decided has committed at once. `asked`: the request that this is about.
+    /// Handles an input and commits its effects immediately. `asked` is the request that it belongs to.
     fn handle(&mut self, input: Input<'_>, asked: u64) {
         self.handle_and(input, asked, Input::Committed);
     }
 
-    /// What is decided gets into the log; `fate`: what the engine hears of that.
+    /// Handles an input and appends its effects to the log. `fate` is the outcome that the engine receives.
     fn handle_and(&mut self, input: Input<'_>, asked: u64, fate: fn(Seq) -> Input<'static>) {
         self.now += SECOND / 100;
         self.engine.handle(self.now, input);
@@ -134,9 +133,9 @@ impl SteppedServer {
             self.log.push(record);
             self.engine.handle(self.now, fate(batch.seq()));
         }
-        let mut told = Vec::new();
+        let mut responses = Vec::new();
         self.engine.drain(|_, answer| {
-            told.push(match answer {
+            responses.push(match answer {
                 Answer::Granted { token, owner, .. } => (owner, Outcome::Granted { token, ends: None }),
                 Answer::Verified { token, .. } => (asked, Outcome::Granted { token, ends: None }),
                 Answer::VerifiedBusy { .. } => (asked, Outcome::NotAcquired),
@@ -152,11 +151,11 @@ impl SteppedServer {
                 | Answer::Renewed { .. }
                 | Answer::NotLeader
                 | Answer::CloseOverloaded => {
-                    panic!("{answer:?} in a story")
+                    panic!("{answer:?} in a scenario")
                 }
             });
         });
-        for (number, outcome) in told {
+        for (number, outcome) in responses {
             if let Outcome::Granted { token, .. } = outcome {
                 self.tokens[usize::try_from(number).unwrap()] = Some(token);
             }

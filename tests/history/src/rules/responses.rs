@@ -1,4 +1,4 @@
-//! Every request is answered, neither early nor late, and refused only for a reason.
+//! Every request gets a response, neither early nor late, and `Busy` has a cause.
 
 use crate::facts::Facts;
 use crate::model::{Call, Nanos, Op, Outcome, SECOND};
@@ -9,7 +9,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         let wait = match op.call {
             Call::Acquire { wait_secs, .. } => u64::from(wait_secs) * SECOND,
             Call::Release { .. } => 0,
-            // Its patience is the caller's own.
+            // The caller chooses the timeout of a verify.
             Call::Verify { .. } => continue,
         };
         in_time(facts, op, wait, found);
@@ -20,7 +20,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
                     found.add(Rule::EarlyTimeout, &[op], format!("timed out after {}", seconds(took)));
                 }
                 Some((Outcome::Busy, _)) if !facts.rules.busy && !cancelled => {
-                    found.add(Rule::GroundlessBusy, &[op], "refused".to_owned());
+                    found.add(Rule::GroundlessBusy, &[op], "rejected as busy".to_owned());
                 }
                 _ => {}
             }
@@ -40,7 +40,7 @@ fn in_time(facts: &Facts<'_>, op: &Op, wait: Nanos, found: &mut Findings<'_>) {
         None if !facts.died.contains(&op.process)
             && facts.end.is_some_and(|end| end > op.invoked.saturating_add(longest)) =>
         {
-            found.add(Rule::NoAnswer, &[op], "never answered".to_owned());
+            found.add(Rule::NoAnswer, &[op], "no response".to_owned());
         }
         Some(_) | None => {}
     }
