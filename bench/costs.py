@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Tells where the time of a cycle goes: processor time, context switches and system calls.
+"""Measures the cost of a cycle: CPU time, context switches and system calls.
 
     cargo xtask bench-languages                 # builds servers and clients in release
     sudo python3 bench/costs.py
-    sudo python3 bench/costs.py --flame FOLDER  # and a flame graph for each row
+    sudo python3 bench/costs.py --flame DIR     # also writes a flame graph for each row
 
-Needs Linux and perf; for flame graphs `cargo install inferno`.
+Requires Linux and perf. Flame graphs also require `cargo install inferno`.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from sizing import CLIENT, TARGET, Server, alone, cluster
+from sizing import CLIENT, TARGET, Server, standalone, cluster
 
-TURNS = 3
+ROUNDS = 3
 EVENTS = ("task-clock", "context-switches", "raw_syscalls:sys_enter")
 
 
 class Row(NamedTuple):
-    """Who asks whom; `cycles` take a few seconds."""
+    """One configuration. `cycles` is chosen to take a few seconds."""
 
     name: str
     nodes: int
@@ -39,24 +39,24 @@ class Row(NamedTuple):
 
 
 ROWS = [
-    Row("a server, one task", 1, False, "sequential", 30_000),
-    Row("a server, 64 tasks", 1, False, "contended", 600_000),
-    Row("a server with a disk, one task", 1, True, "sequential", 4_000),
-    Row("a server with a disk, 64 tasks", 1, True, "contended", 150_000),
+    Row("standalone, one task", 1, False, "sequential", 30_000),
+    Row("standalone, 64 tasks", 1, False, "contended", 600_000),
+    Row("standalone on disk, one task", 1, True, "sequential", 4_000),
+    Row("standalone on disk, 64 tasks", 1, True, "contended", 150_000),
     Row("three nodes, one task", 3, False, "sequential", 6_000),
     Row("three nodes, 64 tasks", 3, False, "contended", 200_000),
-    Row("three nodes with disks, one task", 3, True, "sequential", 2_000),
-    Row("three nodes with disks, 64 tasks", 3, True, "contended", 90_000),
+    Row("three nodes on disk, one task", 3, True, "sequential", 2_000),
+    Row("three nodes on disk, 64 tasks", 3, True, "contended", 90_000),
     Row("Node, 64 tasks", 1, False, "contended", 400_000, "Node"),
     Row("Python, 64 tasks", 1, False, "contended", 200_000, "Python, asyncio"),
 ]
 
 
 @contextlib.contextmanager
-def servers_of(row: Row, folder: Path) -> Iterator[list[Server]]:
-    data = folder / "data"
+def servers_of(row: Row, directory: Path) -> Iterator[list[Server]]:
+    data = directory / "data"
     if row.nodes == 1:
-        with alone(*(["--data-dir", str(data)] if row.has_disk else []), has_secret=False) as server:
+        with standalone(*(["--data-dir", str(data)] if row.has_disk else []), has_secret=False) as server:
             yield [server]
     else:
         with cluster(data=data if row.has_disk else None, has_secret=False) as nodes:
@@ -81,46 +81,46 @@ def pids(servers: list[Server]) -> str:
     return ",".join(str(server.process.pid) for server in servers)
 
 
-def turn(row: Row, servers: list[Server], folder: Path) -> list[float]:
-    """The rate; then µs, switches and calls for a cycle, of all servers and of the client."""
+def measure(row: Row, servers: list[Server], directory: Path) -> list[float]:
+    """Returns the throughput, then µs, switches and calls per cycle for all servers and for the client."""
     stat = ["perf", "stat", "--field-separator", ";", "--event", ",".join(EVENTS), "--output"]
-    client = [*stat, str(folder / "client"), "--", *client_of(row, servers)]
-    said = output([*stat, str(folder / "servers"), "--pid", pids(servers), "--", *client])
-    figures = [float(json.loads(said)["cycles_per_sec"])]
+    client = [*stat, str(directory / "client"), "--", *client_of(row, servers)]
+    report = output([*stat, str(directory / "servers"), "--pid", pids(servers), "--", *client])
+    figures = [float(json.loads(report)["cycles_per_sec"])]
     for side in ("servers", "client"):
-        counts = [line.split(";") for line in (folder / side).read_text().splitlines() if ";" in line]
+        counts = [line.split(";") for line in (directory / side).read_text().splitlines() if ";" in line]
         figures += [float(count) * (1000 if unit == "msec" else 1) / row.cycles for count, unit, *_ in counts]
     return figures
 
 
-def flame_graph(row: Row, servers: list[Server], folder: Path) -> str:
-    """Of the servers; of the client, where that is not the one in Rust."""
-    samples = str(folder / "samples")
-    whom = ["--pid", pids(servers)] if row.client == "Rust" else []
+def flame_graph(row: Row, servers: list[Server], directory: Path) -> str:
+    """Profiles the servers, or the client if it is not the Rust client."""
+    samples = str(directory / "samples")
+    targets = ["--pid", pids(servers)] if row.client == "Rust" else []
     record = ["perf", "record", "--freq", "997", "--call-graph", "dwarf,32768", "--output", samples]
-    output([*record, *whom, "--", *client_of(row, servers)])
+    output([*record, *targets, "--", *client_of(row, servers)])
     stacks = output(["inferno-collapse-perf"], output(["perf", "script", "--no-inline", "--input", samples]))
     return output(["inferno-flamegraph", "--title", row.name, "--minwidth", "0.5"], stacks)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--flame", type=Path, metavar="FOLDER", help="write flame graphs there")
+    parser.add_argument("--flame", type=Path, metavar="DIR", help="write flame graphs to this directory")
     flames: Path | None = parser.parse_args().flame
     print("| | cycles/s | servers: µs | switches | calls | client: µs | switches | calls |\n" + "|---" * 8 + "|")
     for row in ROWS:
-        with tempfile.TemporaryDirectory(dir=TARGET) as folder, servers_of(row, Path(folder)) as servers:
-            rate, *costs = map(statistics.median, zip(*(turn(row, servers, Path(folder)) for _ in range(TURNS))))
+        with tempfile.TemporaryDirectory(dir=TARGET) as directory, servers_of(row, Path(directory)) as servers:
+            rate, *costs = map(statistics.median, zip(*(measure(row, servers, Path(directory)) for _ in range(ROUNDS))))
             cells = [row.name, f"{round(rate, -2):,.0f}", *(f"{cost:.{2 if cost < 1 else 1}f}" for cost in costs)]
             print(f"| {' | '.join(cells)} |", flush=True)
             if flames:
                 flames.mkdir(parents=True, exist_ok=True)
                 name = re.sub(r"\W+", "-", row.name.lower())
-                (flames / f"{name}.svg").write_text(flame_graph(row, servers, Path(folder)))
+                (flames / f"{name}.svg").write_text(flame_graph(row, servers, Path(directory)))
 
 
 if __name__ == "__main__":
     try:
         main()
     except FileNotFoundError as missing:
-        raise SystemExit(f"{missing.filename} is missing: --help says what is needed") from None
+        raise SystemExit(f"{missing.filename} is missing: see --help for the requirements") from None

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plots what `ticketing-bench --only growth --json` has found, as an SVG that follows the reader's theme.
+"""Plots the output of `ticketing-bench --only growth --json` as a theme-aware SVG.
 
     cargo run --release -p ticketing-bench -- --only growth --json > growth.json
     python3 bench/growth.py growth.json bench/growth.svg
@@ -12,7 +12,7 @@ import math
 import sys
 from pathlib import Path
 
-#: In pixels: the panel, and what is around it.
+#: In pixels: the panel and its margins.
 WIDTH, HEIGHT, LEFT, TOP = 480, 200, 60, 20
 
 STYLE = """
@@ -33,7 +33,7 @@ circle { stroke-width: 2.5; fill: #ffffff }
 
 
 def curves(findings: list[dict[str, object]]) -> dict[str, dict[int, float]]:
-    """What grows, with the rate at each size. The other findings are about these."""
+    """Maps each dimension to its throughput at each size. The other findings are summaries."""
     found: dict[str, dict[int, float]] = {}
     for finding in findings:
         size, _, what = str(finding["what"]).partition(" ")

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Measures what docs/sizing.md says of memory, disk and distance.
+"""Measures the memory, disk and network latency figures of docs/sizing.md.
 
     cargo build --release -p ticketing-server -p ticketing-cli
     python3 bench/sizing.py memory
     python3 bench/sizing.py disk        # writes to target/
     python3 bench/sizing.py distance
 
-Needs Linux, Python and openssl. Servers have their defaults, and keys 16 bytes.
+Requires Linux, Python and openssl. Servers use their defaults, and keys have 16 bytes.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ TARGET = Path(__file__).resolve().parent.parent / "target"
 SERVER = TARGET / "release/ticketing-server"
 CLIENT = TARGET / "release/ticketing"
 
-PATIENCE_SECS = 120
-# Of one connection, 16,384 requests may be without an answer.
+TIMEOUT_SECS = 120
+# A connection may have at most 16,384 requests in flight.
 BURST = 10_000
 
 CLIENT_SECRET = "the secret of all clients"
@@ -51,13 +51,13 @@ class Server:
         secrets = dict(FOR_NODES if "--cluster" in flags else FOR_CLIENTS)
         if not has_secret:
             del secrets["TICKETING_CLIENT_SECRET"]
-        # Nobody reads on after the start: that costs log lines, and nothing else.
+        # The log is not read after startup. The server then drops log lines, but does not block.
         self.process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=secrets)
         assert self.process.stderr
         for line in self.process.stderr:
-            said = json.loads(line)["fields"] if line.startswith("{") else {}
-            if said.get("message") == "listening":
-                self.client, self.admin = said["client"], said["admin"]
+            data = json.loads(line)["fields"] if line.startswith("{") else {}
+            if data.get("message") == "listening":
+                self.client, self.admin = data["client"], data["admin"]
                 return
         raise SystemExit(f"a server did not start: {line}")
 
@@ -66,16 +66,16 @@ class Server:
         self.process.wait()
 
     def status(self) -> dict:
-        with urllib.request.urlopen(f"http://{self.admin}/status", timeout=PATIENCE_SECS) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(f"http://{self.admin}/status", timeout=TIMEOUT_SECS) as response:
+            return json.load(response)
 
     def memory(self) -> tuple[int, int]:
-        """Resident MiB a moment after the work, when some were given back; and the most that there were."""
+        """Returns the resident MiB shortly after the work, once the allocator has released some, and the peak."""
         time.sleep(3)
         return self._number("status", "VmRSS:") // 1024, self._number("status", "VmHWM:") // 1024
 
     def written(self) -> int:
-        """Bytes that it has sent to a disk."""
+        """Bytes written to disk."""
         return self._number("io", "\nwrite_bytes:")
 
     def _number(self, file: str, name: str) -> int:
@@ -83,8 +83,8 @@ class Server:
 
 
 @contextlib.contextmanager
-def alone(*flags: str, has_secret: bool = True) -> Iterator[Server]:
-    """A server that serves alone."""
+def standalone(*flags: str, has_secret: bool = True) -> Iterator[Server]:
+    """A standalone server."""
     server = Server("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", *flags, has_secret=has_secret)
     try:
         yield server
@@ -94,7 +94,7 @@ def alone(*flags: str, has_secret: bool = True) -> Iterator[Server]:
 
 @contextlib.contextmanager
 def cluster(distance: Distance | None = None, data: Path | None = None, has_secret: bool = True) -> Iterator[list[Server]]:
-    """Three nodes, the leader first: in memory, or with folders below `data`."""
+    """Three nodes, the leader first: in memory, or with data directories under `data`."""
     with contextlib.ExitStack() as free:
         bound = [free.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(9)]
         addresses = [f"127.0.0.1:{each.getsockname()[1]}" for each in bound]
@@ -108,28 +108,28 @@ def cluster(distance: Distance | None = None, data: Path | None = None, has_secr
             own = ["--slot", name, "--peer-listen", peer, "--admin", admin]
             disk = ["--data-dir", str(data / name)] if data else []
             nodes.append(Server("--cluster", slots, *own, *disk, *first, has_secret=has_secret))
-        wait_until(lambda: any(leads(node) for node in nodes), "a leader")
-        yield sorted(nodes, key=leads, reverse=True)
+        wait_until(lambda: any(is_leader(node) for node in nodes), "a leader")
+        yield sorted(nodes, key=is_leader, reverse=True)
     finally:
         for node in nodes:
             node.stop()
 
 
-def leads(node: Server) -> bool:
+def is_leader(node: Server) -> bool:
     status = node.status()
     return status["ready"] and status["cluster"]["role"] == "leader"
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + PATIENCE_SECS
+    deadline = time.monotonic() + TIMEOUT_SECS
     while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit(f"still not there after {PATIENCE_SECS} s: {what}")
+            raise SystemExit(f"timed out after {TIMEOUT_SECS} s waiting for {what}")
         time.sleep(0.02)
 
 
 def connect(server: Server, tls: ssl.SSLContext | None = None) -> socket.socket:
-    """A connection that has proved the client secret, as docs/protocol.md says."""
+    """An authenticated connection, as specified in docs/protocol.md."""
     host, port = server.client.rsplit(":", 1)
     connection = socket.create_connection((host, int(port)))
     if tls:
@@ -137,7 +137,7 @@ def connect(server: Server, tls: ssl.SSLContext | None = None) -> socket.socket:
     nonce = read_line(connection).split()[1]
     proof = base64.urlsafe_b64encode(hashlib.sha256(CLIENT_SECRET.encode() + nonce).digest()).rstrip(b"=")
     connection.sendall(proof + b";ext=1;ext=2;ext=3\n")
-    # Who leads.
+    # The leader announcement.
     read_line(connection)
     return connection
 
@@ -156,7 +156,7 @@ def acquires(keys: Sequence[int], wait_secs: int, lease_secs: int = 250, key_byt
 
 
 def take(server: Server, locks: range, lease_secs: int = 250, key_bytes: int = 16) -> None:
-    """Takes these locks, which are free, over one connection."""
+    """Acquires these free locks over one connection."""
     with connect(server) as connection:
         for first in range(locks.start, locks.stop, BURST):
             burst = range(first, min(first + BURST, locks.stop))
@@ -173,7 +173,7 @@ def held(server: Server) -> int:
 
 @contextlib.contextmanager
 def queue(server: Server, waiters: int, keys: int) -> Iterator[None]:
-    """So many wait for keys that are held."""
+    """Queues `waiters` acquires on held keys."""
     with contextlib.ExitStack() as waiting:
         for first in range(0, waiters, BURST):
             connection = waiting.enter_context(connect(server))
@@ -186,26 +186,26 @@ def measure_memory() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 12_000), hard))
 
-    with alone() as server:
-        row("a server alone", server.memory())
+    with standalone() as server:
+        row("an idle standalone server", server.memory())
         open_connections = []
         for count in (1_000, 10_000):
             open_connections += [connect(server) for _ in range(count - len(open_connections))]
             row(f"{count} connections", server.memory())
-    with tempfile.TemporaryDirectory() as folder, alone(*certificate(folder)) as server:
+    with tempfile.TemporaryDirectory() as directory, standalone(*certificate(directory)) as server:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # It is our own server, and the certificate has no name.
+        # This is our own server, and its certificate has no name.
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         open_connections = []
         for count in (1_000, 10_000):
             open_connections += [connect(server, tls) for _ in range(count - len(open_connections))]
             row(f"{count} connections under TLS", server.memory())
-    with alone() as server:
+    with standalone() as server:
         for first, count in ((0, 100_000), (100_000, 1_000_000)):
             take(server, range(first, count))
             row(f"{count} locks", server.memory())
     for waiters, keys in ((100_000, 1), (1_000_000, 10)):
-        with alone() as server:
+        with standalone() as server:
             take(server, range(keys))
             with queue(server, waiters, keys):
                 row(f"{waiters} waiters, {keys} keys", server.memory())
@@ -228,15 +228,15 @@ def row(what: str, memory: tuple[int, int]) -> None:
     print(f"{what:60} {memory[0]:6} MiB, at most {memory[1]:6} MiB", flush=True)
 
 
-def certificate(folder: str) -> list[str]:
-    cert, key = f"{folder}/cert.pem", f"{folder}/key.pem"
+def certificate(directory: str) -> list[str]:
+    cert, key = f"{directory}/cert.pem", f"{directory}/key.pem"
     command = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]
     subprocess.run([*command, "-subj", "/CN=test", "-keyout", key, "-out", cert], check=True, capture_output=True)
     return ["--tls-cert", cert, "--tls-key", key]
 
 
 def bench(server: str, tasks: int, cycles: int) -> float:
-    """Acquires and releases a second, of tasks that have a lock each."""
+    """Cycles per second, with one lock per task."""
     command = [str(CLIENT), "--server", server, "bench", "own-key", "--json"]
     sizes = ["--tasks", str(tasks), "--cycles", str(cycles)]
     run = subprocess.run([*command, *sizes], env=FOR_CLIENTS, check=True, capture_output=True, text=True)
@@ -251,96 +251,96 @@ def measure_disk() -> None:
             each = (server.written() - before) / cycles
             print(f"{tasks:3} tasks: {rate:.0f} cycles/s, {each:.0f} bytes written for each", flush=True)
     for locks, key_bytes in ((0, 16), (900_000, 16), (900_000, 128)):
-        with data_dir() as (server, folder):
-            largest = Largest(folder)
+        with data_dir() as (server, directory):
+            largest = Largest(directory)
             take(server, range(locks), key_bytes=key_bytes)
             for _ in range(20):
-                # These run out at once, which is written too.
+                # These leases expire quickly, and their expiry is written too.
                 take(server, range(locks, locks + 100_000), lease_secs=1, key_bytes=key_bytes)
-                wait_until(lambda server=server, locks=locks: held(server) <= locks, "the end of the leases")
-            print(f"{locks} locks with names of {key_bytes} bytes: at most {largest.stop()} MiB in the folder", flush=True)
+                wait_until(lambda server=server, locks=locks: held(server) <= locks, "the leases to expire")
+            print(f"{locks} locks with names of {key_bytes} bytes: at most {largest.stop()} MiB in the directory", flush=True)
 
 
 @contextlib.contextmanager
 def data_dir() -> Iterator[tuple[Server, str]]:
-    """A server with a disk, and its folder there."""
-    with tempfile.TemporaryDirectory(dir=TARGET) as folder, alone("--data-dir", folder) as server:
-        yield server, folder
+    """A standalone server with a data directory, and that directory."""
+    with tempfile.TemporaryDirectory(dir=TARGET) as directory, standalone("--data-dir", directory) as server:
+        yield server, directory
 
 
-def size(folder: str) -> int:
-    """MiB that the files in a folder take."""
+def size(directory: str) -> int:
+    """The disk usage of a directory, in MiB."""
     total = 0
-    for file in Path(folder).rglob("*"):
-        # Some live for a moment only.
+    for file in Path(directory).rglob("*"):
+        # Some files are short-lived.
         with contextlib.suppress(FileNotFoundError):
             total += file.stat().st_blocks * 512
     return total >> 20
 
 
 class Largest:
-    """Watches how large a folder grows."""
+    """Tracks the peak size of a directory."""
 
-    def __init__(self, folder: str) -> None:
-        self._folder, self._largest, self._over = folder, 0, threading.Event()
-        self._watch = threading.Thread(target=self._look)
+    def __init__(self, directory: str) -> None:
+        self._directory, self._largest, self._stopped = directory, 0, threading.Event()
+        self._watch = threading.Thread(target=self._poll)
         self._watch.start()
 
-    def _look(self) -> None:
-        while not self._over.wait(0.05):
-            self._largest = max(self._largest, size(self._folder))
+    def _poll(self) -> None:
+        while not self._stopped.wait(0.05):
+            self._largest = max(self._largest, size(self._directory))
 
     def stop(self) -> int:
-        self._over.set()
+        self._stopped.set()
         self._watch.join()
         return self._largest
 
 
 class Distance:
-    """Passes on what nodes say to each other, later."""
+    """A proxy that delays the traffic between nodes."""
 
     def __init__(self) -> None:
         self.round_trip_secs = 0.0
 
     def to(self, address: str) -> str:
-        """An address from which everything goes to this one."""
+        """Returns a proxy address that forwards to this one."""
         listener = socket.create_server(("127.0.0.1", 0))
 
         def accept() -> None:
             while True:
                 near, _ = listener.accept()
                 host, port = address.split(":")
-                # The node may not be there yet: its peers ask again.
+                # The node may not be listening yet. Its peers will retry.
                 with contextlib.suppress(OSError):
                     far = socket.create_connection((host, int(port)))
                     for source, sink in ((near, far), (far, near)):
                         sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                        underway: queues.SimpleQueue[tuple[float, bytes]] = queues.SimpleQueue()
-                        in_background(self._read, source, underway)
-                        in_background(self._write, sink, underway)
+                        in_flight: queues.SimpleQueue[tuple[float, bytes]] = queues.SimpleQueue()
+                        in_background(self._read, source, in_flight)
+                        in_background(self._write, sink, in_flight)
                     continue
                 near.close()
 
         in_background(accept)
         return f"127.0.0.1:{listener.getsockname()[1]}"
 
-    def _read(self, source: socket.socket, underway: queues.SimpleQueue[tuple[float, bytes]]) -> None:
-        said = b"-"
-        while said:
+    def _read(self, source: socket.socket, in_flight: queues.SimpleQueue[tuple[float, bytes]]) -> None:
+        data = b"-"
+        while data:
             try:
-                said = source.recv(1 << 16)
+                data = source.recv(1 << 16)
             except OSError:
-                said = b""
-            underway.put((time.monotonic() + self.round_trip_secs / 2, said))
+                data = b""
+            in_flight.put((time.monotonic() + self.round_trip_secs / 2, data))
 
-    def _write(self, sink: socket.socket, underway: queues.SimpleQueue[tuple[float, bytes]]) -> None:
+    def _write(self, sink: socket.socket, in_flight: queues.SimpleQueue[tuple[float, bytes]]) -> None:
         with contextlib.suppress(OSError):
             while True:
-                due, said = underway.get()
+                due, data = in_flight.get()
                 time.sleep(max(0.0, due - time.monotonic()))
-                if not said:
+                if not data:
                     return sink.shutdown(socket.SHUT_WR)
-                sink.sendall(said)
+                sink.sendall(data)
 
 
 def in_background(work: Callable[..., None], *arguments: object) -> None:
@@ -348,11 +348,11 @@ def in_background(work: Callable[..., None], *arguments: object) -> None:
 
 
 def measure_distance() -> None:
-    """The client is beside the leader."""
+    """The client has no added latency to the leader."""
     distance = Distance()
     rates: dict[tuple[int, int], list[float]] = {}
     with cluster() as near, cluster(distance) as far:
-        # To pass something on takes time too, which is part of the distance.
+        # The proxy's own overhead counts towards the latency.
         own_secs = (1 / bench(far[0].client, 1, 500) - 1 / bench(near[0].client, 1, 500)) / 2
         for _ in range(7):
             for milliseconds in (0, 1, 5, 10):
@@ -361,7 +361,7 @@ def measure_distance() -> None:
                     nodes = far if milliseconds else near
                     rate = bench(nodes[0].client, tasks, 100 * tasks)
                     rates.setdefault((milliseconds, tasks), []).append(rate)
-        if not (leads(near[0]) and leads(far[0])):
+        if not (is_leader(near[0]) and is_leader(far[0])):
             raise SystemExit("the leader has changed: measure again")
     for (milliseconds, tasks), measured in rates.items():
         span = f"{min(measured):.0f} to {max(measured):.0f}"

@@ -1,4 +1,4 @@
-"""The figures as an SVG: a row for each, with its cycles as a bar and its waits on a line. Follows the reader's theme."""
+"""Plots the results as a theme-aware SVG: one row per client, with its throughput and wait times."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from results import Figures
 
-#: In pixels: the names, a panel, what is between panels, and a row.
+#: In pixels: the name column, a panel, the gap between panels, and a row.
 NAMES, PANEL, GAP, ROW = 290, 290, 40, 26
 TOP = 64
 
@@ -34,7 +34,7 @@ text { font: 13px sans-serif; fill: #1f2328 }
 
 
 def draw(rows: dict[str, Figures], ours: str, what: str) -> str:
-    """The names of ours contain that text."""
+    """Rows whose name contains `ours` are highlighted."""
     width, bottom = NAMES + 2 * (PANEL + GAP), TOP + ROW * len(rows)
     return "\n".join(
         [
@@ -60,10 +60,10 @@ def _middle(number: int) -> int:
 
 
 def _cycles(rows: dict[str, Figures], ours: str) -> Iterator[str]:
-    yield f'<text class="head" x="{NAMES}" y="24">acquired and released a second</text>'
+    yield f'<text class="head" x="{NAMES}" y="24">acquire/release cycles per second</text>'
     most = max(row.contended_per_sec for row in rows.values()) or 1
     for number, (name, row) in enumerate(rows.items()):
-        # The figure stands behind the bar.
+        # Leave room for the label after the bar.
         length = (PANEL - 50) * row.contended_per_sec / most
         yield f'<rect class="{"ours" if ours in name else "other"}" x="{NAMES}" y="{_middle(number) - 8}" width="{length:.1f}" height="16"/>'
         yield f'<text x="{NAMES + length + 6:.1f}" y="{_middle(number) + 4}">{row.contended_per_sec:,.0f}</text>'

@@ -1,4 +1,4 @@
-"""What the turns of a client add up to."""
+"""Aggregates the measurements of a client."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from typing import Any
 
 @dataclass(frozen=True)
 class Figures:
-    """Of one turn, or the medians of several."""
+    """The results of one round, or the medians of several."""
 
     alone_per_sec: float
-    """Cycles of tasks that have a lock each."""
+    """Throughput when each task has its own lock."""
     contended_per_sec: float
-    """Cycles of tasks that share locks. All that follows is about them."""
+    """Throughput when tasks share locks. The remaining fields refer to this workload."""
     median_wait_ms: float
     p99_wait_ms: float
     longest_wait_ms: float
     most_overtaken: float
-    """How many came later than somebody and had the lock earlier, at worst."""
+    """The maximum number of later arrivals that overtook one waiter."""
 
 
 def read(turn: dict[str, Any]) -> Figures:
-    """What a worker has printed."""
+    """Parses a worker's output."""
     served = turn["contended"]["served"]
     waits_ms = sorted(wait_us / 1000 for key in served for _, wait_us in key)
     return Figures(
@@ -38,7 +38,7 @@ def read(turn: dict[str, Any]) -> Figures:
 
 
 def overtaken(arrivals: list[int]) -> int:
-    """Of these, in order of service: the most that came later than one of them and were served earlier."""
+    """Given arrival numbers in grant order, returns the maximum number of later arrivals that overtook one."""
     most = 0
     before: list[int] = []
     for arrival in arrivals:
@@ -52,5 +52,5 @@ def medians(turns: list[Figures]) -> Figures:
 
 
 def violations(turn: dict[str, Any]) -> int:
-    """How often somebody had a lock that another one held."""
+    """The number of mutual exclusion violations."""
     return int(turn["alone"]["violations"] + turn["contended"]["violations"])

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Compares locks that other systems offer with ours: the same tasks, in turns, on this machine.
+"""Benchmarks Ticketing against other lock services, with the same workload, in alternating rounds.
 
-    cargo xtask compare                 # builds and installs what this needs, and runs it
+    cargo xtask compare                 # builds and installs the dependencies, then runs this
 
-Prints a table. Ends with 1 if two tasks held one lock at a time.
+Prints a table. Exits with 1 if two tasks held one lock at the same time.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ import servers
 
 HERE = Path(__file__).resolve().parent
 
-#: How long a turn may take beyond its own time.
-PATIENCE_SECS = 120
+#: The timeout of one worker.
+TIMEOUT_SECS = 120
 
 
 @dataclass(frozen=True)
@@ -35,20 +35,20 @@ class Contender:
     name: str
     language: str
     system: str
-    #: As the worker of that language calls it.
+    #: The client's name in that language's worker.
     client: str
 
-    def take_turn(self, address: str, sizes: list[str]) -> dict[str, Any]:
+    def measure(self, address: str, sizes: list[str]) -> dict[str, Any]:
         worker = [sys.executable, f"{HERE}/worker.py"] if self.language == "Python" else ["node", f"{HERE}/worker.mjs"]
         command = [*worker, self.client, address, *sizes]
-        turn = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=PATIENCE_SECS)
+        turn = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=TIMEOUT_SECS)
         if turn.returncode != 0:
             raise SystemExit(f"{self.name} has failed")
-        told: dict[str, Any] = json.loads(turn.stdout)
-        return told
+        report: dict[str, Any] = json.loads(turn.stdout)
+        return report
 
 
-#: Ours first in each group: those that keep locks in memory, those that write them to a disk, and Node.
+#: Three groups, each starting with Ticketing: in memory, on disk, and Node.js.
 CONTENDERS = [
     Contender("Ticketing", "Python", "Ticketing", "ticketing"),
     Contender("redis-py, `Lock`", "Python", "Redis", "redis_py"),
@@ -64,13 +64,13 @@ CONTENDERS = [
 ]
 
 
-def between(kind: type[int] | type[float], least: float, most: float) -> Callable[[str], float]:
-    """Reads an option that is such a number."""
+def between(kind: type[int] | type[float], minimum: float, maximum: float) -> Callable[[str], float]:
+    """Returns an argparse type for a number in this range."""
 
     def number(text: str) -> float:
         value = kind(text)
-        if not least <= value <= most:
-            raise argparse.ArgumentTypeError(f"must be from {least} to {most}")
+        if not minimum <= value <= maximum:
+            raise argparse.ArgumentTypeError(f"must be from {minimum} to {maximum}")
         return value
 
     return number
@@ -84,13 +84,13 @@ def has_node() -> bool:
 
 
 def compare(contenders: list[Contender], rounds: int, sizes: list[str]) -> dict[Contender, list[dict[str, Any]]]:
-    """The turns of each of them that can have any."""
+    """Returns the measurements of each contender whose server is installed."""
     with servers.start(dict.fromkeys(each.system for each in contenders)) as addresses:
         turns: dict[Contender, list[dict[str, Any]]] = {each: [] for each in contenders if each.system in addresses}
         for number in range(rounds):
             for contender, taken in turns.items():
                 print(f"round {number + 1} of {rounds}: {contender.language}, {contender.name}", file=sys.stderr)
-                taken.append(contender.take_turn(addresses[contender.system], sizes))
+                taken.append(contender.measure(addresses[contender.system], sizes))
     return turns
 
 
@@ -109,19 +109,19 @@ def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--tasks", type=between(int, 1, 64), default=16, help="how many want locks [default: %(default)s]")
-    parser.add_argument("--keys", type=between(int, 1, 64), default=4, help="how many locks they share [default: %(default)s]")
-    parser.add_argument("--secs", type=between(float, 0.1, 30), default=1.0, help="how long a turn takes, twice [default: %(default)s]")
-    parser.add_argument("--rounds", type=between(int, 1, 1000), default=5, help="how many turns each has [default: %(default)s]")
-    parser.add_argument("--only", metavar="TEXT", action="append", help="only those whose language or name contains this; can be repeated")
-    parser.add_argument("--json", action="store_true", help="print JSON in place of the table")
-    parser.add_argument("--plot", metavar="FILE", type=Path, help="draw an SVG there")
-    parser.add_argument("--quick", action="store_true", help="does all of it still work? The figures mean nothing")
+    parser.add_argument("--tasks", type=between(int, 1, 64), default=16, help="concurrent tasks [default: %(default)s]")
+    parser.add_argument("--keys", type=between(int, 1, 64), default=4, help="locks in the contended workload [default: %(default)s]")
+    parser.add_argument("--secs", type=between(float, 0.1, 30), default=1.0, help="seconds per workload and round [default: %(default)s]")
+    parser.add_argument("--rounds", type=between(int, 1, 1000), default=5, help="rounds per client [default: %(default)s]")
+    parser.add_argument("--only", metavar="TEXT", action="append", help="run only clients whose language or name contains this; can be repeated")
+    parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
+    parser.add_argument("--plot", metavar="FILE", type=Path, help="write an SVG plot")
+    parser.add_argument("--quick", action="store_true", help="smoke test; the results are meaningless")
     arguments = parser.parse_args()
     if arguments.plot and not arguments.plot.absolute().parent.is_dir():
         parser.error(f"there is no folder for {arguments.plot}")
     for interruption in (signal.SIGINT, signal.SIGTERM):
-        # As an exception, so that servers are stopped then, too.
+        # Raise an exception, so that the servers are stopped.
         signal.signal(interruption, lambda number, _: sys.exit(128 + number))
 
     wanted = [each for each in CONTENDERS if not arguments.only or any(text in f"{each.language}: {each.name}" for text in arguments.only)]
@@ -137,13 +137,13 @@ def main() -> int:
     violations = {contender: sum(map(results.violations, taken)) for contender, taken in turns.items()}
     versions = sorted({taken[0]["versions"] for taken in turns.values()})
     if arguments.json:
-        told = [{**dataclasses.asdict(each), **dataclasses.asdict(row), "violations": violations[each]} for each, row in rows.items()]
-        print(json.dumps({"versions": versions, "rows": told}))
+        report = [{**dataclasses.asdict(each), **dataclasses.asdict(row), "violations": violations[each]} for each, row in rows.items()]
+        print(json.dumps({"versions": versions, "rows": report}))
     else:
         print(table(rows, arguments.tasks, arguments.keys))
         print(f"\nVersions: {'; '.join(versions)}.")
     if arguments.plot:
-        what = f"{arguments.tasks} tasks share {arguments.keys} locks. Medians of {rounds} turns."
+        what = f"{arguments.tasks} tasks share {arguments.keys} locks. Medians of {rounds} rounds."
         named = {f"{each.language}: {each.name}".replace("`", ""): row for each, row in rows.items()}
         arguments.plot.write_text(picture.draw(named, "Ticketing", what))
     for contender, number in violations.items():

@@ -1,4 +1,4 @@
-"""The servers that are compared: fresh ones on loopback ports, with all that they write in a folder that goes with them."""
+"""Starts the compared servers on loopback ports, with their data in a temporary directory."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-# The tests of fences start the same databases.
+# The fencing tests start the same databases.
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/fencing"))
 
 import databases  # noqa: E402
@@ -27,34 +27,34 @@ class System:
 
 def ticketing(root: Path, *flags: str) -> tuple[databases.Server, int]:
     port = databases.free_port()
-    folder = root / f"ticketing-{port}"
-    folder.mkdir()
+    directory = root / f"ticketing-{port}"
+    directory.mkdir()
     command = [databases.program("ticketing-server"), "--listen", f"127.0.0.1:{port}", "--admin", "127.0.0.1:0", *flags]
-    # As whoever runs this: nobody else may be able to read where it was built.
-    return databases.Server(folder, command, port, databases.speaks_first, signal.SIGTERM, user=None), port
+    # Run as the current user, because others may not be able to read the build directory.
+    return databases.Server(directory, command, port, databases.speaks_first, signal.SIGTERM, user=None), port
 
 
 def zookeeper(root: Path) -> tuple[databases.Server, int]:
-    folder, port = databases.place(root, "zookeeper"), databases.free_port()
+    directory, port = databases.place(root, "zookeeper"), databases.free_port()
     settings = ["tickTime=2000", "dataDir=data", "clientPortAddress=127.0.0.1", f"clientPort={port}"]
     settings += ["maxClientCnxns=0", "admin.enableServer=false", "4lw.commands.whitelist=ruok,envi"]
-    (folder / "zoo.cfg").write_text("\n".join(settings))
+    (directory / "zoo.cfg").write_text("\n".join(settings))
     command = ["java", "-Dzookeeper.jmx.log4j.disable=true", "-cp", str(ZOOKEEPER)]
     command += ["org.apache.zookeeper.server.ZooKeeperServerMain", "zoo.cfg"]
-    return databases.Server(folder, command, port, lambda port: databases.answers(port, b"ruok", b"imok"), signal.SIGTERM), port
+    return databases.Server(directory, command, port, lambda port: databases.answers(port, b"ruok", b"imok"), signal.SIGTERM), port
 
 
 def etcd(root: Path) -> tuple[databases.Server, int]:
-    folder, port, peers = databases.place(root, "etcd"), databases.free_port(), databases.free_port()
+    directory, port, peers = databases.place(root, "etcd"), databases.free_port(), databases.free_port()
     clients, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers}"
     command = [databases.program("etcd"), "--data-dir=data", f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}"]
     command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]
     healthy = lambda port: databases.answers(port, b"GET /health HTTP/1.0\r\n\r\n", b"HTTP/1.0 200")  # noqa: E731
-    return databases.Server(folder, command, port, healthy, signal.SIGTERM), port
+    return databases.Server(directory, command, port, healthy, signal.SIGTERM), port
 
 
 def has(*names: str) -> bool:
-    """Whether one of these programs is there."""
+    """Whether one of these programs is installed."""
     with contextlib.suppress(SystemExit):
         return bool(databases.program(*names))
     return False
@@ -73,10 +73,10 @@ SYSTEMS = {
 
 @contextlib.contextmanager
 def start(names: Iterable[str]) -> Iterator[dict[str, str]]:
-    """The addresses of those that are installed. They end with this context, or with this process."""
-    with tempfile.TemporaryDirectory(prefix="ticketing-compare-", ignore_cleanup_errors=True) as folder, contextlib.ExitStack() as running:
-        root = Path(folder)
-        # Databases may have to run as somebody else.
+    """Yields the addresses of the installed systems. They stop with this context or this process."""
+    with tempfile.TemporaryDirectory(prefix="ticketing-compare-", ignore_cleanup_errors=True) as directory, contextlib.ExitStack() as running:
+        root = Path(directory)
+        # The databases may run as another user.
         root.chmod(0o755)
         addresses: dict[str, str] = {}
         for name in names:

@@ -1,4 +1,4 @@
-// Tasks that acquire and release locks through one client, first each its own, then several the same.
+// Tasks acquire and release locks through one client: first one lock each, then shared locks.
 //
 //   node worker.mjs ticketing 127.0.0.1:5225 --tasks 16 --keys 4 --secs 1
 //
@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 
 const require = createRequire(import.meta.url);
 
-/** How long a lock may be held and waited for. No turn lasts that long. */
+/** The lease and the wait, both longer than any round. */
 const LEASE_SECS = 60;
 
 const version = (name) => `${name} ${require(`${name}/package.json`).version}`;
@@ -46,11 +46,11 @@ const CLIENTS = {
   redlock_eager: (address) => redlock(address, { retryDelay: 1, retryJitter: 1 }),
 };
 
-/** One lock, and what is seen of it. */
+/** One lock and its observations. */
 class Key {
   #arrivals = 0;
   #holder = null;
-  /** In order of service: the number of the arrival, and microseconds of waiting. */
+  /** In grant order: the arrival number, and the wait in microseconds. */
   served = [];
   violations = 0;
 
@@ -65,7 +65,7 @@ class Key {
     this.served.push([arrival, Math.round((performance.now() - start) * 1000)]);
     this.violations += this.#holder === null ? 0 : 1;
     this.#holder = task;
-    // Others get to run, and would come in if the lock let them.
+    // Yield, so that another task would enter if the lock allowed it.
     await pause();
     this.violations += this.#holder === task ? 0 : 1;
     this.#holder = null;
@@ -73,7 +73,7 @@ class Key {
   }
 }
 
-/** Task after task has one of the keys, and visits it for so long. */
+/** Distributes the tasks over the keys and cycles for `secs` seconds. */
 async function measure(client, tasks, keys, secs) {
   const visited = Array.from({ length: keys }, (_, number) => new Key(`compare-${process.hrtime.bigint()}-${number}`));
   const end = performance.now() + secs * 1000;

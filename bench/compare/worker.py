@@ -1,4 +1,4 @@
-"""Threads that acquire and release locks through one client, first each its own, then several the same.
+"""Threads acquire and release locks through one client: first one lock each, then shared locks.
 
     python worker.py ticketing 127.0.0.1:5225 --tasks 16 --keys 4 --secs 1
 
@@ -22,10 +22,10 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any
 
-#: How long a lock may be held, where a lock has an end, and waited for. No turn lasts that long.
+#: The lease, where there is one, and the wait. Both are longer than any round.
 LEASE_SECS = 60
 
-#: Makes the `with` block of a key.
+#: Returns the context manager that holds a key.
 Lock = Callable[[str], AbstractContextManager[Any]]
 
 
@@ -94,7 +94,7 @@ def kazoo(address: str) -> Iterator[tuple[Lock, str]]:
 
     client = KazooClient(address)
     client.start()
-    # Each thread keeps its locks: a new one would ask the server for its path first.
+    # Each thread reuses its lock objects, because a new one first requests its path from the server.
     own = threading.local()
 
     def lock(key: str) -> AbstractContextManager[Any]:
@@ -112,31 +112,31 @@ def kazoo(address: str) -> Iterator[tuple[Lock, str]]:
 
 
 class Etcd:
-    """A connection to etcd's own lock service, which keeps a queue for each lock. It speaks JSON beside gRPC."""
+    """A connection to the JSON gateway of etcd's lock service, which keeps a queue per lock."""
 
     def __init__(self, address: str) -> None:
         self._connection = http.client.HTTPConnection(address)
-        self._lease = self.ask("lease/grant", TTL=LEASE_SECS)["ID"]
+        self._lease = self.call("lease/grant", TTL=LEASE_SECS)["ID"]
 
-    def ask(self, what: str, **request: object) -> dict[str, Any]:
+    def call(self, what: str, **request: object) -> dict[str, Any]:
         self._connection.request("POST", f"/v3/{what}", json.dumps(request))
-        answer = json.load(self._connection.getresponse())
-        if "error" in answer:
-            raise RuntimeError(answer["error"])
-        return answer  # type: ignore[no-any-return]
+        response = json.load(self._connection.getresponse())
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response  # type: ignore[no-any-return]
 
     @contextlib.contextmanager
     def lock(self, name: str) -> Iterator[None]:
-        held = self.ask("lock/lock", name=base64.b64encode(name.encode()).decode(), lease=self._lease)
+        held = self.call("lock/lock", name=base64.b64encode(name.encode()).decode(), lease=self._lease)
         try:
             yield
         finally:
-            self.ask("lock/unlock", key=held["key"])
+            self.call("lock/unlock", key=held["key"])
 
 
 @contextlib.contextmanager
 def etcd(address: str) -> Iterator[tuple[Lock, str]]:
-    # A request waits until the lock is there, so each thread has its own connection.
+    # A request blocks until the lock is granted, so each thread has its own connection.
     own = threading.local()
 
     def lock(key: str) -> AbstractContextManager[Any]:
@@ -144,8 +144,8 @@ def etcd(address: str) -> Iterator[tuple[Lock, str]]:
             own.connection = Etcd(address)
         return own.connection.lock(key)  # type: ignore[no-any-return]
 
-    with urllib.request.urlopen(f"http://{address}/version") as answer:
-        yield lock, f"etcd {json.load(answer)['etcdserver']}"
+    with urllib.request.urlopen(f"http://{address}/version") as response:
+        yield lock, f"etcd {json.load(response)['etcdserver']}"
 
 
 def version(package: str) -> str:
@@ -159,13 +159,13 @@ CLIENTS = {
 
 
 class Key:
-    """One lock, and what is seen of it."""
+    """One lock and its observations."""
 
     def __init__(self, name: str) -> None:
         self.name = name
-        # `next` of an iterator is one step of the interpreter: threads may share it.
+        # `next` on this iterator is atomic, so threads can share it.
         self._arrivals = iter(range(sys.maxsize))
-        #: In order of service: the number of the arrival, and microseconds of waiting.
+        #: In grant order: the arrival number, and the wait in microseconds.
         self.served: list[tuple[int, int]] = []
         self.violations = 0
         self._holder: int | None = None
@@ -177,14 +177,14 @@ class Key:
             self.served.append((arrival, (time.perf_counter_ns() - start) // 1000))
             self.violations += self._holder is not None
             self._holder = task
-            # Others get to run, and would come in if the lock let them.
+            # Yield, so that another task would enter if the lock allowed it.
             time.sleep(0)
             self.violations += self._holder != task
             self._holder = None
 
 
 def measure(lock: Lock, tasks: int, keys: int, secs: float) -> dict[str, Any]:
-    """Task after task has one of the keys, and visits it for so long."""
+    """Distributes the tasks over the keys and cycles for `secs` seconds."""
     names = [f"compare-{time.time_ns()}-{number}" for number in range(keys)]
     visited = [Key(name) for name in names]
     cycles = [0] * tasks

@@ -1,4 +1,4 @@
-//! Three nodes beside a server alone.
+//! Compares three nodes with a standalone server.
 
 use anyhow::Result;
 use ticketing_test_support::Cluster;
@@ -9,19 +9,18 @@ use crate::stage::Stage;
 
 const NODES: usize = 3;
 
-/// Three nodes in memory, and a server alone, in turns under the same client. All
-/// of them may run on every core: there are more of them than cores. A second time
-/// with cores that are kept awake, if that is wanted.
+/// Alternates between three in-memory nodes and a standalone server, under the same client. There
+/// are more processes than cores, so none is pinned. With `keep_awake`, repeats this with spinners.
 pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
     let cluster = start(stage, false)?;
     let nodes = cluster.clients();
-    let alone = stage.server()?;
-    stage.share_cores(alone.pid())?;
-    let single = alone.addr().to_string();
-    let (share, run) = beside(stage, &nodes, &single)?;
+    let standalone = stage.server()?;
+    stage.share_cores(standalone.pid())?;
+    let single = standalone.addr().to_string();
+    let (share, run) = compare(stage, &nodes, &single)?;
     let mut findings = vec![
         Finding::new("three nodes, contended", run.cycles_per_sec, "/s", Target::None),
-        Finding::new("the same, as a share of a server alone", share, "%", Target::AtLeast(40.0)),
+        Finding::new("the same, as a share of standalone", share, "%", Target::AtLeast(40.0)),
         Finding::new("the same, p99 of a cycle", run.p99_us / 1000.0, "ms", Target::AtMost(10.0)),
         Finding::new(
             "three nodes, one task",
@@ -32,26 +31,26 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
     ];
     if keep_awake {
         let _spinners = stage.keep_awake()?;
-        let (share, run) = beside(stage, &nodes, &single)?;
+        let (share, run) = compare(stage, &nodes, &single)?;
         findings.extend([
             Finding::new("three nodes, cores kept awake", run.cycles_per_sec, "/s", Target::None),
-            Finding::new("the same, as a share of a server alone", share, "%", Target::None),
+            Finding::new("the same, as a share of standalone", share, "%", Target::None),
         ]);
     }
     Ok(findings)
 }
 
-/// What a cycle takes where nothing overlaps.
+/// The latency of a cycle without concurrency.
 fn one_task_us(stage: &Stage, nodes: &str) -> Result<f64> {
     let turn = |_| Ok(stage.bench(nodes, &["sequential"], stage.plan.durable_cycles)?.p50_us);
     Ok(median((0..stage.plan.rounds).map(turn).collect::<Result<_>>()?))
 }
 
-/// The share in percent, and the median of what three nodes did.
-fn beside(stage: &Stage, nodes: &str, single: &str) -> Result<(f64, Figures)> {
+/// Returns the cluster's throughput as a percentage of standalone, and its median results.
+fn compare(stage: &Stage, nodes: &str, single: &str) -> Result<(f64, Figures)> {
     let (mut shares, mut runs) = (Vec::new(), Vec::new());
     for _ in 0..stage.plan.rounds {
-        stage.step("three nodes and one in turn");
+        stage.step("three nodes against standalone");
         let together = stage.bench(nodes, &["contended"], stage.plan.cycles)?;
         let apart = stage.bench(single, &["contended"], stage.plan.cycles)?;
         shares.push(100.0 * together.cycles_per_sec / apart.cycles_per_sec);
@@ -60,7 +59,7 @@ fn beside(stage: &Stage, nodes: &str, single: &str) -> Result<(f64, Figures)> {
     Ok((median(shares), Figures::median(&runs)))
 }
 
-/// Three nodes, with a leader, on all cores.
+/// Starts three unpinned nodes and waits for a leader.
 pub(crate) fn start(stage: &Stage, durable: bool) -> Result<Cluster> {
     let cluster = Cluster::start(NODES, durable);
     for node in cluster.nodes.iter().flatten() {

@@ -1,9 +1,8 @@
-//! Which process runs on which core.
+//! CPU pinning.
 //!
-//! Left to itself, the system puts a server and its client on one core in one
-//! run and on two in the next, and either is up to twice as fast as the other,
-//! depending on the workload. So the servers get half of the cores and the
-//! clients the other half, the product and the floor alike.
+//! Without pinning, the scheduler puts a server and its client on one core in some runs and on two
+//! in others, which changes throughput by up to a factor of two. Servers therefore get half of the
+//! cores and clients the other half, for Ticketing and the floor alike.
 
 use std::fs;
 
@@ -11,7 +10,7 @@ use anyhow::{Context as _, Result};
 use rustix::process::Pid;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The cores that this process may use, divided.
+/// The available cores, split between servers and clients.
 pub(crate) struct Cores {
     all: Vec<usize>,
     servers: CpuSet,
@@ -19,7 +18,7 @@ pub(crate) struct Cores {
 }
 
 impl Cores {
-    /// Divides them. A single core is shared.
+    /// Splits the cores. A single core is shared.
     pub(crate) fn divide() -> Result<Self> {
         let allowed = sched_getaffinity(None)?;
         let all: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|&core| allowed.is_set(core)).collect();
@@ -33,23 +32,23 @@ impl Cores {
         &self.all
     }
 
-    /// The calling thread, and what it starts from now on, are clients.
+    /// Pins the calling thread and its future children to the clients' cores.
     pub(crate) fn become_client(&self) -> Result<()> {
         Ok(sched_setaffinity(None, &self.clients)?)
     }
 
-    /// The calling thread, and what it starts until the result is dropped, may run anywhere.
-    pub(crate) fn become_anything(&self) -> Result<Anywhere<'_>> {
+    /// Unpins the calling thread and its future children until the guard is dropped.
+    pub(crate) fn unpin(&self) -> Result<Unpinned<'_>> {
         sched_setaffinity(None, &set(&self.all))?;
-        Ok(Anywhere(self))
+        Ok(Unpinned(self))
     }
 
-    /// That process is a server.
+    /// Pins a process to the servers' cores.
     pub(crate) fn give_to_server(&self, process: Pid) -> Result<()> {
         Self::give(process, &self.servers)
     }
 
-    /// That process is one of more than there are cores.
+    /// Lets a process run on every core.
     pub(crate) fn share(&self, process: Pid) -> Result<()> {
         Self::give(process, &set(&self.all))
     }
@@ -62,18 +61,18 @@ impl Cores {
         Ok(())
     }
 
-    /// That process runs on this core alone.
-    pub(crate) fn tie(process: Pid, core: usize) -> Result<()> {
+    /// Pins a process to one core.
+    pub(crate) fn pin(process: Pid, core: usize) -> Result<()> {
         Ok(sched_setaffinity(Some(process), &set(&[core]))?)
     }
 }
 
-/// See [`Cores::become_anything`].
-pub(crate) struct Anywhere<'a>(&'a Cores);
+/// See [`Cores::unpin`].
+pub(crate) struct Unpinned<'a>(&'a Cores);
 
-impl Drop for Anywhere<'_> {
+impl Drop for Unpinned<'_> {
     fn drop(&mut self) {
-        // What was allowed before is allowed again.
+        // This affinity was accepted before.
         let _ = self.0.become_client();
     }
 }

@@ -1,5 +1,5 @@
-//! What it costs that each commit is on disk: a server alone and three nodes, beside the same in memory
-//! and beside what a disk takes at least.
+//! The cost of durable commits: a standalone server and three nodes, compared with their in-memory
+//! equivalents and with the disk's minimum latency.
 
 use std::env;
 use std::fs::File;
@@ -16,22 +16,22 @@ use crate::process;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-/// What is written and synced at a time to see what the disk takes.
+/// The record that is appended and synced to measure the disk.
 const APPEND: [u8; 128] = [1; 128];
 
 /// Commits of a cycle: a grant, and its release.
 const COMMITS: f64 = 2.0;
 
-/// How much of the cycles of one task is done by 64 together in a turn.
+/// With 64 tasks, a round has this many times the cycles of one task.
 const MANY: u64 = 50;
 
 /// One task, and 64 that share 32 keys.
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    let folder = tempfile::tempdir()?;
-    let alone = [Server::builder(), Server::builder().data_dir(&folder.path().join("server"))]
+    let directory = tempfile::tempdir()?;
+    let standalone = [Server::builder(), Server::builder().data_dir(&directory.path().join("server"))]
         .map(|server| server.start());
-    let [memory, disk] = alone.each_ref().map(|server| server.addr().to_string());
-    alone.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
+    let [memory, disk] = standalone.each_ref().map(|server| server.addr().to_string());
+    standalone.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
     let clusters: [Cluster; 2] = [start(stage, false)?, start(stage, true)?];
     let [memory_nodes, disk_nodes] = clusters.each_ref().map(Cluster::clients);
     let (_echo, echo) = stage.floor_server()?;
@@ -42,10 +42,10 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         let one = |servers| stage.bench(servers, &["sequential"], stage.plan.durable_cycles);
         let many = |servers| stage.bench(servers, &["contended"], MANY * stage.plan.durable_cycles);
         rounds.push(Round {
-            appends_us: COMMITS * append_us(folder.path(), stage.plan.durable_cycles)?,
+            appends_us: COMMITS * append_us(directory.path(), stage.plan.durable_cycles)?,
             echo: floor(&echo.to_string(), stage.plan.durable_cycles)?,
-            alone: Beside { one: one(&disk)?, many: many(&disk)?, in_memory: many(&memory)? },
-            nodes: Beside {
+            standalone: Results { one: one(&disk)?, many: many(&disk)?, in_memory: many(&memory)? },
+            nodes: Results {
                 one: one(&disk_nodes)?,
                 many: many(&disk_nodes)?,
                 in_memory: many(&memory_nodes)?,
@@ -55,34 +55,44 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 
     let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure).collect());
     Ok(vec![
-        Finding::new("two synced appends and an echo", of(Round::least_us) / 1000.0, "ms", Target::None),
         Finding::new(
-            "a server with a disk, one task",
-            of(|round| round.alone.one.p50_us) / 1000.0,
+            "two synced appends and an echo",
+            of(Round::lower_bound_us) / 1000.0,
+            "ms",
+            Target::None,
+        ),
+        Finding::new(
+            "standalone on disk, one task",
+            of(|round| round.standalone.one.p50_us) / 1000.0,
             "ms",
             Target::None,
         ),
         Finding::new(
             "the same, against these appends",
-            of(|round| round.alone.one.p50_us / round.least_us()),
+            of(|round| round.standalone.one.p50_us / round.lower_bound_us()),
             "x",
             Target::AtMost(1.5),
         ),
         Finding::new(
-            "a server with a disk, 64 tasks",
-            of(|round| round.alone.many.cycles_per_sec),
+            "standalone on disk, 64 tasks",
+            of(|round| round.standalone.many.cycles_per_sec),
             "/s",
             Target::None,
         ),
-        Finding::new("the same, of its rate in memory", of(|round| round.alone.share()), "%", Target::None),
         Finding::new(
-            "three nodes with disks, one task",
+            "the same, of its rate in memory",
+            of(|round| round.standalone.share()),
+            "%",
+            Target::None,
+        ),
+        Finding::new(
+            "three nodes on disk, one task",
             of(|round| round.nodes.one.p50_us) / 1000.0,
             "ms",
             Target::AtMost(1.2),
         ),
         Finding::new(
-            "three nodes with disks, 64 tasks",
+            "three nodes on disk, 64 tasks",
             of(|round| round.nodes.many.cycles_per_sec),
             "/s",
             Target::None,
@@ -94,7 +104,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
             Target::AtLeast(30.0),
         ),
         Finding::new(
-            "three nodes with disks, of their rate in memory",
+            "three nodes on disk, of their rate in memory",
             of(|round| round.nodes.share()),
             "%",
             Target::None,
@@ -102,44 +112,44 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     ])
 }
 
-/// What was measured in one turn.
+/// The results of one round.
 struct Round {
     appends_us: f64,
     echo: Figures,
-    alone: Beside,
-    nodes: Beside,
+    standalone: Results,
+    nodes: Results,
 }
 
 impl Round {
-    /// No server that syncs each commit can answer a cycle sooner.
-    fn least_us(&self) -> f64 {
+    /// The lower bound on a cycle's latency for any server that syncs each commit.
+    fn lower_bound_us(&self) -> f64 {
         self.appends_us + self.echo.p50_us
     }
 }
 
-/// With disks, and 64 tasks in memory, too.
-struct Beside {
+/// One task and 64 tasks on disk, and 64 tasks in memory.
+struct Results {
     one: Figures,
     many: Figures,
     in_memory: Figures,
 }
 
-impl Beside {
+impl Results {
     /// In percent.
     fn share(&self) -> f64 {
         100.0 * self.many.cycles_per_sec / self.in_memory.cycles_per_sec
     }
 }
 
-/// What one task exchanges with the echo server.
+/// Measures one task against the echo server.
 fn floor(echo: &str, cycles: u64) -> Result<Figures> {
     let args = ["floor-client", echo, "--tasks", "1", "--cycles", &cycles.to_string()];
     process::json(&env::current_exe()?, &args)
 }
 
-/// How long the disk takes for one append to a file that has its length already.
-fn append_us(folder: &Path, count: u64) -> Result<f64> {
-    let mut file = File::create(folder.join("appends"))?;
+/// The median latency of a synced append to a preallocated file.
+fn append_us(directory: &Path, count: u64) -> Result<f64> {
+    let mut file = File::create(directory.join("appends"))?;
     file.write_all(&vec![0; APPEND.len() * usize::try_from(count)?])?;
     file.sync_all()?;
     file.seek(SeekFrom::Start(0))?;

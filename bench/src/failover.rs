@@ -1,4 +1,4 @@
-//! How long nobody gets a lock when the leader of a cluster is killed.
+//! Failover time: from killing the leader to the next grant.
 
 use std::time::{Duration, Instant};
 
@@ -10,12 +10,12 @@ use crate::cluster::start;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-/// What the members of three nodes are that follow and have caught up.
-const WELL: &str = "\"health\":\"well\"";
+/// The status of a healthy follower that has caught up.
+const HEALTHY: &str = "\"health\":\"well\"";
 
-/// Kills one leader after the other, and asks for a lock from then on.
+/// Repeatedly kills the leader, and retries an acquire until it succeeds.
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    let _everywhere = stage.everywhere()?;
+    let _unpinned = stage.unpinned()?;
     let mut cluster = start(stage, true)?;
     let servers = cluster.clients();
     let broker = TicketBroker::connect(servers.split(','))?;
@@ -31,16 +31,16 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         |share: usize| outages.get((outages.len() * share).div_ceil(100).saturating_sub(1)).copied();
     let (median, worst) = (quantile(50).context("no leader was killed")?, quantile(99).unwrap_or_default());
     Ok(vec![
-        Finding::new("from a leader's death to the first grant", median, "ms", Target::AtMost(400.0)),
+        Finding::new("from killing the leader to the first grant", median, "ms", Target::AtMost(400.0)),
         Finding::new("the same, p99", worst, "ms", Target::AtMost(700.0)),
     ])
 }
 
-/// How long it took until somebody who asks again and again was granted a lock.
+/// Kills the leader and returns the time until an acquire succeeds.
 fn outage(cluster: &mut Cluster, broker: &TicketBroker, key: &str) -> Result<Duration> {
     let leader = cluster.leader();
     wait_until("the followers have caught up", PATIENCE, || {
-        cluster.node(leader).admin_get("/status").1.matches(WELL).count() == cluster.nodes.len() - 1
+        cluster.node(leader).admin_get("/status").1.matches(HEALTHY).count() == cluster.nodes.len() - 1
     });
     let (wait, lease) = (Duration::from_secs(10), Duration::from_secs(10));
     broker.acquire(key, wait, lease)?.release()?;

@@ -1,4 +1,4 @@
-//! What one run of a workload says, and how it travels between processes.
+//! The results of one run of a workload, as exchanged between processes.
 
 use std::time::Duration;
 
@@ -6,19 +6,19 @@ use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// What a run of cycles took, as `ticketing bench --json` says it too.
+/// Throughput and latency, in the format of `ticketing bench --json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Figures {
-    /// Cycles of acquire and release a second, all tasks together.
+    /// Acquire/release cycles per second, over all tasks.
     pub(crate) cycles_per_sec: f64,
-    /// Of a whole cycle, like the others.
+    /// Like the other latencies, that of a whole cycle.
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
     pub(crate) max_us: f64,
 }
 
 impl Figures {
-    /// The median of each figure by itself.
+    /// The median of each field.
     pub(crate) fn median(runs: &[Self]) -> Self {
         let of = |figure: fn(&Self) -> f64| median(runs.iter().map(figure).collect());
         Self {
@@ -30,7 +30,7 @@ impl Figures {
     }
 }
 
-/// Latencies of cycles while they are being collected, exact to three digits.
+/// A histogram of cycle latencies, with three significant digits.
 pub(crate) struct Latencies(Histogram<u64>);
 
 impl Latencies {
@@ -57,7 +57,7 @@ impl Latencies {
     }
 }
 
-/// The middle one: a run that was disturbed does not move it.
+/// The median, which a disturbed run does not skew.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     match values.len() {

@@ -1,6 +1,5 @@
-//! What it costs to come from another language: the same workloads by each client,
-//! in turns with the one in Rust, against one server. Beside them, what a language can do
-//! at best: programs that exchange frames with the echo server of the [floor](crate::floor).
+//! Compares each SDK with the Rust client on the same workloads and server. Programs that only
+//! exchange frames with the [floor](crate::floor)'s echo server show each language's upper bound.
 
 use std::path::Path;
 
@@ -14,51 +13,49 @@ use crate::stage::Stage;
 
 const WORKLOADS: [&str; 2] = ["contended", "own-key"];
 
-/// Rounds are cut down to so many: there are many clients.
-const MOST_ROUNDS: u32 = 7;
+/// The number of rounds is capped, because there are many clients.
+const MAX_ROUNDS: u32 = 7;
 
-/// So many times the cycles of the other workloads: code that is compiled while it runs gets going first,
-/// and that counts, too.
+/// The cycles are multiplied by this, so that JIT warm-up, which is included, does not dominate.
 const LONGER: u64 = 5;
 
-/// Of Rust's cycles, the most that Python is asked for.
+/// The cap on Python's throughput target.
 const PYTHON_RATE: f64 = 35_000.0;
 
-/// A program that does a workload and prints, as `ticketing bench --json` does, its [`Pace`].
+/// A program that runs a workload and prints its [`Pace`], like `ticketing bench --json`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Client {
     name: String,
-    /// Program and arguments, in which `{server}`, `{echo}`, `{workload}` and `{cycles}` stand for
-    /// what they say.
+    /// The program and its arguments, with the placeholders `{server}`, `{echo}`, `{workload}` and
+    /// `{cycles}`.
     command: Vec<String>,
 }
 
-/// What is compared.
+/// The compared result.
 #[derive(Debug, Deserialize)]
 struct Pace {
     cycles_per_sec: f64,
 }
 
-/// What the programs talk to.
+/// The addresses of the servers.
 struct Servers {
     server: String,
     echo: String,
 }
 
-/// The clients that a file of JSON lists.
+/// Reads a JSON list of clients.
 pub(crate) fn read(file: &Path) -> Result<Vec<Client>> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("{} is no list of clients", file.display()))
+    serde_json::from_str(&text).with_context(|| format!("{} is not a list of clients", file.display()))
 }
 
-/// How often [`measure`] tells of a step.
+/// The number of progress steps of [`measure`].
 pub(crate) fn steps(rounds: u32) -> u32 {
-    2 * rounds.min(MOST_ROUNDS)
+    2 * rounds.min(MAX_ROUNDS)
 }
 
-/// Server and clients may run on every core: clients of other languages have threads
-/// of the language and one of the core.
+/// Nothing is pinned, because an SDK has the core's thread in addition to the language's threads.
 pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>> {
     let server = stage.server()?;
     stage.share_cores(server.pid())?;
@@ -66,14 +63,14 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
     stage.share_cores(echo.pid())?;
     let servers = Servers { server: server.addr().to_string(), echo: echo_address.to_string() };
     let cycles = (LONGER * stage.plan.cycles).to_string();
-    let _everywhere = stage.everywhere()?;
+    let _unpinned = stage.unpinned()?;
     let mut findings = Vec::new();
     for workload in WORKLOADS {
         let own = ["--server", &servers.server, "--json", "bench", workload, "--cycles", &cycles];
         let mut rust: Vec<f64> = Vec::new();
         let mut runs: Vec<Vec<f64>> = clients.iter().map(|_| Vec::new()).collect();
-        for _ in 0..stage.plan.rounds.min(MOST_ROUNDS) {
-            stage.step("clients of all languages in turn");
+        for _ in 0..stage.plan.rounds.min(MAX_ROUNDS) {
+            stage.step("comparing the SDKs");
             rust.push(process::json::<Pace>(&stage.ticketing, &own)?.cycles_per_sec);
             for (client, runs) in clients.iter().zip(&mut runs) {
                 runs.push(client.run(&servers, workload, &cycles)?);
@@ -104,7 +101,7 @@ impl Client {
         Ok(process::json::<Pace>(Path::new(program), &arguments)?.cycles_per_sec)
     }
 
-    /// What its cycles a second, and their share of Rust's, should be.
+    /// The targets for its throughput, and for its share of the Rust client's.
     fn targets(&self, rust: f64) -> (Target, Target) {
         match self.name.as_str() {
             "Python, asyncio" => (Target::AtLeast(PYTHON_RATE.min(0.35 * rust)), Target::None),

@@ -1,7 +1,7 @@
-//! Benchmarks of Ticketing beside a bare echo server as the floor.
+//! Benchmarks of Ticketing, with a bare echo server as the baseline (the floor).
 
-mod beside;
 mod cluster;
+mod comparison;
 mod cores;
 mod disks;
 mod failover;
@@ -28,15 +28,15 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpListener;
 use tokio::runtime;
 
-use crate::beside::Workload;
+use crate::comparison::Workload;
 use crate::languages::Client;
 use crate::plan::Plan;
 use crate::report::{Machine, Report};
 use crate::stage::Stage;
 
-/// Measures Ticketing beside a bare echo server on the same machine, in the same run.
+/// Benchmarks Ticketing against a bare echo server, on the same machine and in the same run.
 ///
-/// Ends with 1 if a target was missed. bench/README.md says what the figures mean.
+/// Exits with 1 if a target is missed. bench/README.md explains the results.
 #[derive(Debug, Parser)]
 #[command(name = "ticketing-bench", args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -48,7 +48,7 @@ struct Cli {
 
 #[derive(Args, Debug)]
 struct Run {
-    /// Small counts: shows in seconds that everything runs and answers right. Targets are not judged.
+    /// Run a smoke test with small counts. Targets are not checked.
     #[arg(long)]
     quick: bool,
 
@@ -60,38 +60,38 @@ struct Run {
     #[arg(long, value_enum, value_name = "PART")]
     only: Vec<Part>,
 
-    /// How often the sides that are compared take turns.
+    /// The number of alternating rounds in each comparison.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: Option<u32>,
 
-    /// Cycles of one turn of a workload that is compared with the floor.
+    /// Cycles per round of the workloads that are compared with the floor.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     cycles: Option<u64>,
 
-    /// Measure clients of other languages, too: a JSON list of `{"name": …, "command": […]}`.
-    /// `cargo xtask bench-languages` builds all of ours and writes one.
+    /// Also measure SDKs, from a JSON list of `{"name": …, "command": […]}`. `cargo xtask
+    /// bench-languages` builds them and writes this list.
     #[arg(long, value_name = "FILE")]
     clients: Option<PathBuf>,
 
-    /// Measure the server beside this one, which is of another release.
+    /// Compare with this server binary of another release.
     #[arg(long, value_name = "FILE")]
     other_server: Option<PathBuf>,
 
-    /// Let idle cores halt. Waking one up may then take longer than all the rest together.
+    /// Let idle cores halt. Wake-up latency may then dominate the results.
     #[arg(long)]
     let_sleep: bool,
 }
 
-/// Processes that a run starts for itself.
+/// Helper processes that the benchmark starts.
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// The echo server; prints where it listens.
+    /// The echo server; prints its address.
     FloorServer,
-    /// The echo client; prints what it measured.
+    /// The echo client; prints its results.
     FloorClient {
-        /// Where the echo server listens.
+        /// The echo server's address.
         address: SocketAddr,
-        /// Tasks that exchange at the same time.
+        /// Concurrent tasks.
         #[arg(long)]
         tasks: u64,
         /// Cycles of all tasks together.
@@ -123,7 +123,7 @@ enum Part {
     Releases,
 }
 
-/// Programs from elsewhere that are measured, too.
+/// External programs to measure.
 #[derive(Debug)]
 struct Others {
     clients: Vec<Client>,
@@ -147,10 +147,9 @@ impl Part {
         }
     }
 
-    /// Spinners keep the kernel's own threads waiting, which finish what a disk has done:
-    /// an fsync of 0.3 ms was seen to take seconds. And four processes that share two
-    /// cores find them awake.
-    const fn leaves_cores_alone(self) -> bool {
+    /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
+    /// stretched a 0.3 ms fsync to seconds, and four processes keep two cores awake anyway.
+    const fn runs_without_spinners(self) -> bool {
         matches!(
             self,
             Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Languages | Self::Releases
@@ -158,7 +157,7 @@ impl Part {
     }
 
     fn measure(self, stage: &Stage, report: &mut Report, others: &Others, keep_awake: bool) -> Result<()> {
-        let compare = |workload| beside::measure(workload, stage);
+        let compare = |workload| comparison::measure(workload, stage);
         match self {
             Self::Contended => report.comparisons.push(compare(Workload::Contended)?),
             Self::OwnKey => report.comparisons.push(compare(Workload::OwnKey)?),
@@ -203,7 +202,7 @@ fn main() -> Result<ExitCode> {
 }
 
 fn measure(run: &Run) -> Result<ExitCode> {
-    ensure!(!cfg!(debug_assertions), "a debug build measures nothing: add --release");
+    ensure!(!cfg!(debug_assertions), "debug builds are not representative: add --release");
     let mut plan = if run.quick { Plan::QUICK } else { Plan::FULL };
     plan.rounds = run.rounds.unwrap_or(plan.rounds);
     if let Some(cycles) = run.cycles {
@@ -218,16 +217,16 @@ fn measure(run: &Run) -> Result<ExitCode> {
             && (**part != Part::Releases || others.server.is_some())
     };
     let parts: Vec<Part> = all.iter().filter(is_possible).copied().collect();
-    ensure!(!parts.is_empty(), "other programs are given by --clients FILE and --other-server FILE");
+    ensure!(!parts.is_empty(), "this part requires --clients FILE or --other-server FILE");
     let mut report = Report::new(Machine::this(), plan.judged, !run.let_sleep);
     let steps = parts.iter().map(|part| part.steps(&plan)).sum();
     let stage = Stage::set(plan, steps)?;
     let mut failed = 0;
     for part in parts {
-        // What fails must not cost what the others have found.
+        // A failing part must not lose the results of the others.
         let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
-            let alone = part.leaves_cores_alone() || run.let_sleep;
-            let _spinners = if alone { Vec::new() } else { stage.keep_awake()? };
+            let no_spinners = part.runs_without_spinners() || run.let_sleep;
+            let _spinners = if no_spinners { Vec::new() } else { stage.keep_awake()? };
             part.measure(&stage, &mut report, &others, !run.let_sleep)
         }));
         match outcome {
@@ -236,7 +235,7 @@ fn measure(run: &Run) -> Result<ExitCode> {
                 failed += 1;
                 writeln!(stderr(), "{part:?} could not be measured: {problem:#}")?;
             }
-            // The panic has said why.
+            // The panic has printed the reason.
             Err(_) => {
                 failed += 1;
                 writeln!(stderr(), "{part:?} could not be measured")?;
@@ -254,7 +253,7 @@ fn measure(run: &Run) -> Result<ExitCode> {
 
 fn floor_server() -> Result<()> {
     process::end_with_parent();
-    // One thread: with two, a request now and then waits for the other one to wake up.
+    // One thread, because with two a request sometimes waits for the other to wake up.
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
@@ -263,10 +262,10 @@ fn floor_server() -> Result<()> {
     })
 }
 
-/// Raises the limit of open files, which the servers that are started inherit.
+/// Raises the open file limit, which the servers inherit.
 fn allow_connections(connections: u64) -> Result<()> {
-    const BESIDE_CONNECTIONS: u64 = 200;
-    let needed = connections + BESIDE_CONNECTIONS;
+    const OTHER_FILES: u64 = 200;
+    let needed = connections + OTHER_FILES;
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|current| current >= needed) {
         return Ok(());

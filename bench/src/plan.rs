@@ -1,34 +1,34 @@
-//! How much of everything a run does.
+//! The sizes of a benchmark run.
 
 /// Counts of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// How often the sides that are compared take turns.
+    /// The number of alternating rounds in each comparison.
     pub(crate) rounds: u32,
-    /// Cycles of one turn of a workload with many tasks.
+    /// Cycles per round of a concurrent workload.
     pub(crate) cycles: u64,
-    /// Cycles of one turn of the sequential workload.
+    /// Cycles per round of the sequential workload.
     pub(crate) sequential_cycles: u64,
     /// Keys held at once.
     pub(crate) held_keys: u32,
-    /// Cycles of one turn on held keys.
+    /// Cycles per round on held keys.
     pub(crate) held_cycles: u32,
     /// Waiters of one key.
     pub(crate) waiters: u32,
     /// Idle connections.
     pub(crate) connections: u32,
-    /// Cycles beside a flood.
+    /// Cycles during a flood.
     pub(crate) flood_cycles: u32,
-    /// Cycles of one task with disks; fifty times as many of 64 tasks.
+    /// Cycles of one task on disk. With 64 tasks, there are 50 times as many.
     pub(crate) durable_cycles: u64,
     /// Leaders that are killed.
     pub(crate) failovers: u32,
-    /// Whether the counts are those for which the targets are meant.
+    /// Whether the targets apply to these sizes.
     pub(crate) judged: bool,
 }
 
 impl Plan {
-    /// What the targets are meant for.
+    /// The sizes that the targets apply to.
     pub(crate) const FULL: Self = Self {
         rounds: 15,
         cycles: 40_000,
@@ -43,7 +43,7 @@ impl Plan {
         judged: true,
     };
 
-    /// Whether everything still runs and answers right, in seconds.
+    /// A smoke test that takes seconds.
     pub(crate) const QUICK: Self = Self {
         rounds: 1,
         cycles: 4_000,

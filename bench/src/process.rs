@@ -1,4 +1,4 @@
-//! Other processes of this program, and the product's command line.
+//! Helper processes and the Ticketing CLI.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 
 use crate::cores::Cores;
 
-/// A process that is killed when this is dropped. It also ends by itself when
-/// its standard input does, so it outlives nobody.
+/// A process that is killed on drop. It also exits on EOF on its standard input, so it cannot
+/// outlive its parent.
 pub(crate) struct Helper(Child);
 
 impl Helper {
@@ -24,13 +24,13 @@ impl Helper {
 
 impl Drop for Helper {
     fn drop(&mut self) {
-        // It may be gone already.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Starts the echo server; returns where it listens.
+/// Starts the echo server and returns its address.
 pub(crate) fn floor_server() -> Result<(Helper, SocketAddr)> {
     let mut command = Command::new(env::current_exe()?);
     command.arg("floor-server").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -38,14 +38,14 @@ pub(crate) fn floor_server() -> Result<(Helper, SocketAddr)> {
     let stdout = helper.0.stdout.take().context("its output")?;
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line)?;
-    let address = line.trim().parse().with_context(|| format!("the floor server said {line:?}"))?;
+    let address = line.trim().parse().with_context(|| format!("the floor server printed {line:?}"))?;
     Ok((helper, address))
 }
 
-/// Keeps every core from halting: a spinner on each, which gives way to anything else.
+/// Keeps every core from halting, with one idle-priority spinner each.
 ///
 /// # Errors
-/// Without `chrt` (Linux, package util-linux).
+/// Fails without `chrt` (from util-linux).
 pub(crate) fn keep_awake(cores: &Cores) -> Result<Vec<Helper>> {
     let program = env::current_exe()?;
     let spin = |&core: &usize| {
@@ -53,22 +53,22 @@ pub(crate) fn keep_awake(cores: &Cores) -> Result<Vec<Helper>> {
         command.args(["--idle", "0"]).arg(&program).arg("spin").stdin(Stdio::piped());
         let helper =
             Helper(command.spawn().context("starting chrt, which is needed to keep the cores awake")?);
-        Cores::tie(helper.pid(), core)?;
+        Cores::pin(helper.pid(), core)?;
         Ok(helper)
     };
     cores.all().iter().map(spin).collect()
 }
 
-/// Ends this process when its standard input ends.
+/// Exits this process on EOF on its standard input.
 pub(crate) fn end_with_parent() {
     thread::spawn(|| {
-        // Nobody ever writes there.
+        // The parent never writes to it.
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(0);
     });
 }
 
-/// Runs a program to its end and reads the one JSON value that it prints.
+/// Runs a program to completion and parses its output as JSON.
 pub(crate) fn json<T: DeserializeOwned>(program: &Path, args: &[&str]) -> Result<T> {
     let shown = || format!("{} {}", program.display(), args.join(" "));
     let output = Command::new(program)

@@ -1,5 +1,5 @@
-//! A client that costs next to nothing: one thread, blocking sockets, frames
-//! written by the dozen. What it measures is the server.
+//! A minimal client that measures the server rather than itself: one thread, blocking sockets and
+//! batched writes.
 
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -11,13 +11,13 @@ use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, Ser
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// A server that says nothing for so long has failed.
+/// A server that is silent for this long has failed.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// An authenticated connection that speaks extension 1 at least.
+/// An authenticated connection with at least extension 1.
 pub(crate) struct Connection {
     stream: TcpStream,
-    /// It asks for bytes again and again instead of being woken by them.
+    /// Whether reads busy-poll instead of blocking.
     awake: bool,
     decoder: Decoder<ServerToClient>,
     output: Vec<u8>,
@@ -25,17 +25,17 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and goes through the handshake, first frame included.
+    /// Connects and completes the handshake, including the first frame.
     pub(crate) fn open(address: SocketAddr) -> Result<Self> {
         Self::open_wanting(address, Extensions::FIRST)
     }
 
-    /// The same with more extensions.
+    /// Like [`Self::open`], with these extensions.
     pub(crate) fn open_wanting(address: SocketAddr, extensions: Extensions) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connecting to the server")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE))?;
-        // The server says nothing after its greeting until it is answered: no byte is lost in this buffer.
+        // The server sends nothing between its greeting and our response, so this buffer loses no bytes.
         let mut reader = BufReader::new(&stream);
         let mut line = Vec::new();
         reader.read_until(b'\n', &mut line)?;
@@ -47,32 +47,32 @@ impl Connection {
         (&stream).write_all(&output)?;
         let mut leader = Vec::new();
         BufReader::new(&stream).read_until(b'\n', &mut leader)?;
-        ensure!(leader.first() == Some(&b'L'), "refused: {}", String::from_utf8_lossy(&leader));
+        ensure!(leader.first() == Some(&b'L'), "rejected: {}", String::from_utf8_lossy(&leader));
         let decoder = Decoder::with(extensions);
         Ok(Self { stream, awake: false, decoder, output: Vec::new(), input: Vec::new() })
     }
 
-    /// Stays awake while it waits for answers, or no longer. Where each request depends on
-    /// the last answer, falling asleep and being woken would be a good part of what is measured.
+    /// Enables or disables busy-polling. When each request depends on the previous response,
+    /// wake-up latency would otherwise be a large part of the result.
     pub(crate) fn stay_awake(&mut self, awake: bool) -> Result<()> {
         self.stream.set_nonblocking(awake)?;
         self.awake = awake;
         Ok(())
     }
 
-    /// Puts a frame into the next write.
+    /// Buffers a frame for the next write.
     pub(crate) fn push(&mut self, frame: ClientFrame<'_>) {
         frame.encode(&mut self.output);
     }
 
-    /// Writes what was pushed.
+    /// Writes the buffered frames.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.stream.write_all(&self.output).context("writing to the server")?;
         self.output.clear();
         Ok(())
     }
 
-    /// Reads once and gives out the frames that came.
+    /// Reads once and passes on the received frames.
     pub(crate) fn receive(&mut self, mut on_frame: impl FnMut(ServerFrame<'_>)) -> Result<()> {
         self.input.resize(READ_BYTES, 0);
         let bytes = self.read().context("reading from the server")?;
@@ -89,7 +89,7 @@ impl Connection {
             | ServerFrame::NotHeld { .. }
             | ServerFrame::Place { .. }) => on_frame(frame),
         })?;
-        refusal.map_or(Ok(()), |reason| bail!("the server refused: {reason}"))
+        refusal.map_or(Ok(()), |reason| bail!("the server sent an error: {reason}"))
     }
 
     fn read(&mut self) -> io::Result<usize> {
@@ -104,7 +104,7 @@ impl Connection {
         }
     }
 
-    /// Writes what was pushed and reads `count` answers.
+    /// Writes the buffered frames and reads `count` responses.
     pub(crate) fn exchange(
         &mut self,
         count: usize,
@@ -114,25 +114,25 @@ impl Connection {
         self.expect(count, &mut expected)
     }
 
-    /// Reads `count` answers; `expected` says of each whether it is one that was asked for.
+    /// Reads `count` responses, each of which must satisfy `expected`.
     pub(crate) fn expect(
         &mut self,
         count: usize,
         mut expected: impl FnMut(ServerFrame<'_>) -> bool,
     ) -> Result<()> {
-        let (mut come, mut wrong) = (0, None);
-        while come < count {
+        let (mut received, mut wrong) = (0, None);
+        while received < count {
             self.receive(|frame| {
-                come += 1;
+                received += 1;
                 if !expected(frame) {
                     wrong.get_or_insert_with(|| format!("{frame:?}"));
                 }
             })?;
             if let Some(wrong) = &wrong {
-                bail!("an answer that was not asked for: {wrong}");
+                bail!("unexpected response: {wrong}");
             }
         }
-        ensure!(come == count, "{} answers too many", come - count);
+        ensure!(received == count, "{} responses too many", received - count);
         Ok(())
     }
 
@@ -140,8 +140,8 @@ impl Connection {
     pub(crate) fn take(&mut self, key: Key<'_>, owner: u64, lease_secs: u8) -> Result<u64> {
         self.push(ClientFrame::Acquire { wait: 0, lease: lease_secs, owner, key });
         let mut held = 0;
-        self.exchange(1, |answer| {
-            let ServerFrame::GrantedUntil { token, .. } = answer else { return false };
+        self.exchange(1, |response| {
+            let ServerFrame::GrantedUntil { token, .. } = response else { return false };
             held = token;
             true
         })?;
@@ -151,10 +151,10 @@ impl Connection {
     /// Releases a key that is held under this token.
     pub(crate) fn release(&mut self, key: Key<'_>, token: u64) -> Result<()> {
         self.push(ClientFrame::Release { token, key });
-        self.exchange(1, |answer| matches!(answer, ServerFrame::Released { .. }))
+        self.exchange(1, |response| matches!(response, ServerFrame::Released { .. }))
     }
 
-    /// The bare socket, for bytes that no client would send.
+    /// Returns the socket, for sending arbitrary bytes.
     pub(crate) fn into_stream(self) -> TcpStream {
         self.stream
     }

@@ -1,4 +1,4 @@
-//! The server beside one of another release, in turns under the same client.
+//! Compares the server with another release, under the same client.
 
 use std::path::Path;
 
@@ -11,24 +11,25 @@ use crate::report::{Finding, Target};
 use crate::scale::{bytes_each, waiters::Crowd};
 use crate::stage::Stage;
 
-/// A long queue of tasks that all wait for their turn.
+/// A workload with long queues.
 const QUEUES: [&str; 5] = ["contended", "--tasks", "1000", "--keys", "10"];
 
-/// Steps of a run.
+/// The number of progress steps.
 pub(crate) const fn steps(rounds: u32) -> u32 {
     3 * rounds + 1
 }
 
-/// What this release does of the other one's rate, and what more memory a waiter takes.
+/// Measures this release's share of the other's throughput, and its additional memory per waiter.
 pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
     let start = |program: Option<&Path>| -> Result<Server> {
         let server = Server::builder().program(program.map(Path::to_owned)).start();
         stage.share_cores(server.pid())?;
         Ok(server)
     };
-    let alone = [start(None)?, start(Some(other))?];
-    let single = share(stage, &alone.each_ref().map(|server| server.addr().to_string()), &["contended"])?;
-    drop(alone);
+    let standalone = [start(None)?, start(Some(other))?];
+    let single =
+        share(stage, &standalone.each_ref().map(|server| server.addr().to_string()), &["contended"])?;
+    drop(standalone);
 
     let ours = Cluster::start_of(None, 3, false);
     let theirs = Cluster::start_of(Some(other), 3, false);
@@ -44,18 +45,18 @@ pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
     let more = waiter(stage, &start(None)?, Extensions::PLACES)?
         - waiter(stage, &start(Some(other))?, Extensions::FIRST)?;
     Ok(vec![
-        Finding::new("a server alone, against the other release", single, "%", Target::AtLeast(95.0)),
+        Finding::new("standalone, against the other release", single, "%", Target::AtLeast(95.0)),
         Finding::new("three nodes, against the other release", contended, "%", Target::AtLeast(95.0)),
         Finding::new("the same, 1,000 tasks on 10 keys", queues, "%", Target::AtLeast(90.0)),
         Finding::new("a waiter, above the other release", more, "B", Target::AtMost(32.0)),
     ])
 }
 
-/// The median share in percent that the first does of the second's rate.
+/// The median throughput of the first server, as a percentage of the second's.
 fn share(stage: &Stage, servers: &[String; 2], workload: &[&str]) -> Result<f64> {
     let mut shares = Vec::new();
     for _ in 0..stage.plan.rounds {
-        stage.step("two releases in turn");
+        stage.step("comparing two releases");
         let [ours, theirs] =
             servers.each_ref().map(|servers| stage.bench(servers, workload, stage.plan.cycles));
         shares.push(100.0 * ours?.cycles_per_sec / theirs?.cycles_per_sec);
@@ -63,7 +64,7 @@ fn share(stage: &Stage, servers: &[String; 2], workload: &[&str]) -> Result<f64>
     Ok(median(shares))
 }
 
-/// What a waiter takes of a server's memory.
+/// The server's memory per waiter, in bytes.
 fn waiter(stage: &Stage, server: &Server, extensions: Extensions) -> Result<f64> {
     let waiters = stage.plan.waiters;
     let mut crowd = Crowd::open(server.addr(), waiters, extensions)?;

@@ -1,4 +1,4 @@
-//! What a run found, for people and for programs.
+//! The results of a run, as a table or as JSON.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,15 +8,15 @@ use std::thread;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
-use crate::beside::Comparison;
+use crate::comparison::Comparison;
 
-/// What a figure should be.
+/// The target of a measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Target {
     AtLeast(f64),
     AtMost(f64),
-    /// Told for orientation.
+    /// Informational only.
     None,
 }
 
@@ -40,19 +40,19 @@ impl Finding {
     }
 
     fn is_missed(&self) -> bool {
-        // A figure that is no number misses.
+        // NaN counts as a miss.
         self.value.is_nan()
             || match self.target {
-                Target::AtLeast(least) => self.value < least,
-                Target::AtMost(most) => self.value > most,
+                Target::AtLeast(min) => self.value < min,
+                Target::AtMost(max) => self.value > max,
                 Target::None => false,
             }
     }
 
     fn target(&self) -> String {
         match self.target {
-            Target::AtLeast(least) => format!("≥ {} {}", Number(least), self.unit),
-            Target::AtMost(most) => format!("≤ {} {}", Number(most), self.unit),
+            Target::AtLeast(min) => format!("≥ {} {}", Number(min), self.unit),
+            Target::AtMost(max) => format!("≤ {} {}", Number(max), self.unit),
             Target::None => String::new(),
         }
     }
@@ -60,18 +60,18 @@ impl Finding {
     fn verdict(&self, judged: bool) -> &'static str {
         match (self.target, judged) {
             (Target::None, _) => "",
-            (_, false) => "not judged",
+            (_, false) => "not checked",
             (_, true) if self.is_missed() => "MISS",
             (_, true) => "ok",
         }
     }
 }
 
-/// Everything that one run found.
+/// All results of one run.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) machine: Machine,
-    /// Whether the counts were those for which the targets are meant.
+    /// Whether the targets apply to this run's sizes.
     pub(crate) judged: bool,
     /// Whether spinners kept the cores from halting.
     pub(crate) kept_awake: bool,
@@ -84,7 +84,7 @@ impl Report {
         Self { machine, judged, kept_awake, comparisons: Vec::new(), findings: Vec::new() }
     }
 
-    /// How many targets were missed; none in a run that is not judged.
+    /// The number of missed targets, or 0 if they do not apply.
     pub(crate) fn missed(&self) -> usize {
         let comparisons = self.comparisons.iter().map(|comparison| &comparison.verdict);
         comparisons.chain(&self.findings).filter(|finding| self.judged && finding.is_missed()).count()
@@ -141,7 +141,7 @@ fn table(header: &[&str]) -> Table {
     table
 }
 
-/// Three digits of a small number, all of a large one.
+/// Formats a small number with three digits, and a large one in full.
 struct Number(f64);
 
 impl fmt::Display for Number {
@@ -163,18 +163,18 @@ impl fmt::Display for Number {
     }
 }
 
-/// Where a run took place.
+/// The machine of a run.
 #[derive(Debug, Serialize)]
 pub(crate) struct Machine {
     cores: usize,
     processor: String,
     kernel: String,
-    /// Processes that wanted to run in the minute before.
+    /// The one-minute load average before the run.
     load: f64,
 }
 
 impl Machine {
-    /// This one, now. What the system does not say stays empty.
+    /// Describes this machine. Unavailable fields stay empty.
     pub(crate) fn this() -> Self {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let cpuinfo = read("/proc/cpuinfo");

@@ -1,5 +1,4 @@
-//! What every measurement of a run works with: how much to do, where its
-//! servers come from, and who is told how far it is.
+//! The environment of a run: its sizes, its servers and its progress bar.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,10 +14,10 @@ use crate::figures::Figures;
 use crate::plan::Plan;
 use crate::process::{self, Helper};
 
-/// The surroundings of a run, until it is dropped.
+/// The environment of a run.
 pub(crate) struct Stage {
     pub(crate) plan: Plan,
-    /// The product's command line.
+    /// The path of the Ticketing CLI.
     pub(crate) ticketing: PathBuf,
     cores: Cores,
     /// Shown on a terminal only.
@@ -26,9 +25,9 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    /// Takes the clients' half of the cores for this process.
+    /// Pins this process to the clients' half of the cores.
     pub(crate) fn set(plan: Plan, steps: u32) -> Result<Self> {
-        // Built, if they have to be, while all cores can be used.
+        // Build the binaries, if needed, while all cores are available.
         let _ = binary("ticketing-server", "ticketing-server");
         let ticketing = binary("ticketing-cli", "ticketing");
         let cores = Cores::divide()?;
@@ -39,18 +38,18 @@ impl Stage {
         Ok(Self { plan, ticketing, cores, bar })
     }
 
-    /// Keeps the cores from halting until what is returned is dropped.
+    /// Keeps the cores from halting until the result is dropped.
     pub(crate) fn keep_awake(&self) -> Result<Vec<Helper>> {
         process::keep_awake(&self.cores)
     }
 
-    /// The next step begins.
+    /// Advances the progress bar.
     pub(crate) fn step(&self, what: &'static str) {
         self.bar.set_message(what);
         self.bar.inc(1);
     }
 
-    /// A lock server with its defaults, on the servers' half of the cores.
+    /// Starts a server with default settings on the servers' half of the cores.
     pub(crate) fn server(&self) -> Result<Server> {
         let server = Server::start(&[]);
         self.cores.give_to_server(server.pid())?;
@@ -62,13 +61,12 @@ impl Stage {
         self.cores.share(server)
     }
 
-    /// This process, and what it starts from now on, may run on every core, until what
-    /// is returned is dropped.
-    pub(crate) fn everywhere(&self) -> Result<impl Drop + use<'_>> {
-        self.cores.become_anything()
+    /// Unpins this process and its future children until the guard is dropped.
+    pub(crate) fn unpinned(&self) -> Result<impl Drop + use<'_>> {
+        self.cores.unpin()
     }
 
-    /// What the product's command line measures at these servers.
+    /// Runs `ticketing bench` against these servers.
     pub(crate) fn bench(&self, servers: &str, workload: &[&str], cycles: u64) -> Result<Figures> {
         let cycles = cycles.to_string();
         let args = [&["--server", servers, "--json", "bench"], workload, &["--cycles", &cycles]].concat();
@@ -77,7 +75,7 @@ impl Stage {
         Ok(figures)
     }
 
-    /// An echo server there, and where it listens.
+    /// Starts an echo server on the servers' cores and returns its address.
     pub(crate) fn floor_server(&self) -> Result<(Helper, SocketAddr)> {
         let (helper, address) = process::floor_server()?;
         self.cores.give_to_server(helper.pid())?;

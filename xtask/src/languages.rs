@@ -48,9 +48,9 @@ fn clients(python: &Path, node: &Path, c: &Path) -> Result<String> {
         ("Python, uvloop", python("uvloop")?),
         ("Python, 64 threads", python("threads")?),
         ("Node", node("bench.mjs", "{server} {workload} --cycles {cycles}")?),
-        ("Node, echoes alone", node("floor.mjs", "{echo} {cycles}")?),
+        ("Node, echo only", node("floor.mjs", "{echo} {cycles}")?),
         ("C, 64 threads", command(&[&c.join("ticketing-c-cycles")], "{workload} 64 {cycles} {server}")?),
-        ("C, 64 threads, echoes alone", command(&[&c.join("ticketing-c-floor")], "{echo} {cycles}")?),
+        ("C, 64 threads, echo only", command(&[&c.join("ticketing-c-floor")], "{echo} {cycles}")?),
     ];
     let list = clients.map(|(name, command)| serde_json::json!({ "name": name, "command": command }));
     Ok(serde_json::Value::from(list.to_vec()).to_string())

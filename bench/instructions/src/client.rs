@@ -1,4 +1,4 @@
-//! A client that sends what it has to say at once, and reads on only when it has said that.
+//! A pipelining client that writes all pending requests before it reads again.
 
 use std::net::SocketAddr;
 
@@ -23,7 +23,7 @@ impl Client {
         let mut stream = BufReader::new(stream);
         let mut line = Vec::new();
         stream.read_until(b'\n', &mut line).await?;
-        let greeting = Greeting::parse(line.strip_suffix(b"\n").context("no greeting came")?)?;
+        let greeting = Greeting::parse(line.strip_suffix(b"\n").context("no greeting received")?)?;
         let mut response = Vec::new();
         encode_response_wanting(
             b"",
@@ -35,18 +35,18 @@ impl Client {
         stream.get_mut().write_all(&response).await?;
         line.clear();
         stream.read_until(b'\n', &mut line).await?;
-        ensure!(line.first() == Some(&b'L'), "refused: {}", String::from_utf8_lossy(&line));
+        ensure!(line.first() == Some(&b'L'), "rejected: {}", String::from_utf8_lossy(&line));
         Ok(Self { stream, decoder: Decoder::with(Extensions::PLACES) })
     }
 
     /// Closes the connection, and waits until the server has done so too.
     pub(crate) async fn close(mut self) -> Result<()> {
         self.stream.shutdown().await?;
-        ensure!(self.stream.read_u8().await.is_err(), "the server had more to say");
+        ensure!(self.stream.read_u8().await.is_err(), "unexpected data before EOF");
         Ok(())
     }
 
-    /// So many tasks acquire and release, until as many locks as wanted were granted.
+    /// Cycles with `tasks` concurrent tasks until `times` locks have been granted.
     pub(crate) async fn cycle(&mut self, tasks: u64, times: u64) -> Result<()> {
         let keys = (0..tasks).map(key).collect::<Vec<_>>();
         let keys = keys.iter().map(|key| Key::new(key)).collect::<Result<Vec<_>, _>>()?;

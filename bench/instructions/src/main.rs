@@ -1,4 +1,4 @@
-//! Does a part of a server's work so many times. `cargo xtask instructions` counts what that takes.
+//! Repeats one part of a server's work. `cargo xtask instructions` counts the instructions.
 
 mod client;
 
@@ -14,25 +14,25 @@ use tokio::runtime::Builder;
 
 use crate::client::Client;
 
-/// Those who want a lock at a time, of whom every second has to wait.
+/// Concurrent tasks. Two share each key, so half of them wait.
 const TASKS: u64 = 64;
 
 #[derive(Debug, Parser)]
 struct Cli {
     part: Part,
-    /// Cycles of acquire and release; connections, where these are counted.
+    /// The number of acquire/release cycles, or of connections for `session`.
     times: u64,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Part {
-    /// Read the frames of a cycle, and write their answers.
+    /// Decodes the requests of a cycle and encodes their responses.
     Codec,
-    /// Decide on them.
+    /// Runs them through the engine.
     Engine,
-    /// Serve a connection from its handshake to its end.
+    /// Serves a connection from handshake to close.
     Session,
-    /// All of it: a server in memory, and the frames of its client.
+    /// A whole in-memory server, plus its client's framing.
     Turn,
 }
 
@@ -41,21 +41,18 @@ fn main() -> Result<()> {
     match part {
         Part::Codec => codec(times),
         Part::Engine => engine(times),
-        Part::Session => beside_a_server(async |address| {
+        Part::Session => with_server(async |address| {
             for _ in 0..times {
                 Client::connect(address).await?.close().await?;
             }
             Ok(())
         }),
-        Part::Turn => {
-            beside_a_server(async |address| Client::connect(address).await?.cycle(TASKS, times).await)
-        }
+        Part::Turn => with_server(async |address| Client::connect(address).await?.cycle(TASKS, times).await),
     }
 }
 
-/// Server and client take turns on one thread: the system, whose mood would change what is counted, has no
-/// say in it.
-fn beside_a_server(client: impl AsyncFnOnce(SocketAddr) -> Result<()>) -> Result<()> {
+/// Runs the server and the client on one thread, so that the OS scheduler cannot affect the count.
+fn with_server(client: impl AsyncFnOnce(SocketAddr) -> Result<()>) -> Result<()> {
     Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (address, server) = InProcess::serve()?;
         tokio::spawn(server);
@@ -63,7 +60,7 @@ fn beside_a_server(client: impl AsyncFnOnce(SocketAddr) -> Result<()>) -> Result
     })
 }
 
-/// The name of the lock that this task wants.
+/// The key of this task.
 fn key(task: u64) -> String {
     format!("seat:{:02}", task / 2)
 }
@@ -77,17 +74,18 @@ fn codec(times: u64) -> Result<()> {
         ClientFrame::Release { token: owner, key }.encode(&mut requests);
     }
     let mut decoder = Decoder::<ClientToServer>::with(Extensions::PLACES);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..times / TASKS {
-        answers.clear();
+        responses.clear();
         decoder.feed(black_box(&requests), |frame| {
             if let ClientFrame::Acquire { owner, key, .. } = frame {
-                ServerFrame::GrantedUntil { token: owner, owner, ends_ms: 10_000, key }.encode(&mut answers);
+                ServerFrame::GrantedUntil { token: owner, owner, ends_ms: 10_000, key }
+                    .encode(&mut responses);
             } else if let ClientFrame::Release { token, key } = frame {
-                ServerFrame::Released { token, key }.encode(&mut answers);
+                ServerFrame::Released { token, key }.encode(&mut responses);
             }
         })?;
-        ensure!(!black_box(&answers).is_empty(), "nothing was answered");
+        ensure!(!black_box(&responses).is_empty(), "no response was encoded");
     }
     Ok(())
 }
@@ -101,7 +99,7 @@ fn engine(times: u64) -> Result<()> {
     while granted < times {
         now += 1_000;
         for (owner, token) in requests.drain(..) {
-            let key = key(owner).context("it was nobody's")?;
+            let key = key(owner).context("unknown owner")?;
             if let Some(token) = token {
                 engine.handle(now, Input::Request(ConnId(1), Request::Release { token, key }));
             }

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{ACQUIRE, Exchange, RELEASE, encode, head};
 use crate::figures::{Figures, Latencies};
 
-/// As many as the product's client has to a single address.
+/// As many as Ticketing's client opens to a single address.
 const CONNECTIONS: usize = 2;
 const BUFFER_BYTES: usize = 64 * 1024;
 const QUEUED_REQUESTS: usize = 1024;
@@ -51,7 +51,8 @@ pub(crate) async fn run(address: SocketAddr, tasks: u64, cycles: u64) -> Result<
 
 async fn repeat(connections: Vec<Connection>, task: usize, cycles: u64) -> Result<Latencies> {
     let mut latencies = Latencies::new()?;
-    // Half of the tasks share each write, as the product's do; a release goes where its acquire went.
+    // As in Ticketing's client, half of the tasks share each write, and a release uses its
+    // acquire's connection.
     for connection in connections.iter().cycle().skip(task % CONNECTIONS).take(usize::try_from(cycles)?) {
         let started = Instant::now();
         round_trip(connection, ACQUIRE).await?;
@@ -62,12 +63,12 @@ async fn repeat(connections: Vec<Connection>, task: usize, cycles: u64) -> Resul
 }
 
 async fn round_trip(connection: &Connection, exchange: Exchange) -> Result<()> {
-    let (done, answer) = oneshot::channel();
+    let (done, response) = oneshot::channel();
     connection.send(Request { exchange, done }).await.ok().context("the connection ended")?;
-    answer.await.context("the connection ended")
+    response.await.context("the connection ended")
 }
 
-/// Owns a socket until its server or all its users are gone.
+/// Drives a socket until the server closes it or all senders are dropped.
 async fn drive(mut stream: TcpStream, mut queue: mpsc::Receiver<Request>) -> io::Result<()> {
     let mut pending = Slab::new();
     let mut requests = Vec::with_capacity(QUEUED_REQUESTS);
@@ -96,14 +97,14 @@ async fn drive(mut stream: TcpStream, mut queue: mpsc::Receiver<Request>) -> io:
     }
 }
 
-/// Completes the request of every complete answer and says how many bytes they had.
+/// Completes the request of every full response, and returns the number of bytes consumed.
 fn complete(input: &[u8], pending: &mut Slab<oneshot::Sender<()>>) -> io::Result<usize> {
     let mut rest = input;
     while let Some((exchange, id)) = head(rest)? {
-        let Some((_, after)) = rest.split_at_checked(exchange.answer_bytes) else { break };
+        let Some((_, after)) = rest.split_at_checked(exchange.response_bytes) else { break };
         let done = usize::try_from(id).ok().and_then(|id| pending.try_remove(id));
-        let done = done.ok_or_else(|| io::Error::other(format!("an answer to nothing: {id}")))?;
-        // Nobody gives a round trip up.
+        let done = done.ok_or_else(|| io::Error::other(format!("unexpected response: {id}")))?;
+        // No caller cancels a round trip.
         let _ = done.send(());
         rest = after;
     }

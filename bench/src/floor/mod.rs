@@ -1,27 +1,24 @@
-//! The yardstick: what two processes on this machine can do at best when they
-//! exchange frames of the product's sizes, in the product's pattern, and decide
-//! nothing.
+//! The floor: the best that two processes on this machine can do when they exchange frames of
+//! Ticketing's sizes and pattern without any logic.
 //!
-//! A cycle is two round trips, like acquire and release. Its absolute rate says
-//! something about the machine; only the product's share of it, measured in the
-//! same run, says something about the product.
+//! A cycle is two round trips, like acquire and release. The floor's throughput characterizes the
+//! machine. Only Ticketing's share of it, in the same run, characterizes Ticketing.
 
 pub(crate) mod client;
 pub(crate) mod server;
 
-/// One round trip: its op and the sizes of both frames, as an acquire and a
-/// release of an eight-byte key have them on the wire.
+/// One round trip: its op, and the frame sizes of an acquire or release of an 8-byte key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Exchange {
     op: u8,
     request_bytes: usize,
-    answer_bytes: usize,
+    response_bytes: usize,
 }
 
-const ACQUIRE: Exchange = Exchange { op: b'A', request_bytes: 20, answer_bytes: 26 };
-const RELEASE: Exchange = Exchange { op: b'R', request_bytes: 18, answer_bytes: 18 };
+const ACQUIRE: Exchange = Exchange { op: b'A', request_bytes: 20, response_bytes: 26 };
+const RELEASE: Exchange = Exchange { op: b'R', request_bytes: 18, response_bytes: 18 };
 
-/// The head of every frame: the op and the number that binds answer to request.
+/// The header of every frame: the op and the correlation ID.
 const HEAD_BYTES: usize = 1 + 8;
 
 impl Exchange {
@@ -42,7 +39,7 @@ fn encode(op: u8, id: u64, bytes: usize, out: &mut Vec<u8>) {
     out.resize(end, 0);
 }
 
-/// The exchange and the number at the start of `input`; `None`: more bytes are needed.
+/// Parses the header at the start of `input`. Returns `None` if it is incomplete.
 fn head(input: &[u8]) -> Result<Option<(Exchange, u64)>, std::io::Error> {
     let Some((&[op, ref id @ ..], _)) = input.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(None);

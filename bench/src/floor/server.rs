@@ -1,4 +1,4 @@
-//! The echo server: one task a connection; all that one read brought is answered by one write.
+//! The echo server: one task per connection, and one write per read.
 
 use std::io;
 
@@ -14,7 +14,7 @@ pub(crate) async fn serve(listener: TcpListener) -> io::Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        // A connection that fails ends alone; its client tells.
+        // A failure affects only this connection, and its client reports it.
         tokio::spawn(echo(stream));
     }
 }
@@ -23,7 +23,7 @@ async fn echo(mut stream: TcpStream) -> io::Result<()> {
     let mut input = Vec::with_capacity(BUFFER_BYTES);
     let mut output = Vec::with_capacity(BUFFER_BYTES);
     while stream.read_buf(&mut input).await? > 0 {
-        let used = answer(&input, &mut output)?;
+        let used = respond(&input, &mut output)?;
         input.drain(..used);
         stream.write_all(&output).await?;
         output.clear();
@@ -31,12 +31,12 @@ async fn echo(mut stream: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Answers every complete frame and says how many bytes they had.
-fn answer(input: &[u8], output: &mut Vec<u8>) -> io::Result<usize> {
+/// Responds to every complete frame, and returns the number of bytes consumed.
+fn respond(input: &[u8], output: &mut Vec<u8>) -> io::Result<usize> {
     let mut rest = input;
     while let Some((exchange, id)) = head(rest)? {
         let Some((_, after)) = rest.split_at_checked(exchange.request_bytes) else { break };
-        encode(exchange.op, id, exchange.answer_bytes, output);
+        encode(exchange.op, id, exchange.response_bytes, output);
         rest = after;
     }
     Ok(input.len() - rest.len())

@@ -1,5 +1,4 @@
-//! One connection that floods the server with keep-alives, and another that
-//! wants to work.
+//! The latency of one connection while another floods the server with keep-alives.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -24,18 +23,18 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     for _ in 0..stage.plan.rounds {
         stage.step("a flood of keep-alives");
         let quiet = work(&mut worker, stage.plan.flood_cycles)?;
-        let flooded = beside_flood(server.addr(), || work(&mut worker, stage.plan.flood_cycles))?;
+        let flooded = during_flood(server.addr(), || work(&mut worker, stage.plan.flood_cycles))?;
         ratios.push(flooded.p99_us / quiet.p99_us);
     }
     Ok(vec![Finding::new(
-        "p99 beside a flood of keep-alives, against p99 without",
+        "p99 during a flood of keep-alives, against p99 without",
         median(ratios),
         "x",
         Target::AtMost(2.0),
     )])
 }
 
-/// Acquires and releases a key of its own, one after the other.
+/// Runs sequential cycles on a private key.
 fn work(connection: &mut Connection, cycles: u32) -> Result<Figures> {
     let key = Key::new("own")?;
     let mut latencies = Latencies::new()?;
@@ -49,8 +48,8 @@ fn work(connection: &mut Connection, cycles: u32) -> Result<Figures> {
     Ok(latencies.figures(started.elapsed()))
 }
 
-/// Runs `body` while another connection sends empty frames as fast as the server takes them.
-fn beside_flood<T>(address: SocketAddr, body: impl FnOnce() -> Result<T>) -> Result<T> {
+/// Runs `body` while another connection sends empty frames as fast as the server accepts them.
+fn during_flood<T>(address: SocketAddr, body: impl FnOnce() -> Result<T>) -> Result<T> {
     let mut stream = Connection::open(address)?.into_stream();
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -64,7 +63,7 @@ fn beside_flood<T>(address: SocketAddr, body: impl FnOnce() -> Result<T>) -> Res
         let outcome = body();
         stop.store(true, Ordering::Relaxed);
         match flood.join() {
-            Ok(flood) => flood.context("the server cut the flood off").and(outcome),
+            Ok(flood) => flood.context("the server closed the flooding connection").and(outcome),
             Err(panic) => std::panic::resume_unwind(panic),
         }
     })

@@ -1,4 +1,4 @@
-//! What the same work costs as there is more of everything: keys that are held, connections, waiters.
+//! Throughput as the number of held keys, connections and waiters grows.
 
 use anyhow::Result;
 use ticketing_protocol::Extensions;
@@ -13,18 +13,18 @@ const KEYS: [u32; 5] = [FEW, 1_024, 10_016, 100_000, 1_000_000];
 const CONNECTIONS: [u32; 5] = [2, 10, 100, 1_000, 10_000];
 const WAITERS: [u32; 5] = [10, 100, 1_000, 10_000, 100_000];
 
-/// Turns of one measurement, for short queues many queues.
-const TURNS: u32 = 20_000;
+/// Grants per measurement. Short queues are drained repeatedly.
+const GRANTS: u32 = 20_000;
 
-/// Rounds with queues are cut down to so many: the longest queue takes seconds.
-const MOST_QUEUES: u32 = 5;
+/// The number of rounds with queues is capped, because the longest queue takes seconds.
+const MAX_QUEUE_ROUNDS: u32 = 5;
 
-/// The rates of one thing, with the sizes that they were measured at.
+/// Throughput at each size of one dimension.
 type Curve = Vec<(u32, f64)>;
 
-/// How often [`measure`] tells of a step.
+/// The number of progress steps of [`measure`].
 pub(crate) fn steps(rounds: u32) -> u32 {
-    1 + u32::try_from(KEYS.len()).unwrap_or_default() + rounds.min(MOST_QUEUES)
+    1 + u32::try_from(KEYS.len()).unwrap_or_default() + rounds.min(MAX_QUEUE_ROUNDS)
 }
 
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
@@ -33,7 +33,8 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let findings = curves.into_iter().flat_map(|(what, curve)| {
         let rates = || curve.iter().map(|(_, rate)| *rate);
         let share = 100.0 * rates().fold(f64::INFINITY, f64::min) / rates().fold(0.0, f64::max);
-        let worst = Finding::new(format!("{what}: the worst of the best"), share, "%", Target::AtLeast(60.0));
+        let worst =
+            Finding::new(format!("{what}: lowest against highest"), share, "%", Target::AtLeast(60.0));
         let each =
             |&(size, rate): &(u32, f64)| Finding::new(format!("{size} {what}"), rate, "/s", Target::None);
         curve.iter().map(each).chain([worst]).collect::<Vec<_>>()
@@ -41,7 +42,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     Ok(findings.collect())
 }
 
-/// Cycles a second while so many keys are held, all of which take part.
+/// Cycles per second, by the number of held keys, all of which are cycled.
 fn keys(stage: &Stage) -> Result<Curve> {
     let mut tables = Vec::new();
     for keys in KEYS.into_iter().filter(|keys| *keys <= stage.plan.held_keys) {
@@ -59,7 +60,7 @@ fn keys(stage: &Stage) -> Result<Curve> {
     Ok(tables.into_iter().map(|(keys, _, _, rates)| (keys, median(rates))).collect())
 }
 
-/// Cycles a second over so many connections in turn.
+/// Cycles per second, by the number of connections that are used round-robin.
 fn connections(stage: &Stage) -> Result<Curve> {
     stage.step("growth: opening connections");
     let server = stage.server()?;
@@ -75,7 +76,7 @@ fn connections(stage: &Stage) -> Result<Curve> {
     Ok(curve.into_iter().map(|(size, rates)| (size, median(rates))).collect())
 }
 
-/// Turns a second of those who wait for one key, one after the other.
+/// Hand-offs per second, by the length of one key's queue.
 fn queues(stage: &Stage) -> Result<Curve> {
     let mut crowds = Vec::new();
     for waiters in WAITERS.into_iter().filter(|waiters| *waiters <= stage.plan.waiters) {
@@ -83,10 +84,10 @@ fn queues(stage: &Stage) -> Result<Curve> {
         let crowd = Crowd::open(server.addr(), waiters, Extensions::FIRST)?;
         crowds.push((waiters, server, crowd, Vec::new()));
     }
-    for _ in 0..stage.plan.rounds.min(MOST_QUEUES) {
+    for _ in 0..stage.plan.rounds.min(MAX_QUEUE_ROUNDS) {
         stage.step("growth: queues");
         for (waiters, _, crowd, rates) in &mut crowds {
-            let queues = (TURNS / *waiters).max(1);
+            let queues = (GRANTS / *waiters).max(1);
             let mut secs = 0.0;
             for _ in 0..queues {
                 crowd.queue()?;

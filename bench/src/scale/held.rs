@@ -1,4 +1,4 @@
-//! A million held keys: what each costs, and whether the table slows down.
+//! A million held keys: the memory per key, and the effect on throughput.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -14,8 +14,8 @@ use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
 pub(super) const FEW: u32 = 64;
-/// Keys of one write. With two connections in turn the server always has work
-/// while the client reads, and each of the few keys is in flight once.
+/// Keys per write. With two alternating connections, the server has work while the client reads,
+/// and each of the few keys is in flight once.
 const BURST: u32 = FEW / 2;
 const LEASE_SECS: u8 = 250;
 
@@ -31,7 +31,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     few.take_all()?;
     let (mut rates, mut shares) = (Vec::new(), Vec::new());
     for _ in 0..stage.plan.rounds {
-        stage.step("held keys: cycling many and few in turn");
+        stage.step("held keys: many against few");
         let (many, few) = (many.cycle(stage.plan.held_cycles)?, few.cycle(stage.plan.held_cycles)?);
         rates.push(many);
         shares.push(100.0 * many / few);
@@ -56,23 +56,23 @@ impl Table {
         Self::open_over(address, keys, 2)
     }
 
-    /// The same over more of them.
+    /// Like [`Self::open`], with more connections.
     pub(super) fn open_over(address: SocketAddr, keys: u32, connections: u32) -> Result<Self> {
         let connections = (0..connections).map(|_| Connection::open(address)).collect::<Result<_>>()?;
         Ok(Self { connections, tokens: vec![0; usize::try_from(keys)?], next: 0 })
     }
 
-    /// Takes every key once.
+    /// Acquires every key once.
     pub(super) fn take_all(&mut self) -> Result<()> {
         self.run(u32::try_from(self.tokens.len())? / BURST, 2, false)
     }
 
-    /// Releases and takes again one key after the other; returns cycles a second.
+    /// Releases and reacquires the keys in order. Returns cycles per second.
     pub(super) fn cycle(&mut self, cycles: u32) -> Result<f64> {
         self.cycle_over(cycles, 2)
     }
 
-    /// The same over the first so many connections in turn, at least two.
+    /// Like [`Self::cycle`], round-robin over the first `connections` connections (at least two).
     pub(super) fn cycle_over(&mut self, cycles: u32, connections: usize) -> Result<f64> {
         let started = Instant::now();
         self.run(cycles / BURST, connections, true)?;
@@ -80,25 +80,25 @@ impl Table {
     }
 
     fn run(&mut self, bursts: u32, connections: usize, release: bool) -> Result<()> {
-        let answers = usize::try_from(if release { 2 * BURST } else { BURST })?;
-        let mut unanswered = VecDeque::new();
+        let responses = usize::try_from(if release { 2 * BURST } else { BURST })?;
+        let mut pending = VecDeque::new();
         for connection in (0..connections).cycle().take(usize::try_from(bursts)?) {
-            if unanswered.len() == 2 {
-                self.settle(unanswered.pop_front(), answers)?;
+            if pending.len() == 2 {
+                self.settle(pending.pop_front(), responses)?;
             }
             self.send_burst(connection, release)?;
-            unanswered.push_back(connection);
+            pending.push_back(connection);
         }
-        unanswered.into_iter().try_for_each(|connection| self.settle(Some(connection), answers))
+        pending.into_iter().try_for_each(|connection| self.settle(Some(connection), responses))
     }
 
-    /// Reads the answers to the burst that a connection has out.
-    fn settle(&mut self, connection: Option<usize>, answers: usize) -> Result<()> {
+    /// Reads the responses to a connection's pending burst.
+    fn settle(&mut self, connection: Option<usize>, responses: usize) -> Result<()> {
         let connection = connection.and_then(|index| self.connections.get_mut(index));
         let tokens = &mut self.tokens;
-        connection.context("no such connection")?.expect(answers, |answer| {
-            let ServerFrame::GrantedUntil { token, owner, .. } = answer else {
-                return matches!(answer, ServerFrame::Released { .. });
+        connection.context("no such connection")?.expect(responses, |response| {
+            let ServerFrame::GrantedUntil { token, owner, .. } = response else {
+                return matches!(response, ServerFrame::Released { .. });
             };
             let slot = usize::try_from(owner).ok().and_then(|key| tokens.get_mut(key));
             slot.map(|slot| *slot = token).is_some()
@@ -125,8 +125,8 @@ impl Table {
 /// Eight hexadecimal digits.
 fn name(index: u32) -> [u8; 8] {
     let mut name = [0; 8];
-    for (place, digit) in name.iter_mut().rev().enumerate() {
-        *digit = b"0123456789abcdef"[(index >> (4 * place) & 0xf) as usize];
+    for (position, digit) in name.iter_mut().rev().enumerate() {
+        *digit = b"0123456789abcdef"[(index >> (4 * position) & 0xf) as usize];
     }
     name
 }

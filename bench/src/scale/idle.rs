@@ -1,4 +1,4 @@
-//! Ten thousand connections that do nothing.
+//! Ten thousand idle connections.
 
 use anyhow::Result;
 use ticketing_protocol::{ClientFrame, Key, ServerFrame};
@@ -19,11 +19,11 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     }
     let opened = f64::from(stage.plan.connections) / started.elapsed().as_secs_f64();
     let bytes = bytes_each(before, server.usage().rss, stage.plan.connections);
-    // They are idle, not dead.
+    // Check that they are still usable.
     for connection in connections.iter_mut().step_by(100) {
         let key = Key::new("still-there")?;
         connection.push(ClientFrame::Release { token: 1, key });
-        connection.exchange(1, |answer| matches!(answer, ServerFrame::NotHeld { .. }))?;
+        connection.exchange(1, |response| matches!(response, ServerFrame::NotHeld { .. }))?;
     }
     Ok(vec![
         Finding::new("memory of an idle connection", bytes / 1024.0, "KiB", Target::AtMost(20.0)),

@@ -1,5 +1,5 @@
-//! What the server costs where there is a lot of everything: keys, waiters,
-//! connections, noise. Each measurement has servers of its own.
+//! The server at scale: many keys, waiters, connections and keep-alives. Each measurement has its
+//! own servers.
 
 pub(crate) mod flood;
 pub(crate) mod growth;
@@ -8,7 +8,7 @@ pub(crate) mod idle;
 pub(crate) mod places;
 pub(crate) mod waiters;
 
-/// Resident memory that each of `count` things has taken.
+/// The growth of resident memory per item, in bytes.
 pub(crate) fn bytes_each(before: u64, after: u64, count: u32) -> f64 {
     after.saturating_sub(before) as f64 / f64::from(count)
 }

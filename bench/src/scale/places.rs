@@ -1,4 +1,4 @@
-//! What it costs each node of a cluster that places outlive their leader.
+//! The memory that replicated queue entries cost each node.
 
 use std::thread;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::waiters::Crowd;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-/// The same crowd at two clusters, whose places are in the log of one of them.
+/// Queues the same waiters on two clusters, of which one replicates their queue entries.
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     stage.step("places: waiters without");
     let ([_, leader], _) = memory(stage, Extensions::FIRST)?;
@@ -19,22 +19,22 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let ([at_once, leader_with], follower) = memory(stage, Extensions::PLACES)?;
     Ok(vec![
         Finding::new("memory of a waiter, leader of three nodes", leader, "B", Target::None),
-        Finding::new("its place in the log, leader", leader_with - leader, "B", Target::AtMost(32.0)),
+        Finding::new("its queue entry in the log, leader", leader_with - leader, "B", Target::AtMost(32.0)),
         Finding::new("the same, while it is written", at_once - leader, "B", Target::None),
-        Finding::new("its place in the log, follower", follower, "B", Target::AtMost(32.0)),
+        Finding::new("its queue entry in the log, follower", follower, "B", Target::AtMost(32.0)),
     ])
 }
 
-/// An allocator keeps what was freed for ten seconds.
+/// The allocator retains freed memory for ten seconds.
 const SETTLES: Duration = Duration::from_secs(15);
 
-/// What a waiter takes on the leader, when it has come and later, and on a follower later.
+/// Bytes per waiter: on the leader immediately and after settling, and on a follower after settling.
 fn memory(stage: &Stage, extensions: Extensions) -> Result<([f64; 2], f64)> {
     let waiters = stage.plan.waiters;
     let cluster = Cluster::start(3, false);
     let leader = cluster.leader();
     let nodes = [leader, (leader + 1) % 3].map(|index| cluster.node(index));
-    // What a node takes once, to write to its log at all, is no part of a place.
+    // Warm up, so that one-time allocations for the log are not counted.
     stage.bench(&cluster.clients(), &["contended"], stage.plan.cycles)?;
     let mut crowd = Crowd::open(nodes[0].addr(), waiters, extensions)?;
     thread::sleep(SETTLES);
@@ -55,7 +55,7 @@ fn memory(stage: &Stage, extensions: Extensions) -> Result<([f64; 2], f64)> {
     Ok(([at_once, each(0)], each(1)))
 }
 
-/// Resident memory, but for the entries of the log: they are kept up to a limit, whatever is in them.
+/// Resident memory without the log's entries, which are retained up to a fixed limit.
 fn without_log(node: &Server) -> f64 {
     node.usage().rss as f64 - node.metric("ticketing_log_bytes").unwrap_or_default()
 }

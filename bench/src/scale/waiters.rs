@@ -1,5 +1,4 @@
-//! A hundred thousand waiters of one key: what each costs, and how fast they
-//! get their turn or leave.
+//! 100,000 waiters on one key: the memory per waiter, and how fast they are granted or leave.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use crate::raw::Connection;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-/// Under the server's default of requests in flight.
+/// Below the server's default limit of requests in flight.
 const WAITERS_PER_CONNECTION: u32 = 10_000;
 const LEASE_SECS: u8 = 250;
 const WAIT_SECS: u8 = 255;
@@ -27,7 +26,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let queued = crowd.queue()?;
     let bytes = bytes_each(before, server.usage().rss, waiters);
 
-    stage.step("waiters: each gets its turn");
+    stage.step("waiters: draining");
     let drained = f64::from(waiters) / crowd.drain()?.as_secs_f64();
 
     stage.step("waiters: all are cancelled");
@@ -51,7 +50,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     ])
 }
 
-/// One holder and those who wait for it.
+/// One holder and its waiters.
 pub(crate) struct Crowd {
     key: Key<'static>,
     holder: Connection,
@@ -72,7 +71,7 @@ impl Crowd {
         Ok(Self { key, holder, token, connections })
     }
 
-    /// Everybody queues, the owners in order; returns how many a second.
+    /// Queues all waiters in owner order. Returns acquires per second.
     pub(crate) fn queue(&mut self) -> Result<f64> {
         let started = Instant::now();
         let mut all = 0;
@@ -87,17 +86,17 @@ impl Crowd {
             }
             all = owners.end - 1;
             connection.push(ClientFrame::Place { owner: all, key: self.key });
-            // The last of them has its place, so all have theirs.
+            // Once the last one is queued, all are.
             connection.exchange(
                 1,
-                |answer| matches!(answer, ServerFrame::Place { place, .. } if u64::from(place) == all),
+                |response| matches!(response, ServerFrame::Place { place, .. } if u64::from(place) == all),
             )?;
         }
         Ok(all as f64 / started.elapsed().as_secs_f64())
     }
 
-    /// Everybody holds once and releases at once, which takes what is returned; the order is checked. The
-    /// holder holds again after.
+    /// Grants the lock to each waiter, which releases it immediately, and checks the order. Returns
+    /// the elapsed time. The holder then reacquires the lock.
     pub(crate) fn drain(&mut self) -> Result<Duration> {
         let (key, started) = (self.key, Instant::now());
         self.holder.release(key, self.token)?;
@@ -106,19 +105,19 @@ impl Crowd {
             let mut next = owners.start;
             let mut released = 0;
             while released < owners.end - owners.start {
-                let (mut turn, mut wrong) = (None, false);
-                connection.receive(|answer| {
-                    if let ServerFrame::GrantedUntil { token, owner, .. } = answer {
-                        wrong |= owner != next || turn.is_some();
-                        turn = Some(token);
+                let (mut grant, mut wrong) = (None, false);
+                connection.receive(|response| {
+                    if let ServerFrame::GrantedUntil { token, owner, .. } = response {
+                        wrong |= owner != next || grant.is_some();
+                        grant = Some(token);
                         next += 1;
                     } else {
-                        wrong |= !matches!(answer, ServerFrame::Released { .. });
+                        wrong |= !matches!(response, ServerFrame::Released { .. });
                         released += 1;
                     }
                 })?;
-                ensure!(!wrong, "a turn out of order, near owner {next}");
-                if let Some(token) = turn {
+                ensure!(!wrong, "a grant is out of order, near owner {next}");
+                if let Some(token) = grant {
                     connection.push(ClientFrame::Release { token, key });
                     connection.flush()?;
                 }
@@ -130,26 +129,26 @@ impl Crowd {
         Ok(took)
     }
 
-    /// Everybody leaves the queue by a request.
+    /// Cancels all waiters.
     fn cancel(&mut self) -> Result<()> {
         for (connection, owners) in &mut self.connections {
             for owner in owners.clone() {
                 connection.push(ClientFrame::Cancel { owner, key: self.key });
             }
             let waiters = usize::try_from(owners.end - owners.start)?;
-            connection.exchange(waiters, |answer| matches!(answer, ServerFrame::Busy { .. }))?;
+            connection.exchange(waiters, |response| matches!(response, ServerFrame::Busy { .. }))?;
         }
         Ok(())
     }
 
-    /// Everybody leaves by hanging up; the holder watches the queue until it is empty.
+    /// Closes the waiters' connections, and polls until the queue is empty.
     fn leave(mut self) -> Result<()> {
         drop(self.connections);
         let mut left = u32::MAX;
         while left > 0 {
             self.holder.push(ClientFrame::Place { owner: 0, key: self.key });
-            self.holder.exchange(1, |answer| {
-                let ServerFrame::Place { waiters, .. } = answer else { return false };
+            self.holder.exchange(1, |response| {
+                let ServerFrame::Place { waiters, .. } = response else { return false };
                 left = waiters;
                 true
             })?;

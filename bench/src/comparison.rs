@@ -1,5 +1,5 @@
-//! The product beside the floor: server and client each in a process of their
-//! own, the same number of tasks, the same number of cycles, in turns.
+//! Compares Ticketing with the floor in alternating rounds: the same tasks and cycles, with server
+//! and client in separate processes.
 
 use std::env;
 
@@ -53,7 +53,7 @@ pub(crate) struct Comparison {
     pub(crate) verdict: Finding,
 }
 
-/// Runs a workload and its floor in turns.
+/// Runs a workload and its floor in alternating rounds.
 pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
     let cycles = workload.cycles(&stage.plan).to_string();
     let server = stage.server()?;
