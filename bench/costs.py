@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Measures the cost of a cycle: CPU time, context switches and system calls.
 
+    export CARGO_PROFILE_RELEASE_STRIP=false CARGO_PROFILE_RELEASE_DEBUG=line-tables-only  # symbols, for --flame
     cargo xtask bench-languages                 # builds servers and clients in release
     sudo python3 bench/costs.py
     sudo python3 bench/costs.py --flame DIR     # also writes a flame graph for each row

@@ -97,8 +97,10 @@ pub(crate) fn install_plugin(subcommand: &str) -> Result<()> {
     if succeeds(&mut plugin(subcommand, &["--version"])?) {
         return Ok(());
     }
-    let mut install = command(["install", "--locked", "--debug", &format!("cargo-{subcommand}"), "--root"]);
-    run(install.arg(paths::target("tools")?.join("cargo")))
+    let mut install = command(["install", "--locked", "--debug", &format!("cargo-{subcommand}")]);
+    // Some plugins optimize their dependencies even in debug builds, which takes far longer than running them.
+    install.args(["--config", r#"profile.dev.package."*".opt-level=0"#]);
+    run(install.arg("--root").arg(paths::target("tools")?.join("cargo")))
 }
 
 /// `cargo SUBCOMMAND ARGS` for a plugin that may be installed in the target directory.
