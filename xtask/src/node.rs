@@ -10,8 +10,11 @@ use crate::{cargo, paths};
 
 const PACKAGE: &str = "bindings/node";
 
-/// The oldest supported version of Node.js.
-const MIN_VERSION: (u32, u32) = (20, 9);
+/// The oldest Node.js with `--test-concurrency`.
+const MIN_VERSION: (u32, u32) = (20, 10);
+
+/// The tests that run tsc and build tools.
+const STATIC_TESTS: [&str; 3] = ["types.test.mjs", "docs.test.mjs", "package.test.mjs"];
 
 /// A second build of the addon, in which tests can inject faults.
 const FAULTY_ADDON: &str = "ticketing-node-with-faults.node";
@@ -39,11 +42,25 @@ pub(crate) fn prepare() -> Result<()> {
     install_debug_addon()
 }
 
-/// Runs the SDK's tests, which include tsc.
+/// Runs tsc and the packaging tests.
+pub(crate) fn check() -> Result<()> {
+    run_tests(|file| STATIC_TESTS.contains(&file))
+}
+
+/// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    let built = paths::debug()?;
+    run_tests(|file| file.ends_with(".test.mjs") && !STATIC_TESTS.contains(&file))
+}
+
+fn run_tests(is_selected: impl Fn(&str) -> bool) -> Result<()> {
+    let (package, built) = (paths::root().join(PACKAGE), paths::debug()?);
     let mut tests = Command::new("node");
-    tests.arg("scripts/test.mjs").current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null());
+    // By default, two cores run one file at a time, although most tests only wait.
+    tests.args(["--test", "--test-concurrency=3"]).current_dir(&package).stdin(Stdio::null());
+    for entry in fs::read_dir(package.join("test"))? {
+        let entry = entry?;
+        tests.args(entry.file_name().to_str().is_some_and(&is_selected).then(|| entry.path()));
+    }
     cargo::run(tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON)))
 }
 

@@ -16,6 +16,9 @@ pub(crate) const TEST_REQUIREMENTS: &str = "bindings/python/requirements-dev.txt
 
 const TEST_VENV: &str = "python";
 
+/// The tests that run type checkers and build tools.
+const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"];
+
 /// Fails unless a suitable Python is installed.
 pub(crate) fn require() -> Result<()> {
     interpreter().map(drop)
@@ -34,10 +37,17 @@ pub(crate) fn prepare() -> Result<()> {
     Venv::new(TEST_VENV)?.install_sdk(TEST_REQUIREMENTS, "dev")
 }
 
-/// Runs the SDK's tests, which include mypy and pyright.
+/// Runs mypy, pyright and the packaging tests.
+pub(crate) fn check() -> Result<()> {
+    cargo::run(pytest()?.args(STATIC_TESTS))
+}
+
+/// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
+    let mut tests = pytest()?;
+    tests.args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file]));
     // Most of them wait for leases and timeouts, not for the CPU.
-    cargo::run(pytest()?.args(["--numprocesses", "4"]))
+    cargo::run(tests.args(["--numprocesses", "4"]))
 }
 
 /// pytest in the environment of [`prepare`], started in the SDK's directory.

@@ -18,8 +18,12 @@ pub(crate) const PREPARED: &str = "XTASK_SUITES_PREPARED";
 pub(crate) enum Suite {
     /// Test the Python SDK.
     Python,
+    /// Type-check and package the Python SDK.
+    PythonStatic,
     /// Test the Node.js SDK.
     Node,
+    /// Type-check and package the Node.js SDK.
+    NodeStatic,
     /// Test the Ruby SDK.
     Ruby,
     /// Test the status page in Chromium.
@@ -36,6 +40,8 @@ pub(crate) enum Suite {
 
 impl Suite {
     pub(crate) const SDKS: [Self; 3] = [Self::Python, Self::Node, Self::Ruby];
+    /// These run compilers, so they are scheduled apart from the real-time suites.
+    pub(crate) const STATIC: [Self; 2] = [Self::PythonStatic, Self::NodeStatic];
     pub(crate) const OTHERS: [Self; 5] =
         [Self::StatusPage, Self::AdminApi, Self::Fencing, Self::Examples, Self::SeatSale];
 
@@ -43,7 +49,9 @@ impl Suite {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Python => "python",
+            Self::PythonStatic => "python_static",
             Self::Node => "node",
+            Self::NodeStatic => "node_static",
             Self::Ruby => "ruby",
             Self::StatusPage => "status_page",
             Self::AdminApi => "admin_api",
@@ -56,8 +64,8 @@ impl Suite {
     /// Fails with the name of a missing tool.
     pub(crate) fn require(self) -> Result<()> {
         match self {
-            Self::Python | Self::AdminApi => python::require(),
-            Self::Node => node::require(),
+            Self::Python | Self::PythonStatic | Self::AdminApi => python::require(),
+            Self::Node | Self::NodeStatic => node::require(),
             Self::Ruby => uniffi::require_ruby(),
             Self::StatusPage => status_page::require(),
             Self::Fencing => fencing::require(),
@@ -69,8 +77,8 @@ impl Suite {
     /// Builds and installs what the suite needs, after [`cargo::build_all`].
     pub(crate) fn prepare(self) -> Result<()> {
         match self {
-            Self::Python => python::prepare(),
-            Self::Node => node::prepare(),
+            Self::Python | Self::PythonStatic => python::prepare(),
+            Self::Node | Self::NodeStatic => node::prepare(),
             Self::Ruby => uniffi::install_gem(),
             Self::StatusPage => status_page::prepare(),
             Self::AdminApi => admin_api::prepare(),
@@ -89,7 +97,9 @@ impl Suite {
         }
         match self {
             Self::Python => python::test(),
+            Self::PythonStatic => python::check(),
             Self::Node => node::test(),
+            Self::NodeStatic => node::check(),
             Self::Ruby => uniffi::test_gem(),
             Self::StatusPage => status_page::test(),
             Self::AdminApi => admin_api::test(),

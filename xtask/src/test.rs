@@ -52,14 +52,19 @@ fn ci(report: &mut Report) {
 
     let has_c = report.require("c", tools::require(&["gcc", "g++", "nm", "pkg-config", "valgrind", "cmake"]));
     let sdks = available(report, &Suite::SDKS);
-    report.step("sdks", || run_suites(&sdks, has_c.then_some("binary(=c)")));
-    report.step("conformance", || {
-        let languages = sdks.iter().map(|sdk| sdk.name()).chain(["rust"]).chain(has_c.then_some("c"));
-        conformance::check(&languages.collect::<Vec<_>>())
-    });
+    let checks = available(report, &Suite::STATIC);
+    report.step("build-sdks", || prepare(&sdks));
+    report.step("check-sdks", || run_suites(&checks, has_c.then_some(C_COMPILER_TESTS)));
+    let c_tests = format!("(binary(=c) - {C_COMPILER_TESTS})");
+    report.step("sdks", || run_suites(&sdks, has_c.then_some(&c_tests)));
 
-    report.step_if("ignored-tests", require_fault_tools(), || {
-        nextest::run(&[], "only", &format!("not ({SUITES} | {MUTANTS})"))
+    let has_ignored = report.require("ignored-tests", require_fault_tools());
+    if has_ignored {
+        report.step("ignored-tests", || nextest::run(&[], "only", &format!("not ({SUITES} | {MUTANTS})")));
+    }
+    report.step("conformance", || {
+        let native = [has_ignored.then_some("rust"), has_c.then_some("c")].into_iter().flatten();
+        conformance::check(&native.chain(sdks.iter().map(|sdk| sdk.name())).collect::<Vec<_>>())
     });
     report.step_if("chaos-smoke", require_fault_tools(), || chaos(SMOKE));
 }
@@ -69,6 +74,7 @@ fn remaining(report: &mut Report) {
         chaos(&format!("not ({SMOKE}) & not ({})", compatibility::UPGRADE_TESTS))
     });
     let suites = available(report, &Suite::OTHERS);
+    report.step("build-integrations", || prepare(&suites));
     report.step("integrations", || run_suites(&suites, None));
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);
@@ -86,6 +92,10 @@ fn remaining(report: &mut Report) {
 
 /// The tests in `tests/repository/suites.rs`.
 const SUITES: &str = "(package(=xtask) & test(suites::))";
+
+/// The C tests that run a compiler. They also build the programs of the other C tests.
+const C_COMPILER_TESTS: &str =
+    "(binary(=c) & test(/^(every_test_program_compiles|the_header_|package::|documents::)/))";
 
 /// The test that injects bugs into the simulation, one at a time.
 const MUTANTS: &str = "test(every_mutant_is_caught)";
@@ -108,10 +118,13 @@ fn available(report: &mut Report, suites: &[Suite]) -> Vec<Suite> {
     suites.iter().copied().filter(|suite| report.require(suite.name(), suite.require())).collect()
 }
 
-/// Prepares all suites, then lets nextest run them, together with the tests of the `extra` filterset.
-fn run_suites(suites: &[Suite], extra: Option<&str>) -> Result<()> {
+fn prepare(suites: &[Suite]) -> Result<()> {
     cargo::build_all(&[])?;
-    suites.iter().try_for_each(|suite| suite.prepare())?;
+    suites.iter().try_for_each(|suite| suite.prepare())
+}
+
+/// Lets nextest run prepared suites, together with the tests of the `extra` filterset.
+fn run_suites(suites: &[Suite], extra: Option<&str>) -> Result<()> {
     let filters = suites.iter().map(|suite| format!("test(=suites::{})", suite.name()));
     let filterset = filters.chain(extra.map(str::to_owned)).collect::<Vec<_>>().join(" | ");
     if filterset.is_empty() {

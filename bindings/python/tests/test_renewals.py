@@ -125,7 +125,7 @@ async def test_a_loop_that_is_blocked_for_long_keeps_its_locks(broker: ticketing
 
 
 @pytest.mark.parametrize("where", ["loop", "thread", "busy thread"])
-def test_the_loss_of_many_locks_is_reported_starting_before_expiry(
+def test_the_loss_of_many_locks_is_reported_before_expiry(
     key: str, where: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Also if the first that is told fails."""
@@ -162,8 +162,7 @@ def test_the_loss_of_many_locks_is_reported_starting_before_expiry(
 
     with ticketing.connect(server.address) as broker:
         tickets = asyncio.run(in_loop()) if where == "loop" else in_thread()
-        # Only the first few: how many callbacks fit into the 2 s notice period depends on the machine.
-        assert min(left[:5]) > 0
+        assert min(left) > 0
         assert all(ticket.kept.is_lost() and ticket.kept.lost_sync() for ticket in tickets)
         for ticket in tickets:
             ticket.detach()

@@ -16,7 +16,9 @@ macro_rules! suites {
 
 suites! {
     python: "requires Python",
+    python_static: "requires Python",
     node: "requires Node.js",
+    node_static: "requires Node.js",
     ruby: "requires Ruby",
     status_page: "requires Node.js and Chromium",
     admin_api: "requires Python",
