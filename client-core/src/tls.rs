@@ -226,7 +226,7 @@ mod tests {
     fn what_is_wrong_with_a_ca_is_told_in_words() {
         let told = |options| crate::connection_error::chain(&Tls::new(&options, ["localhost"]).unwrap_err());
         for (pem, expected) in [
-            ("-----BEGIN CERTIFICATE-----\nMIIB\n", "it ends before its line -----END CERTIFICATE-----"),
+            ("-----BEGIN CERTIFICATE-----\nMIIB\n", "truncated PEM data: missing -----END CERTIFICATE-----"),
             ("-----BEGIN PRIVATE KEY-----\nMIIB\n-----END PRIVATE KEY-----\n", "are two files swapped?"),
             ("\n", "no certificate among"),
         ] {

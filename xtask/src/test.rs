@@ -58,21 +58,21 @@ fn ci(report: &mut Report) {
     let c_tests = format!("(binary(=c) - {C_COMPILER_TESTS})");
     report.step("sdks", || run_suites(&sdks, has_c.then_some(&c_tests)));
 
-    let has_ignored = report.require("ignored-tests", require_fault_tools());
+    let has_ignored = report.require("ignored-tests", tools::require(&["openssl", "bash", "dash", "setsid"]));
     if has_ignored {
-        report.step("ignored-tests", || nextest::run(&[], "only", &format!("not ({SUITES} | {MUTANTS})")));
+        let filterset = format!("not ({SUITES} | {MUTANTS} | package(=ticketing-chaos))");
+        report.step("ignored-tests", || nextest::run(&[], "only", &filterset));
     }
     report.step("conformance", || {
         let native = [has_ignored.then_some("rust"), has_c.then_some("c")].into_iter().flatten();
         conformance::check(&native.chain(sdks.iter().map(|sdk| sdk.name())).collect::<Vec<_>>())
     });
-    report.step_if("chaos-smoke", require_fault_tools(), || chaos(SMOKE));
+    chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
 }
 
 fn remaining(report: &mut Report) {
-    report.step_if("chaos", require_fault_tools(), || {
-        chaos(&format!("not ({SMOKE}) & not ({})", compatibility::UPGRADE_TESTS))
-    });
+    let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
+    chaos(report, "chaos", &["ip", "tc", "nft", "promtool", tools::FAKETIME], &others);
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));
     report.step("integrations", || run_suites(&suites, None));
@@ -100,17 +100,34 @@ const C_COMPILER_TESTS: &str =
 /// The test that injects bugs into the simulation, one at a time.
 const MUTANTS: &str = "test(every_mutant_is_caught)";
 
-/// The chaos tests that CI runs.
-const SMOKE: &str = "test(smoke)";
+/// The chaos tests that CI runs: at least one for each kind of fault.
+const SMOKE: [&str; 15] = [
+    "alerts::every_alert_has_a_scenario",
+    "disks::a_leader_whose_disk_hangs_transfers_leadership",
+    "disks::the_disk_of_a_follower_is_slow",
+    "durable::acknowledged_state_survives_a_power_loss",
+    "leader::a_crashed_leader_is_replaced_without_the_election_timeout",
+    "leader::followers_are_killed_under_load",
+    "leader::leaders_are_killed_under_load",
+    "maintenance::transfers_restarts_and_a_replacement_on_disk",
+    "partitions::a_leader_that_cannot_send",
+    "queues::queues_survive_a_leader_crash",
+    "replacements::a_node_replaced_while_paused_exits",
+    "replacements::leaders_are_replaced",
+    "routes::clients_abandon_a_paused_leader",
+    "shutdown::a_shutdown_transfers_leadership_before_the_exit",
+    "volatile::held_locks_survive_restarts",
+];
 
-/// What the tests that inject network, disk and clock faults need.
-fn require_fault_tools() -> Result<()> {
-    tools::require_root()?;
-    tools::require(&["ip", "tc", "nft", "strace", "openssl", tools::FAKETIME])
+fn smoke() -> String {
+    SMOKE.map(|name| format!("test(={name})")).join(" | ")
 }
 
-fn chaos(filterset: &str) -> Result<()> {
-    nextest::run(&["--test", "chaos"], "all", filterset)
+/// Runs chaos tests, which need root to inject network and disk faults.
+fn chaos(report: &mut Report, step: &'static str, tools: &[&str], filterset: &str) {
+    report.step_if(step, tools::require_root().and_then(|()| tools::require(tools)), || {
+        nextest::run(&["--test", "chaos", "--test", "harness"], "all", filterset)
+    });
 }
 
 /// The suites whose tools are installed. The others are reported as skipped.

@@ -16,10 +16,7 @@ type Tools = &'static [(&'static str, &'static str)];
 /// For fault injection and the SDK suites.
 pub(crate) const FOR_CI: Tools = &[
     ("ip", "iproute2"),
-    ("tc", "iproute2"),
     ("nft", "nftables"),
-    ("strace", "strace"),
-    (FAKETIME, "libfaketime"),
     ("openssl", "openssl"),
     ("gcc", "gcc"),
     ("g++", "g++"),
@@ -33,8 +30,10 @@ pub(crate) const FOR_CI: Tools = &[
     ("shellcheck", "shellcheck"),
 ];
 
-/// For databases, examples, the status page and packaging.
+/// For the remaining faults, databases, examples, the status page and packaging.
 pub(crate) const FOR_ALL: Tools = &[
+    ("tc", "iproute2"),
+    (FAKETIME, "libfaketime"),
     (DATABASES[0], "postgresql"),
     (DATABASES[1], "mariadb-server-core"),
     (DATABASES[2], "redis-tools"),

@@ -105,11 +105,11 @@ impl Race {
         }
     }
 
-    /// Prints how many races the release won. On an idle machine each side wins at least a tenth. The
-    /// ratio depends on scheduling, so it is not asserted: the invariants hold for either winner.
-    #[allow(clippy::print_stderr)] // Reports a measurement.
-    fn report(&self, won: usize) {
-        eprintln!("the release won {won} of {} races", self.keys.len());
+    /// Asserts that each side won at least a tenth of the races, so the releases did hit the expiry.
+    #[track_caller]
+    fn assert_contested(&self, won: usize) {
+        let all = self.keys.len();
+        assert!((all / 10..=all - all / 10).contains(&won), "one side won {won} races of {all}");
     }
 }
 
@@ -140,7 +140,7 @@ fn number_of(reply: &Reply) -> usize {
 }
 
 #[test]
-#[ignore = "slow: 10,000 races"]
+#[ignore = "slow: 10,000 races, which need an otherwise idle machine"]
 fn timeout_vs_grant() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
@@ -187,7 +187,9 @@ fn timeout_vs_grant() {
         replies.into_iter().flatten().collect::<Vec<Reply>>()
     });
     // A granted waiter holds its key. After a timeout, the key is free.
-    race.report(replies.iter().filter(|response| matches!(response, Reply::Granted { .. })).count());
+    race.assert_contested(
+        replies.iter().filter(|response| matches!(response, Reply::Granted { .. })).count(),
+    );
     let mut stream = Vec::new();
     for (key, response) in race.keys.iter().zip(&replies) {
         stream.extend(match response {
@@ -206,7 +208,7 @@ fn timeout_vs_grant() {
 }
 
 #[test]
-#[ignore = "slow: 10,000 races"]
+#[ignore = "slow: 10,000 races, which need an otherwise idle machine"]
 fn release_vs_expiry() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
@@ -251,7 +253,7 @@ fn release_vs_expiry() {
             let token = token_of(&reply);
             assert_eq!(std::mem::replace(&mut successors[number_of(&reply)], token), 0, "a duplicate grant");
         }
-        race.report(released.join().unwrap());
+        race.assert_contested(released.join().unwrap());
         successors
     });
     // The expiry of an old lease did not release a successor's lock.

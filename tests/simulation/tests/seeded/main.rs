@@ -70,7 +70,7 @@ const fn expected(fault: Fault) -> Detection {
         | Fault::WaitsBeginAnew
         | Fault::RenewalsShortenLeases
         | Fault::RenewalsAreToldAtOnce => Ledger,
-        Fault::CountsPlacesTwice => Check("the places in the log are counted"),
+        Fault::CountsPlacesTwice => Check("the replicated queue entry count is correct"),
     }
 }
 
