@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use ticketing::blocking::TicketBroker;
-use ticketing_test_support::{Cluster, PATIENCE, wait_until};
+use ticketing_test_support::{Cluster, TIMEOUT, wait_until};
 
 use crate::cluster::start;
 use crate::report::{Finding, Target};
@@ -39,7 +39,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 /// Kills the leader and returns the time until an acquire succeeds.
 fn outage(cluster: &mut Cluster, broker: &TicketBroker, key: &str) -> Result<Duration> {
     let leader = cluster.leader();
-    wait_until("the followers have caught up", PATIENCE, || {
+    wait_until("the followers have caught up", TIMEOUT, || {
         cluster.node(leader).admin_get("/status").1.matches(HEALTHY).count() == cluster.nodes.len() - 1
     });
     let (wait, lease) = (Duration::from_secs(10), Duration::from_secs(10));

@@ -31,7 +31,7 @@ systemd-analyze security --no-pager --threshold=20 ticketing-server@a.service | 
 step "runbook: find expired leases and connected clients"
 ticketing acquire payroll --lease 250
 ticketing acquire forgotten --lease 1
-journal_has_key() { follow docs/alerts.md "a lease ran out" | grep forgotten; }
+journal_has_key() { follow docs/alerts.md "lease expired" | grep forgotten; }
 await journal_has_key
 follow docs/alerts.md "--since" | grep listening
 exec 3<>/dev/tcp/127.0.0.1/5225

@@ -150,7 +150,7 @@ mod tests {
         let token = one.take("k", 1, 10);
         let mut other = Raw::open(server.address());
         other.acquire("k", 2, 10, 10);
-        one.give_back("k", token);
+        one.release_held("k", token);
         let later = other.expect_granted("k", 2);
         assert!(later > token);
 

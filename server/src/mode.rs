@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ticketing_cluster::{Alone, Cluster};
+use ticketing_cluster::{Cluster, StandaloneConfig};
 use ticketing_engine::Decider;
 use tracing::info;
 
@@ -34,13 +34,16 @@ impl Mode {
         config: &Config,
         engine: ticketing_engine::Config,
     ) -> Result<Self, StartError> {
-        let standalone = Alone {
+        let standalone = StandaloneConfig {
             data_dir: directory.to_owned(),
             client: config.advertise.clone().unwrap_or_else(|| config.listen.to_string()),
             clock: || Clock::SYSTEM.now(),
             hash_seed: engine.hash_seed,
         };
-        Ok(Self::of(Cluster::alone_with_log_memory(standalone, config.limits.log_memory()).await?, engine))
+        Ok(Self::of(
+            Cluster::standalone_with_log_memory(standalone, config.limits.log_memory()).await?,
+            engine,
+        ))
     }
 
     /// A cluster node.

@@ -31,10 +31,13 @@ pub(crate) fn quick(report: &mut Report) {
 /// Lints all Rust code, including tests and the code behind the `seeded-faults` features.
 pub(crate) fn clippy(report: &mut Report) {
     report.step_if("clippy", cargo::require_component("clippy", "clippy"), || {
-        let mut clippy = cargo::command(["clippy", "--workspace", "--all-targets"]);
-        // `--all-targets` omits targets with `test = false`.
-        clippy.args(["--test", "*", "--features", simulation::SEEDED_FAULTS]);
-        cargo::run(clippy.args(["--", "-D", "warnings"]))
+        // `--all-targets` omits the targets with `test = false`.
+        for targets in [&["--all-targets"][..], &["--test", "chaos", "--test", "c"]] {
+            let mut clippy =
+                cargo::command(["clippy", "--workspace", "--features", simulation::SEEDED_FAULTS]);
+            cargo::run(clippy.args(targets).args(["--", "-D", "warnings"]))?;
+        }
+        Ok(())
     });
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ticketing_protocol::Extensions;
-use ticketing_test_support::{Cluster, PATIENCE, Server, wait_until};
+use ticketing_test_support::{Cluster, Server, TIMEOUT, wait_until};
 
 use super::waiters::Crowd;
 use crate::report::{Finding, Target};
@@ -42,12 +42,12 @@ fn memory(stage: &Stage, extensions: Extensions) -> Result<([f64; 2], f64)> {
     crowd.queue()?;
     if extensions.has(Extensions::PLACES) {
         let all = f64::from(waiters);
-        wait_until("all places are in the log", PATIENCE, || {
+        wait_until("all places are in the log", TIMEOUT, || {
             nodes[0].metric("ticketing_places") == Some(all)
                 && nodes[0].metric("ticketing_batches_in_flight") == Some(0.0)
         });
         let applied = |node: &Server| node.metric("ticketing_applied_index");
-        wait_until("the follower has them too", PATIENCE, || applied(nodes[1]) >= applied(nodes[0]));
+        wait_until("the follower has them too", TIMEOUT, || applied(nodes[1]) >= applied(nodes[0]));
     }
     let each = |node: usize| (without_log(nodes[node]) - before[node]) / f64::from(waiters);
     let at_once = each(0);

@@ -17,7 +17,7 @@ mod tool;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use ticketing_test_support::{Authority, Cluster, PATIENCE, Server, free_addr, wait_until};
+use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, free_addr, wait_until};
 use tool::{Check, Program, output, passes};
 
 /// CI runs this test before the others, so that no compiler runs during the real-time tests.
@@ -192,7 +192,7 @@ fn a_server_that_dies_under_load_ends_no_client() {
         let mut client = Program::new("daemon.c").start(&["8", ca.unwrap_or("-"), &address]);
         client.wait_for("ready");
         for _ in 0..5 {
-            wait_until("its work", PATIENCE, || serving.metric("ticketing_grants_total") > Some(100.0));
+            wait_until("its work", TIMEOUT, || serving.metric("ticketing_grants_total") > Some(100.0));
             let listen = serving.addr();
             serving.kill();
             serving = server(listen);

@@ -160,7 +160,7 @@ class Cluster(Process):
 
     def __init__(self) -> None:
         super().__init__(BIN / "ticketing-server", "dev", "--nodes", "3")
-        self.find(r"End it:")
+        self.find(r"Ctrl-C")
         nodes = re.findall(r"clients (\S+) +admin (\S+) +process (\d+)", self.said())
         self.addresses = [address for address, _, _ in nodes]
         self.pids = {address: int(pid) for address, _, pid in nodes}

@@ -86,6 +86,6 @@ fn signal_cancels_a_waiting_acquire() {
     waiting.signal(Signal::INT);
     let run = waiting.finish().expect(130);
     assert_eq!(run.json()["error"], "interrupted");
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
 }

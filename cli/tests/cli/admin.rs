@@ -9,7 +9,7 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 use ticketing_test_support::{
-    Authority, Cluster, PATIENCE, Raw, Server, Signal, binary, wait_for_queue, wait_until,
+    Authority, Cluster, Raw, Server, Signal, TIMEOUT, binary, wait_for_queue, wait_until,
 };
 
 use crate::common::{CommandRunExt as _, bare, shell, ticketing, unused_addr};
@@ -78,7 +78,7 @@ fn operator_inspects_and_force_releases_a_lock() {
     server.wait_log("by=\"alice@127.0.0.1:");
     server.wait_log("name=\"payroll 2\" reason=\"its program hangs\"");
     let free = operator(&["show", "Payroll"]).expect(108).stderr;
-    assert!(free.contains("nobody holds \"Payroll\"") && !free.contains("token"), "{free}");
+    assert!(free.contains("\"Payroll\" is not held") && !free.contains("token"), "{free}");
     let unreachable = bare().env("TICKETING_ADMIN", unused_addr().to_string()).run_with(["ls"]).expect(104);
     assert!(unreachable.stderr.contains("--admin address of a running server"), "{unreachable:?}");
 }
@@ -87,7 +87,9 @@ fn operator_inspects_and_force_releases_a_lock() {
 fn operator_lists_members_and_transfers_leadership() {
     let mut cluster = Cluster::steady(3, false);
     // The leader is ready as soon as one follower has joined, so wait for all nodes.
-    wait_until("all nodes are ready", PATIENCE, || (0..3).all(|index| cluster.says(index, "\"ready\":true")));
+    wait_until("all nodes are ready", TIMEOUT, || {
+        (0..3).all(|index| cluster.status_contains(index, "\"ready\":true"))
+    });
     let leader = cluster.leader();
     let admins = (0..3).map(|index| cluster.node(index).admin_addr().to_string()).collect::<Vec<_>>();
     let operator = |args: &[&str]| bare().env("TICKETING_ADMIN", admins.join(",")).run_with(args);
@@ -107,7 +109,7 @@ fn operator_lists_members_and_transfers_leadership() {
         2,
         "only the leader grants locks:\n{shown}"
     );
-    wait_until("a follower reports the leader's admin address", PATIENCE, || {
+    wait_until("a follower reports the leader's admin address", TIMEOUT, || {
         let run = bare().run_with(["status", "--human", "--admin", &admins[(leader + 1) % 3]]).expect(0);
         run.stderr.contains(&admins[leader])
     });
@@ -124,18 +126,18 @@ fn operator_lists_members_and_transfers_leadership() {
     // Send the request to the third node, which forwards it to the leader.
     let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
     transfer.args(["transfer", name, "--admin", &admins[(leader + 2) % 3]]);
-    wait_until("the transfer target has caught up", PATIENCE, || {
+    wait_until("the transfer target has caught up", TIMEOUT, || {
         let moved = transfer.output().unwrap();
         // A target that lags by 250 ms is correctly rejected.
         if String::from_utf8_lossy(&moved.stderr).contains("has not caught up") {
             return false;
         }
-        assert_eq!(String::from_utf8_lossy(&moved.stdout), format!("{name} leads\n"), "{moved:?}");
+        assert_eq!(String::from_utf8_lossy(&moved.stdout), format!("{name} is the leader\n"), "{moved:?}");
         true
     });
     // The third node may learn of the transfer before the other two report it.
-    wait_until("the target is the leader", PATIENCE, || {
-        cluster.leader() == successor && cluster.says(successor, "\"ready\":true")
+    wait_until("the target is the leader", TIMEOUT, || {
+        cluster.leader() == successor && cluster.status_contains(successor, "\"ready\":true")
     });
     assert_eq!(operator(&["show", "payroll"]).expect(0).json()["key"], "payroll");
 
@@ -149,7 +151,7 @@ fn operator_lists_members_and_transfers_leadership() {
         .args(["transfer", ["a", "b", "c"][(leader + 2) % 3], "--admin", &admins[successor]])
         .output()
         .unwrap();
-    assert!(String::from_utf8_lossy(&rejected.stderr).contains("does not answer"), "{rejected:?}");
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("is unreachable"), "{rejected:?}");
     let unreachable =
         bare().env("TICKETING_ADMIN", unused_addr().to_string()).run_with(["status"]).expect(104);
     assert!(
@@ -169,7 +171,7 @@ fn status_reports_a_slow_member() {
         let shown = bare().env("TICKETING_ADMIN", admins.join(",")).run_with(["status", "--human"]).expect(0);
         shown.stdout.contains(text)
     };
-    let warning = format!("Member {} is slow to answer", ["a", "b", "c"][slow]);
+    let warning = format!("Member {} is slow to respond", ["a", "b", "c"][slow]);
     let server_reports = || {
         let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
         let reported = command.args(["status", "--admin", &admins[leader]]).output().unwrap();
@@ -180,7 +182,7 @@ fn status_reports_a_slow_member() {
     let mut samples = 0;
     // A single long pause is reported only while it lasts, so one command may see it and the next may not.
     while samples % 10 != 9 || !cli_reports(&warning) || !server_reports() {
-        assert!(start.elapsed() < 3 * PATIENCE, "{}", cluster.node(leader).admin_get("/status").1);
+        assert!(start.elapsed() < 3 * TIMEOUT, "{}", cluster.node(leader).admin_get("/status").1);
         for signal in [Signal::STOP, Signal::CONT] {
             cluster.node(slow).signal(signal);
             thread::sleep(Duration::from_millis(250));
@@ -199,7 +201,7 @@ fn status_warns_of_an_expiring_certificate() {
     let servers = [expiring, valid].map(|identity| Server::builder().admin().tls(&identity).start());
     let admins = servers.iter().map(|server| server.admin_addr().to_string()).collect::<Vec<_>>();
     let operator = |args: &[&str]| bare().env("TICKETING_ADMIN", admins.join(",")).run_with(args).expect(0);
-    let warning = "The certificate of --tls-cert ends in 6 days";
+    let warning = "The certificate of --tls-cert expires in 6 days";
     let shown = operator(&["status", "--human"]).stdout;
     assert!(shown.ends_with(&format!("warnings:\n  {}: {warning}\n", admins[0])), "{shown}");
     let reported = operator(&["status"]).json();
@@ -291,7 +293,7 @@ fn top_with_count_fails_when_the_server_dies() {
     let script =
         format!("$TICKETING top --count 50 --interval 0.1 --admin {} >{samples:?}", server.admin_addr());
     let top = shell(&server, &script).start();
-    wait_until("the first refresh", PATIENCE, || fs::metadata(&samples).is_ok_and(|file| file.len() > 0));
+    wait_until("the first refresh", TIMEOUT, || fs::metadata(&samples).is_ok_and(|file| file.len() > 0));
     server.signal(Signal::KILL);
     top.finish().expect(104);
 }

@@ -14,7 +14,7 @@ use nix::libc;
 use nix::sys::signal::SigSet;
 use serde_json::Value;
 use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key, ServerFrame};
-use ticketing_test_support::{PATIENCE, Server, free_addr, wait_until};
+use ticketing_test_support::{Server, TIMEOUT, free_addr, wait_until};
 
 pub(crate) const TICKETING: &str = env!("CARGO_BIN_EXE_ticketing");
 
@@ -128,13 +128,13 @@ impl Running {
             if let Some(status) = child.try_wait().unwrap() {
                 break status;
             }
-            if self.started.elapsed() > PATIENCE * 2 {
+            if self.started.elapsed() > TIMEOUT * 2 {
                 child.kill().unwrap();
                 child.wait().unwrap();
                 panic!(
                     "the process did not exit: {:?} {:?}",
-                    stdout.recv_timeout(PATIENCE),
-                    stderr.recv_timeout(PATIENCE)
+                    stdout.recv_timeout(TIMEOUT),
+                    stderr.recv_timeout(TIMEOUT)
                 );
             }
             thread::sleep(Duration::from_millis(2));
@@ -143,7 +143,7 @@ impl Running {
         let signal = status.signal();
         let code = status.code().or(signal.map(|signal| 128 + signal));
         let collect = |output: Receiver<String>| {
-            output.recv_timeout(PATIENCE).expect("a leftover process holds the output pipe open")
+            output.recv_timeout(TIMEOUT).expect("a leftover process holds the output pipe open")
         };
         Run { code: code.unwrap(), signal, stdout: collect(stdout), stderr: collect(stderr), took }
     }
@@ -199,7 +199,7 @@ impl CommandRunExt for Command {
 #[track_caller]
 pub(crate) fn first_line(path: &Path) -> String {
     let read = || fs::read_to_string(path).unwrap_or_default();
-    wait_until(&format!("a line in {}", path.display()), PATIENCE, || read().contains('\n'));
+    wait_until(&format!("a line in {}", path.display()), TIMEOUT, || read().contains('\n'));
     read().lines().next().unwrap().to_owned()
 }
 
@@ -220,7 +220,7 @@ pub(crate) fn state(pid: &str) -> Option<char> {
 
 #[track_caller]
 pub(crate) fn wait_gone(pid: &str) {
-    wait_until(&format!("process {pid} exits"), PATIENCE, || state(pid).is_none());
+    wait_until(&format!("process {pid} exits"), TIMEOUT, || state(pid).is_none());
 }
 
 /// The sorted field names of a JSON object.

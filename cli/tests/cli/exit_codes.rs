@@ -160,7 +160,7 @@ fn auth() {
     let mut command = ticketing(&server);
     command.env("TICKETING_CLIENT_SECRET", "a shared\u{200b} secret of the tests");
     let run = command.run_with(["lock", "k", "--", "true"]).expect(110);
-    assert!(run.stderr.contains("character 9 of it cannot be seen: U+200B"), "{run:?}");
+    assert!(run.stderr.contains("invisible character at position 9: U+200B"), "{run:?}");
     assert!(!run.stderr.contains("shared"), "{run:?}");
 
     // The correct secret works from the environment and from a file. The file takes precedence.

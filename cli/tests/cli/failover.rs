@@ -1,6 +1,6 @@
 //! Behavior of the CLI during leader changes and server restarts.
 
-use ticketing_test_support::{Cluster, PATIENCE, Raw, Server, Signal, wait_for_queue, wait_until};
+use ticketing_test_support::{Cluster, Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
 use crate::common::{CommandRunExt as _, bare, state, ticketing};
 
@@ -9,7 +9,7 @@ use crate::common::{CommandRunExt as _, bare, state, ticketing};
 fn silence(node: &Server, signal: Signal) {
     node.signal(signal);
     let pid = node.pid().as_raw_pid().to_string();
-    wait_until("the node has stopped", PATIENCE, || matches!(state(&pid), Some('T') | None));
+    wait_until("the node has stopped", TIMEOUT, || matches!(state(&pid), Some('T') | None));
 }
 
 /// Signals the leader while `ticketing lock KEYS` waits for `k`. With `a k`, the CLI already holds `a`.
@@ -27,8 +27,9 @@ fn expect_wait_survives_leader(signal: Signal, keys: &str) {
 
     cluster.node(leader).signal(signal);
     let mut successor = None;
-    wait_until("another node is the leader", PATIENCE, || {
-        successor = (0..3).find(|&index| index != leader && cluster.says(index, "\"serving\":true"));
+    wait_until("another node is the leader", TIMEOUT, || {
+        successor =
+            (0..3).find(|&index| index != leader && cluster.status_contains(index, "\"serving\":true"));
         successor.is_some()
     });
     let successor = cluster.node(successor.unwrap());
@@ -73,7 +74,7 @@ fn new_leader_knows_the_holders_client_names() {
         bare().run_with(["show", key, "--json", "--admin", &node.admin_addr().to_string()])
     };
     for node in cluster.nodes.iter().flatten() {
-        wait_until("all clients are connected", PATIENCE, || {
+        wait_until("all clients are connected", TIMEOUT, || {
             node.metric("ticketing_sessions_total") >= Some(3.0)
         });
     }
@@ -81,7 +82,7 @@ fn new_leader_knows_the_holders_client_names() {
         let page = || cluster.node(leader).admin_get(&format!("/locks/{name}"));
         wait_until(
             "the lock is granted",
-            PATIENCE,
+            TIMEOUT,
             || matches!(page(), (200, lock) if !lock.contains("null")),
         );
         holder.signal(signal);
@@ -90,7 +91,7 @@ fn new_leader_knows_the_holders_client_names() {
     cluster.kill(leader);
     let next = cluster.node(cluster.leader());
     for (name, _) in cases {
-        wait_until("the new leader serves", PATIENCE, || next.admin_get("/locks").0 == 200);
+        wait_until("the new leader serves", TIMEOUT, || next.admin_get("/locks").0 == 200);
         assert_eq!(show(next, name).expect(0).json()["client_name"], name);
     }
 }
@@ -98,7 +99,7 @@ fn new_leader_knows_the_holders_client_names() {
 #[test]
 fn follower_reports_the_leaders_admin_address() {
     let cluster = Cluster::start(3, false);
-    wait_until("the follower reports the leader's address", PATIENCE, || {
+    wait_until("the follower reports the leader's address", TIMEOUT, || {
         let leader = cluster.leader();
         let hint = format!("--admin {})", cluster.node(leader).admin_addr());
         let follower = cluster.node((leader + 1) % 3).admin_addr().to_string();

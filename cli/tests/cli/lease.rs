@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use ticketing_test_support::{PATIENCE, Server, Signal, wait_until};
+use ticketing_test_support::{Server, Signal, TIMEOUT, wait_until};
 
 use crate::common::{self, CommandRunExt as _, first_line, state, ticketing, wait_gone};
 
@@ -168,7 +168,7 @@ fn guard_of(running: &common::Running) -> String {
         read("status").contains(&parent) && read("cmdline").contains("__guard")
     };
     let mut guard = None;
-    wait_until("the guard has started", PATIENCE, || {
+    wait_until("the guard has started", TIMEOUT, || {
         let entries = fs::read_dir("/proc").unwrap().map_while(Result::ok);
         guard = entries.filter_map(|entry| entry.file_name().into_string().ok()).find(is_guard);
         guard.is_some()

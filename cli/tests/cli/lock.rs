@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
-use ticketing_test_support::{PATIENCE, Server, Signal, wait_until};
+use ticketing_test_support::{Server, Signal, TIMEOUT, wait_until};
 
 use crate::common::{
     self, CommandRunExt as _, Fault, at, bare, faulty_server, first_line, shell, state, ticketing,
@@ -149,7 +149,7 @@ fn daemon_outside_the_group_outlives_the_lock() {
         until [ -s pid ]; do sleep 0.01; done";
     ticketing(&server).current_dir(dir.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
     let pid = first_line(&dir.path().join("pid"));
-    wait_until("the daemon sleeps", PATIENCE, || state(&pid) == Some('S'));
+    wait_until("the daemon sleeps", TIMEOUT, || state(&pid) == Some('S'));
     let daemon = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, Signal::KILL).unwrap();
     wait_gone(&pid);

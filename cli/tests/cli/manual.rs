@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use ticketing_test_support::{PATIENCE, Server, binary, free_addr, wait_until};
+use ticketing_test_support::{Server, TIMEOUT, binary, free_addr, wait_until};
 
 use crate::common::{CommandRunExt as _, TICKETING, reset_signals, write_program};
 
@@ -265,7 +265,7 @@ fn bootstrap_cluster(as_services: bool) {
     let start_all = || {
         let nodes = admins.each_ref().map(start);
         for (_, address) in &here {
-            wait_until("the node is listening", PATIENCE, || TcpStream::connect(address).is_ok());
+            wait_until("the node is listening", TIMEOUT, || TcpStream::connect(address).is_ok());
         }
         nodes
     };
@@ -281,14 +281,14 @@ fn bootstrap_cluster(as_services: bool) {
     assert_eq!(sandbox.ran(), "report \n");
     let status = block(PAGE, "ticketing-server status").replace("127.0.0.1:9225", &admins[0].1);
     // This node may be the last to learn the leader.
-    wait_until("the node is ready", PATIENCE, || {
+    wait_until("the node is ready", TIMEOUT, || {
         sandbox.shell(&status).run().stdout.starts_with("ready      yes")
     });
     for block in [block(PAGE, "finish-upgrade"), block(PAGE, "transfer"), block(PAGE, "replace b")] {
         let command = block.lines().find(|line| !line.starts_with('#')).unwrap();
         // These commands are rejected until the nodes have exchanged their state.
         let is_done = || sandbox.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
-        wait_until(command, PATIENCE, is_done);
+        wait_until(command, TIMEOUT, is_done);
     }
     if !as_services {
         // The peer address and the client address of b.
@@ -297,7 +297,7 @@ fn bootstrap_cluster(as_services: bool) {
         let block = block(PAGE, "NODES_WITH_NEW_B");
         let command = &block[block.find("ticketing-server --cluster").unwrap()..];
         let _new = sandbox.shell(&format!("{list}\nexec {command}")).start();
-        wait_until("the old b exits", PATIENCE, || !nodes[1].is_running());
+        wait_until("the old b exits", TIMEOUT, || !nodes[1].is_running());
     }
 
     // Simulate the loss of all nodes and their state.
@@ -347,7 +347,7 @@ fn documented_recovery_from_quorum_loss_works() {
                 (identity.len() == 32).then(|| identity.to_owned())
             })
         };
-        wait_until("a fencing domain", PATIENCE, || identity().is_some());
+        wait_until("a fencing domain", TIMEOUT, || identity().is_some());
         identity().unwrap()
     };
     let check = block(PAGE, "lock recovery-check");
@@ -368,12 +368,12 @@ fn documented_recovery_from_quorum_loss_works() {
     let new_domain = domain();
     assert!(new_domain != old_domain && forced.stdout.contains(&new_domain), "{forced:?}");
     assert!(sandbox.0.path().join(format!("a/ended-{old_domain}")).exists());
-    wait_until("the new cluster grants a lock", PATIENCE, || run(&check).code == 0);
+    wait_until("the new cluster grants a lock", TIMEOUT, || run(&check).code == 0);
 
     // The lost machines return and resume the old cluster. The new cluster must be unaffected.
     let _reappeared = ["b", "c"].map(|slot| start(&old_node, slot, slot));
     let at_old_nodes = before_the_loss(&check).replace("10.0.0.1:5225,", "");
-    wait_until("the old cluster grants a lock", PATIENCE, || run(&at_old_nodes).code == 0);
+    wait_until("the old cluster grants a lock", TIMEOUT, || run(&at_old_nodes).code == 0);
     let token = run(&check.replace("-- true", "-- printenv TICKETING_TOKEN")).expect(0).stdout;
     assert!(token.trim().parse::<u64>().unwrap() > HIGHEST_TOKEN);
     assert_eq!(domain(), new_domain);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use ticketing_test_support::{PATIENCE, Raw, Server, Signal, wait_for_queue, wait_until};
+use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
 use crate::common::{CommandRunExt as _, clean, first_line, shell, state, ticketing};
 
@@ -88,7 +88,7 @@ fn signal_cancels_the_wait_and_leaves_the_queue() {
         assert!(!ran.exists());
     }
     // No waiter remains that could receive the lock.
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
 }
 
@@ -127,9 +127,9 @@ fn stop_and_continue_reach_the_command() {
         ticketing(&server).current_dir(dir.path()).args(["lock", "k", "--", "sh", "-c", script]).start();
     let pid = first_line(&dir.path().join("pid"));
     running.signal(Signal::TSTP);
-    wait_until("the command has stopped", PATIENCE, || state(&pid) == Some('T'));
+    wait_until("the command has stopped", TIMEOUT, || state(&pid) == Some('T'));
     running.signal(Signal::CONT);
-    wait_until("the command has resumed", PATIENCE, || state(&pid) != Some('T'));
+    wait_until("the command has resumed", TIMEOUT, || state(&pid) != Some('T'));
     fs::write(dir.path().join("stop"), "\n").unwrap();
     running.finish().expect(5);
 }

@@ -10,7 +10,7 @@ use std::thread;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-use ticketing_test_support::{PATIENCE, Raw, Server, wait_until};
+use ticketing_test_support::{Raw, Server, TIMEOUT, wait_until};
 
 use crate::common::{self, CommandRunExt as _, clean};
 
@@ -97,7 +97,7 @@ impl Session {
                 self.seen += at + text.len();
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "no {text:?} after {:?} in:\n{screen}", self.seen);
+            assert!(start.elapsed() < TIMEOUT, "no {text:?} after {:?} in:\n{screen}", self.seen);
             thread::sleep(std::time::Duration::from_millis(5));
         }
     }
@@ -262,7 +262,7 @@ fn background_job_that_reads_the_terminal_stops_until_fg() {
     let (_server, mut session) = setup();
     session.enter(&format!("ticketing lock k -- {ASK} &"), "ready");
     // The shell reports the stop before its next prompt.
-    wait_until("the job has stopped", PATIENCE, || {
+    wait_until("the job has stopped", TIMEOUT, || {
         session.line("jobs");
         thread::sleep(std::time::Duration::from_millis(50));
         session.screen.lock().unwrap().contains("Stopped")
@@ -300,7 +300,7 @@ fn queue_position_is_shown() {
     let token = holder.take("k", 1, 60);
     let mut session = Session::start(&server);
     session.enter("ticketing lock k -- echo my turn", "waiting for \"k\": 1 of 1 in the queue");
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     session.expect("my turn");
     session.expect_code(0);
 }

@@ -8,7 +8,7 @@ use ticketing_protocol::Extensions;
 use ticketing_protocol::handshake::{
     Domain, Greeting, Introduction, encode_response_wanting, offered, run, wants_acks,
 };
-use ticketing_protocol::limits::{FIRST_FRAME_PATIENCE, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
+use ticketing_protocol::limits::{FIRST_FRAME_TIMEOUT, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -82,7 +82,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     // announces itself sends one, or after its pause for refusals an error;
     // to go on before that would hand requests to a server about to refuse us.
     let patience = if greeted == Greeted::default() { Duration::ZERO } else { REFUSAL_DELAY };
-    match timeout(FIRST_FRAME_PATIENCE + patience, first_frame(socket, &mut bytes)).await {
+    match timeout(FIRST_FRAME_TIMEOUT + patience, first_frame(socket, &mut bytes)).await {
         Ok(Err(ConnectionError::AuthFailed(_))) => {
             return Err(ConnectionError::AuthFailed(invisible(secret.as_bytes())));
         }

@@ -37,7 +37,7 @@ impl Engine {
         self.stats.released += 1;
         self.hand_off(now, id, false, (Holder { connection, owner, token }, secs));
         if let Some(lock) = self.locks.get_mut(id) {
-            lock.verified = is_in_use && !fault!(GivesBackClaimsInUse);
+            lock.verified = is_in_use && !fault!(RevokesClaimsInUse);
             lock.claims = claims;
             if held_secs > 0 {
                 lock.held_since = held_since;
@@ -50,7 +50,7 @@ impl Engine {
         let connections = self.connections.entry(connection);
         connections.in_flight += 1;
         connections.has_attached = true;
-        let token = if fault!(ClaimsTellTheOldToken) { old_token } else { token };
+        let token = if fault!(ClaimsReturnOldToken) { old_token } else { token };
         let ends_ms = ends_ms(received, now, lease_secs.min(secs));
         let dependency = CommitDependency::Lease { lock: id, secs, was_replicated: false };
         self.answer(connection, Answer::Claimed { token, owner, ends_ms, key }, dependency);

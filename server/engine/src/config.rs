@@ -57,7 +57,7 @@ pub struct Config {
     /// The first fencing token to issue. 0 is treated as 1.
     pub next_token: u64,
     /// The grace period, in seconds, for which queue entries outlive a
-    /// [detached](crate::Input::Parted) connection. 0 disables it.
+    /// [detached](crate::Input::Detached) connection. 0 disables it.
     pub place_grace_secs: u8,
     /// The maximum hold time in seconds. Renewals and attaches do not extend a hold beyond it; the first
     /// lease is never shortened.

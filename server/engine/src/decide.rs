@@ -134,7 +134,7 @@ impl Engine {
         let held = self.locks.find(key);
         let lock = held.and_then(|lock| self.locks.get_mut(lock));
         if let Some(lock) = lock.filter(|lock| lock.owner == owner) {
-            lock.verified = !fault!(ForgetsWhatItVerified);
+            lock.verified = !fault!(RevokesVerifiedGrants);
             lock.connection = connection;
             let answer = Answer::Verified { token: lock.token, owner, key };
             return self.answer(connection, answer, CommitDependency::Commit);
@@ -151,7 +151,7 @@ impl Engine {
             self.answer(connection, Answer::CloseOverloaded, CommitDependency::Independent);
         } else {
             self.tombstones.insert_charged(owner, key, connection);
-            self.pipeline.stage(Effect::Bury { key, owner });
+            self.pipeline.stage(Effect::AddTombstone { key, owner });
             self.answer(connection, rejection, CommitDependency::Tombstone);
         }
     }
@@ -180,7 +180,7 @@ impl Engine {
 
         let waiting = self.waiters.of_owner(owner, lock).min_by_key(|(_, waiter)| waiter.position);
         let Some((id, before)) = waiting.map(|(id, waiter)| (id, *waiter)) else {
-            if fault!(AttachMakesAPlace) {
+            if fault!(AttachCreatesQueueEntry) {
                 self.connections.entry(connection).in_flight += 1;
                 let (wait_secs, keeps_place) = (255, true);
                 let new_waiter =

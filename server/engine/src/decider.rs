@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::engine::{Engine, Stats};
-use crate::epoch::{Epoch, Fate};
+use crate::epoch::{BatchOutcome, Epoch};
 use crate::invariant::ensure;
 use crate::pipeline::Batch;
 use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
@@ -14,7 +14,7 @@ use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 /// that engine retires and only waits for the outcomes of its last batches.
 ///
 /// ```
-/// use ticketing_engine::{Config, Decider, Engine, Epoch, Fate, Input};
+/// use ticketing_engine::{Config, Decider, Engine, Epoch, BatchOutcome, Input};
 ///
 /// let mut decider = Decider::new(Config::default());
 /// let epoch = Epoch { term: 1, run: 1 };
@@ -23,7 +23,7 @@ use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 /// decider.handle(now, input);
 /// while let Some((epoch, batch)) = decider.seal() {
 ///     // Once the batch has committed, its responses may be sent.
-///     decider.settle(now, epoch, batch.seq(), Fate::Applied);
+///     decider.settle(now, epoch, batch.seq(), BatchOutcome::Applied);
 ///     decider.recycle(batch);
 /// }
 /// decider.drain(|connection, answer| println!("to {connection:?}: {answer:?}"));
@@ -87,7 +87,7 @@ impl Decider {
 
     /// Processes an input that occurred at `now`; see [`Engine::handle`].
     pub fn handle(&mut self, now: Nanos, input: Input<'_>) {
-        if matches!(input, Input::HalfClosed(_) | Input::Closed(_) | Input::Parted(_)) {
+        if matches!(input, Input::HalfClosed(_) | Input::Closed(_) | Input::Detached(_)) {
             // An earlier epoch may still have a grant pending for this connection.
             self.past.iter_mut().for_each(|(_, engine)| engine.handle(now, input));
         }
@@ -102,17 +102,17 @@ impl Decider {
     /// Records the outcome of a batch. If a batch of the current epoch was not applied, the epoch
     /// ends, because all later decisions depend on that batch. [`Decider::epoch`] then returns
     /// `None`, and the node may start a new epoch.
-    pub fn settle(&mut self, now: Nanos, epoch: Epoch, seq: Seq, outcome: Fate) {
+    pub fn settle(&mut self, now: Nanos, epoch: Epoch, seq: Seq, outcome: BatchOutcome) {
         let input = match outcome {
-            Fate::Applied => Input::Committed(seq),
-            Fate::Refused => Input::Refused(seq),
-            Fate::Unknown => Input::Unknown(seq),
+            BatchOutcome::Applied => Input::Committed(seq),
+            BatchOutcome::Refused => Input::Refused(seq),
+            BatchOutcome::Unknown => Input::Unknown(seq),
         };
         if self.engine_epoch != Some(epoch) {
             let past = self.past.iter_mut().find(|(past, _)| *past == Some(epoch));
             return past.into_iter().for_each(|(_, engine)| engine.handle(now, input));
         }
-        if outcome != Fate::Applied {
+        if outcome != BatchOutcome::Applied {
             self.end_epoch(now);
         }
         self.engine.handle(now, input);
@@ -147,8 +147,9 @@ impl Decider {
 
     /// Returns whether this connection has a response that is decided but not yet sent.
     #[must_use]
-    pub fn owes_any(&self, connection: ConnId) -> bool {
-        self.engine.owes_any(connection) || self.past.iter().any(|(_, engine)| engine.owes_any(connection))
+    pub fn has_pending_responses(&self, connection: ConnId) -> bool {
+        self.engine.has_pending_responses(connection)
+            || self.past.iter().any(|(_, engine)| engine.has_pending_responses(connection))
     }
 
     /// Returns the number of batches that still await an outcome or a drain.
@@ -299,9 +300,9 @@ mod tests {
         decider.begin_epoch(0, SECOND, Engine::new(Config::default()));
         acquire(&mut decider, 3, b"other");
         let (_, second) = decider.seal().unwrap();
-        decider.settle(0, epoch, batch.seq(), Fate::Applied);
+        decider.settle(0, epoch, batch.seq(), BatchOutcome::Applied);
         assert_eq!(answers(&mut decider), [(1, "granted")]);
-        decider.settle(0, SECOND, second.seq(), Fate::Applied);
+        decider.settle(0, SECOND, second.seq(), BatchOutcome::Applied);
         assert_eq!(answers(&mut decider), [(3, "granted")]);
         assert!(decider.past.is_empty());
         assert_eq!(decider.epoch(), Some(SECOND));
@@ -310,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_batch_that_was_not_applied_ends_the_epoch() {
-        for (outcome, expected) in [(Fate::Refused, "busy"), (Fate::Unknown, "close")] {
+        for (outcome, expected) in [(BatchOutcome::Refused, "busy"), (BatchOutcome::Unknown, "close")] {
             let mut decider = leading();
             acquire(&mut decider, 1, b"k");
             let (epoch, first) = decider.seal().unwrap();
@@ -324,7 +325,7 @@ mod tests {
             assert_eq!(now, [(1, expected), (3, "busy")]);
             acquire(&mut decider, 4, b"m");
             assert!(decider.seal().is_none());
-            decider.settle(0, epoch, second.seq(), Fate::Refused);
+            decider.settle(0, epoch, second.seq(), BatchOutcome::Refused);
             assert_eq!(answers(&mut decider), [(2, "busy"), (4, "busy")]);
         }
     }
@@ -352,15 +353,17 @@ mod tests {
         decider.begin_epoch(0, SECOND, Engine::new(Config::default()));
         decide(&mut decider);
         let (_, second) = decider.seal().unwrap();
-        decider.settle(0, SECOND, second.seq(), Fate::Applied);
+        decider.settle(0, SECOND, second.seq(), BatchOutcome::Applied);
         (decider, first, second)
     }
 
     #[test]
     fn responses_stay_ordered_per_connection_and_key_across_epochs() {
-        for (outcome, expected) in
-            [(Fate::Applied, "granted"), (Fate::Refused, "busy"), (Fate::Unknown, "close")]
-        {
+        for (outcome, expected) in [
+            (BatchOutcome::Applied, "granted"),
+            (BatchOutcome::Refused, "busy"),
+            (BatchOutcome::Unknown, "close"),
+        ] {
             let (mut decider, first, _) = with_unsettled_batch(|decider| {
                 not_held(decider, 1, b"other");
                 not_held(decider, 1, b"k");
@@ -396,9 +399,9 @@ mod tests {
         decider.begin_epoch(0, Epoch { term: 4, run: 1 }, Engine::new(Config::default()));
         not_held(&mut decider, 1, b"k");
         let (epoch, third) = decider.seal().unwrap();
-        decider.settle(0, epoch, third.seq(), Fate::Applied);
+        decider.settle(0, epoch, third.seq(), BatchOutcome::Applied);
         assert_eq!(answers(&mut decider), []);
-        decider.settle(0, FIRST, first.seq(), Fate::Refused);
+        decider.settle(0, FIRST, first.seq(), BatchOutcome::Refused);
         assert_eq!(answers(&mut decider), [(1, "busy"), (1, "not held"), (1, "not held")]);
         assert!(decider.past.is_empty());
     }
@@ -411,7 +414,7 @@ mod tests {
         assert_eq!(decider.stats().held, 1);
         decider.handle(0, Input::Closed(ConnId(1)));
         assert_eq!(decider.stats().held, 0);
-        decider.settle(0, FIRST, first.seq(), Fate::Refused);
+        decider.settle(0, FIRST, first.seq(), BatchOutcome::Refused);
         assert_eq!(answers(&mut decider), []);
         assert!(decider.past.is_empty());
     }

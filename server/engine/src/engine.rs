@@ -144,7 +144,7 @@ impl Engine {
             Input::Request(connection, request) => self.request(now, connection, request),
             Input::HalfClosed(connection) => self.leave_queues(connection),
             Input::Closed(connection) => self.closed(now, connection),
-            Input::Parted(connection) => self.detached(now, connection),
+            Input::Detached(connection) => self.detached(now, connection),
             Input::Undelivered { token, key } => self.undelivered(now, token, key),
             Input::Unclaimed { connection, token, key } => self.unclaimed(now, connection, token, key),
             Input::Tick => self.tick(now),
@@ -205,7 +205,7 @@ impl Engine {
 
     /// Returns whether this connection has a response that is decided but not yet sent.
     #[must_use]
-    pub fn owes_any(&self, connection: ConnId) -> bool {
+    pub fn has_pending_responses(&self, connection: ConnId) -> bool {
         self.connections.has_pending(connection)
     }
 

@@ -20,7 +20,7 @@ impl fmt::Display for Epoch {
 
 /// The outcome of a proposed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fate {
+pub enum BatchOutcome {
     /// A quorum has committed the batch, and this node has applied it.
     Applied,
     /// The batch was not applied and never will be.

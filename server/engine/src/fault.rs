@@ -45,9 +45,9 @@ faults! {
     /// A negative verify leaves no tombstone to reject a late acquire.
     VerifyLeavesNoTombstone,
     /// The client is sent twice the actual lease.
-    TellsTwiceTheLease,
+    ReportsDoubleLease,
     /// The queue is served in LIFO order.
-    ServesTheLastFirst,
+    ServesLifo,
     /// Every other token is skipped.
     SkipsTokens,
     /// A lease is half as long as it should be.
@@ -55,11 +55,11 @@ faults! {
     /// A hand-off leaves the previous grant's lease timer running.
     KeepsTheOldLease,
     /// A grant that a verify confirmed is still revoked when its connection closes.
-    ForgetsWhatItVerified,
+    RevokesVerifiedGrants,
     /// An undelivered grant revokes the key's current grant, whatever its token.
-    GivesBackWhateverIsHeld,
+    RevokesWithoutTokenCheck,
     /// A wait times out one second early.
-    WaitsRunOutEarly,
+    WaitsTimeOutEarly,
     /// A grant is acknowledged before it has committed.
     AnswersBeforeTheCommit,
     /// A batch with an unknown outcome is treated as not applied.
@@ -67,42 +67,42 @@ faults! {
     /// A batch with an unknown outcome is treated as applied.
     UnknownIsApplied,
     /// A new leader expires the leases that it restores.
-    EndsLeasesThatItFinds,
+    ExpiresRestoredLeases,
     /// A hand-off does not reset the lease's start time in the table.
     HandOffKeepsTheAge,
     /// A snapshot makes every lease three minutes older.
     SnapshotsAgeLeases,
     /// Queue entries are removed with their connection, without a grace period.
-    PlacesEndWithTheirConnection,
+    SkipsGracePeriod,
     /// Queue entries remain long after the grace period.
-    NobodyIsTooLate,
+    ExtendsGracePeriod,
     /// A closed connection's grants are revoked before its waiters are removed, so one of them gets the key.
-    GivesBackBeforeTheWaitersLeave,
+    RevokesBeforeRemovingWaiters,
     /// A claim returns the old token, as if a late response from the previous connection had
     /// reached the caller.
-    ClaimsTellTheOldToken,
+    ClaimsReturnOldToken,
     /// A late attach replaces a longer lease that is in use with the one that it requests.
     ClaimsShortenLeases,
     /// An unclaimed grant from a late attach is revoked although its owner is using the lock.
-    GivesBackClaimsInUse,
+    RevokesClaimsInUse,
     /// An attach creates a queue entry if there is none.
-    AttachMakesAPlace,
+    AttachCreatesQueueEntry,
     /// A new leader drops the replicated queue entries.
-    NewLeadersForgetPlaces,
+    NewLeaderDropsQueues,
     /// A new leader restores the queues in reverse order.
-    NewLeadersTurnQueuesRound,
+    NewLeaderReversesQueues,
     /// A queue entry stays in the log after its waiter has left.
-    PlacesNeverLeave,
+    LeaksQueueEntries,
     /// A replicated queue entry is counted twice.
-    CountsPlacesTwice,
+    CountsQueueEntriesTwice,
     /// A deposed leader rejects waiters whose queue entries are replicated.
-    RefusesWhoHasAPlace,
+    RejectsReplicatedWaiters,
     /// A waiter whose grant was never appended is rejected although its queue entry is replicated.
-    RefusedGrantsForgetThePlace,
+    LostGrantDropsQueueEntry,
     /// A new leader restarts every wait.
-    WaitsBeginAnew,
+    NewLeaderRestartsWaits,
     /// A short renewal shortens a longer lease.
     RenewalsShortenLeases,
     /// A renewal is acknowledged before it has committed.
-    RenewalsAreToldAtOnce,
+    AcknowledgesRenewalBeforeCommit,
 }

@@ -161,8 +161,8 @@ impl Keyed for Effect<'_> {
             | Self::HandOff { key, .. }
             | Self::Renew { key, .. }
             | Self::Wait { key, .. }
-            | Self::Bury { key, .. }
-            | Self::Forget { key, .. } => key,
+            | Self::AddTombstone { key, .. }
+            | Self::RemoveTombstone { key, .. } => key,
             Self::Leave { .. } => &[],
         }
     }
@@ -182,8 +182,8 @@ impl Keyed for Effect<'_> {
                 Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs }
             }
             Self::Leave { place } => Effect::Leave { place },
-            Self::Bury { owner, .. } => Effect::Bury { key, owner },
-            Self::Forget { owner, .. } => Effect::Forget { key, owner },
+            Self::AddTombstone { owner, .. } => Effect::AddTombstone { key, owner },
+            Self::RemoveTombstone { owner, .. } => Effect::RemoveTombstone { key, owner },
         }
     }
 }

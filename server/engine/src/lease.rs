@@ -6,7 +6,7 @@ use crate::types::{Nanos, SECOND};
 /// to its proposal (`now`), plus the lease.
 pub(crate) fn ends_ms(received: Nanos, now: Nanos, lease_secs: u8) -> u32 {
     let waited_ms = now.saturating_sub(received) / 1_000_000;
-    let lease_ms = u32::from(lease_secs) * if fault!(TellsTwiceTheLease) { 2000 } else { 1000 };
+    let lease_ms = u32::from(lease_secs) * if fault!(ReportsDoubleLease) { 2000 } else { 1000 };
     u32::try_from(waited_ms).unwrap_or(u32::MAX).saturating_add(lease_ms)
 }
 

@@ -122,11 +122,11 @@ mod waiters;
 pub use config::{Config, Limits};
 pub use decider::Decider;
 pub use engine::{Engine, Stats};
-pub use epoch::{Epoch, Fate};
+pub use epoch::{BatchOutcome, Epoch};
 pub use inspect::{HeldKey, Waiting};
 pub use pipeline::Batch;
-pub use replica::{Broken, Progress, Replica};
-pub use table::{BadSnapshot, LockRef, Queued, Table, TombstoneRef, Violation};
+pub use replica::{ApplyError, Progress, Replica};
+pub use table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
 pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Request, SECOND, Seq};
 
 // Former names, retained for compatibility.

@@ -496,7 +496,7 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
     match original.answer {
         Answer::Granted { owner, key, .. }
             if matches!(original.dependency, CommitDependency::Lease { was_replicated: true, .. })
-                && !fault!(RefusedGrantsForgetThePlace) =>
+                && !fault!(LostGrantDropsQueueEntry) =>
         {
             Answer::Elsewhere { owner, key }
         }

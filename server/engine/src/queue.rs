@@ -71,7 +71,7 @@ impl Queue {
 
     /// Returns the oldest waiter.
     pub(crate) fn head(&self) -> Option<u32> {
-        if fault!(ServesTheLastFirst) {
+        if fault!(ServesLifo) {
             return self.iter().last();
         }
         // The first word always has a live bit: see `drop_dead_front`.

@@ -77,12 +77,12 @@ pub fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>, out: &mut Vec<u8>) 
                 put_u64(out, token);
                 key
             }
-            Effect::Bury { key, owner } => {
+            Effect::AddTombstone { key, owner } => {
                 out.push(ADD_TOMBSTONE);
                 put_u64(out, owner);
                 key
             }
-            Effect::Forget { key, owner } => {
+            Effect::RemoveTombstone { key, owner } => {
                 out.push(REMOVE_TOMBSTONE);
                 put_u64(out, owner);
                 key
@@ -151,8 +151,8 @@ fn next<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, BadRecord> {
         EXPIRE => number_and_key(reader).map(|(token, key)| Effect::Expire { key, token }),
         RELEASE_HAND_OFF => hand_off(reader, false),
         EXPIRE_HAND_OFF => hand_off(reader, true),
-        ADD_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::Bury { key, owner }),
-        REMOVE_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::Forget { key, owner }),
+        ADD_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::AddTombstone { key, owner }),
+        REMOVE_TOMBSTONE => number_and_key(reader).map(|(owner, key)| Effect::RemoveTombstone { key, owner }),
         WAIT => wait(reader),
         LEAVE => reader.u64().map(|place| Effect::Leave { place }),
         RENEW => renewal(reader),

@@ -49,7 +49,7 @@ impl Engine {
                 self.pipeline.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
                 let ends_ms = ends_ms(received, now, secs);
                 let renewed = Answer::Renewed { token, ends_ms, key };
-                if fault!(RenewalsAreToldAtOnce) {
+                if fault!(AcknowledgesRenewalBeforeCommit) {
                     self.pipeline.answer_immediately(&mut self.connections, connection, renewed);
                 } else {
                     self.answer(connection, renewed, CommitDependency::Commit);

@@ -25,7 +25,7 @@ use crate::types::{Nanos, Seq};
 /// assert!(!replica.apply(0, 3, epoch, 1, &bytes)?, "not twice");
 /// assert!(!replica.apply(0, 4, epoch, 2, &bytes)?, "not in another term");
 /// assert_eq!(replica.table().held(), 1);
-/// # Ok::<_, ticketing_engine::Broken>(())
+/// # Ok::<_, ticketing_engine::ApplyError>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -46,7 +46,7 @@ pub struct Progress {
 
 /// A log entry that cannot be applied. The node must stop, or it would diverge from the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum ApplyError {
     /// The record cannot be decoded.
     #[error("cannot decode log entry: {0}")]
     Record(#[from] BadRecord),
@@ -114,7 +114,7 @@ impl Replica {
     /// the batch's proposal. The lease end reported to the client is measured from the proposal.
     ///
     /// # Errors
-    /// Returns [`Broken`], after which the replica is unusable.
+    /// Returns [`ApplyError`], after which the replica is unusable.
     pub fn apply(
         &mut self,
         since: Nanos,
@@ -122,7 +122,7 @@ impl Replica {
         epoch: Epoch,
         seq: Seq,
         record: &[u8],
-    ) -> Result<bool, Broken> {
+    ) -> Result<bool, ApplyError> {
         let is_next = self.progress.epoch == Some(epoch) && seq == self.progress.batches + 1;
         if !is_next || epoch.term != entry_term {
             return Ok(false);
@@ -183,7 +183,7 @@ mod tests {
         let mut replica = Replica::new([0; 2]);
         assert!(replica.begin(1, epoch(1, 1), 0));
         let twice = bytes(&[HELD, HELD]);
-        assert!(matches!(replica.apply(0, 1, epoch(1, 1), 1, &twice), Err(Broken::Violation(_))));
-        assert!(matches!(replica.apply(0, 1, epoch(1, 1), 1, &[9]), Err(Broken::Record(_))));
+        assert!(matches!(replica.apply(0, 1, epoch(1, 1), 1, &twice), Err(ApplyError::Violation(_))));
+        assert!(matches!(replica.apply(0, 1, epoch(1, 1), 1, &[9]), Err(ApplyError::Record(_))));
     }
 }

@@ -4,7 +4,7 @@ use crate::config::Config;
 use crate::engine::Engine;
 use crate::lease::seconds;
 use crate::locks::Holder;
-use crate::table::{Queued, Table};
+use crate::table::{QueueEntryRef, Table};
 use crate::types::{ConnId, Effect, Nanos};
 use crate::waiters::NewWaiter;
 
@@ -32,7 +32,7 @@ impl Engine {
             let holder = Holder { connection: ConnId::FORMER, owner: held.owner, token: held.token };
             let held_since = seconds(held.since).saturating_sub_unsigned(held.held_secs);
             let id = engine.locks.insert(held.key, holder, held_since, held.lease_secs);
-            let secs = if fault!(EndsLeasesThatItFinds) { 1 } else { held.lease_secs };
+            let secs = if fault!(ExpiresRestoredLeases) { 1 } else { held.lease_secs };
             let lease = engine.leases.set(held.since, u16::from(secs), id);
             if let Some(lock) = engine.locks.get_mut(id) {
                 lock.lease = Some(lease);
@@ -54,18 +54,18 @@ impl Engine {
     /// Restores the replicated waiters, ahead of any that arrive at this leader.
     fn restore_waiters(&mut self, now: Nanos, table: &Table) {
         let mut places = table.places().collect::<Vec<_>>();
-        if fault!(NewLeadersTurnQueuesRound) {
+        if fault!(NewLeaderReversesQueues) {
             places.reverse();
         }
-        if fault!(NewLeadersForgetPlaces) {
+        if fault!(NewLeaderDropsQueues) {
             places.clear();
         }
-        for Queued { key, owner, place, wait_secs, lease_secs, since } in places {
+        for QueueEntryRef { key, owner, place, wait_secs, lease_secs, since } in places {
             let Some(lock) = self.locks.find(key) else {
                 self.pipeline.stage(Effect::Leave { place });
                 continue;
             };
-            let since = if fault!(WaitsBeginAnew) { now } else { since };
+            let since = if fault!(NewLeaderRestartsWaits) { now } else { since };
             let connection = ConnId::FORMER;
             let new_waiter =
                 NewWaiter { connection, owner, received: since, wait_secs, lease_secs, keeps_place: true };

@@ -156,7 +156,7 @@ impl Engine {
                     self.end_grant(now, id, true);
                 }
             } else if let Some(old) = self.tombstones.pop_due(now) {
-                self.pipeline.stage(Effect::Forget { key: &old.key, owner: old.owner });
+                self.pipeline.stage(Effect::RemoveTombstone { key: &old.key, owner: old.owner });
             }
         }
     }
@@ -164,7 +164,7 @@ impl Engine {
     /// Revokes a grant whose response was never sent, so that the next waiter gets the key.
     pub(crate) fn undelivered(&mut self, now: Nanos, token: u64, key: &[u8]) {
         if let Some(id) = self.locks.find(key)
-            && (fault!(GivesBackWhateverIsHeld)
+            && (fault!(RevokesWithoutTokenCheck)
                 || self.locks.get(id).is_some_and(|lock| lock.token == token && !lock.verified))
         {
             self.revoke(now, id);
@@ -207,11 +207,11 @@ impl Engine {
         let waits = self.connections.get(connection).is_some_and(|it| it.in_flight > 0);
         let has_unclaimed = self.connections.has_unclaimed(connection);
         let has_places = waits || has_unclaimed || !unsent.is_empty();
-        let has_places = has_places && !fault!(PlacesEndWithTheirConnection);
+        let has_places = has_places && !fault!(SkipsGracePeriod);
         if !has_places || self.place_grace_secs == 0 || self.mode == Mode::Retired {
             return self.closed(now, connection);
         }
-        let grace_secs = if fault!(NobodyIsTooLate) { 250 } else { self.place_grace_secs };
+        let grace_secs = if fault!(ExtendsGracePeriod) { 250 } else { self.place_grace_secs };
         self.connections.detach(now, connection, grace_secs);
         for grant in unsent {
             self.keep_unclaimed(now, connection, grant);
@@ -222,18 +222,18 @@ impl Engine {
     /// grants are revoked when they commit.
     pub(crate) fn closed(&mut self, now: Nanos, connection: ConnId) {
         // Remove the waiters first, or a revoked key could pass to another waiter of this connection.
-        if !fault!(GivesBackBeforeTheWaitersLeave) {
+        if !fault!(RevokesBeforeRemovingWaiters) {
             self.leave_queues(connection);
         }
         let mut unsent = self.connections.take_unclaimed(connection);
         unsent.extend(self.pipeline.committed_grants(connection).into_iter().map(|(id, token)| (token, id)));
         for (token, id) in unsent {
-            let is_current = |lock: &Lock| fault!(GivesBackWhateverIsHeld) || lock.token == token;
+            let is_current = |lock: &Lock| fault!(RevokesWithoutTokenCheck) || lock.token == token;
             if self.locks.get(id).is_some_and(|lock| is_current(lock) && !lock.verified) {
                 self.revoke(now, id);
             }
         }
-        if fault!(GivesBackBeforeTheWaitersLeave) {
+        if fault!(RevokesBeforeRemovingWaiters) {
             self.leave_queues(connection);
         }
         self.connections.close(connection);
@@ -339,7 +339,7 @@ impl Engine {
 
     fn reject_waiter(&mut self, id: u32) {
         let Some(waiter) = self.leave(id) else { return };
-        if self.mode == Mode::Retired && waiter.is_replicated && !fault!(RefusesWhoHasAPlace) {
+        if self.mode == Mode::Retired && waiter.is_replicated && !fault!(RejectsReplicatedWaiters) {
             // The next leader has this waiter's queue entry.
             return self.notify_removed(&waiter, |owner, key| Answer::Elsewhere { owner, key });
         }
@@ -369,7 +369,7 @@ impl Engine {
                 queue.compact(|id, position| self.waiters.moved(id, position));
             }
         }
-        if waiter.is_replicated && self.mode != Mode::Retired && !fault!(PlacesNeverLeave) {
+        if waiter.is_replicated && self.mode != Mode::Retired && !fault!(LeaksQueueEntries) {
             self.pipeline.stage(Effect::Leave { place: waiter.arrival });
         }
         Some(waiter)

@@ -105,7 +105,7 @@ pub enum Input<'a> {
     /// A connection ended, and its client may reconnect. Its waiters and unsent grants remain until
     /// the client [attaches](Request::Attach) or the [grace
     /// period](crate::Config::place_grace_secs) expires.
-    Parted(ConnId),
+    Detached(ConnId),
     /// Like [`Undelivered`](Self::Undelivered), but the client may reconnect, so the grant waits
     /// for its owner.
     Unclaimed {
@@ -351,14 +351,14 @@ pub enum Effect<'a> {
         place: u64,
     },
     /// Adds a tombstone: a verify found that this owner does not hold the key, and it never will.
-    Bury {
+    AddTombstone {
         /// The lock's name.
         key: &'a [u8],
         /// Owner of the acquire.
         owner: u64,
     },
     /// Removes an expired tombstone.
-    Forget {
+    RemoveTombstone {
         /// The lock's name.
         key: &'a [u8],
         /// Owner of the acquire.

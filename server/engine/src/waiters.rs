@@ -142,7 +142,7 @@ impl Waiters {
         self.latest_received = self.latest_received.max(received);
         let id = self.store.next_id();
         let next = self.link(id, connections.entry(connection));
-        let wait_secs = if fault!(WaitsRunOutEarly) { wait_secs - 1 } else { wait_secs };
+        let wait_secs = if fault!(WaitsTimeOutEarly) { wait_secs - 1 } else { wait_secs };
         let waiter = Waiter {
             connection,
             owner,
@@ -210,7 +210,7 @@ impl Waiters {
         let id = self.next_old()?;
         let waiter = self.store.get_mut(id)?;
         waiter.is_replicated = true;
-        self.replicated += if fault!(CountsPlacesTwice) { 2 } else { 1 };
+        self.replicated += if fault!(CountsQueueEntriesTwice) { 2 } else { 1 };
         self.unreplicated.as_mut()?.pop();
         Some(*waiter)
     }

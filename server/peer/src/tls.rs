@@ -158,6 +158,7 @@ fn read(files: PeerTlsFiles) -> Result<Ends, PeerTlsError> {
     let pair = CertifiedPair::read(&cert, &key).map_err(PairError::from)?;
     let unfit = |source| pair.unfit(source);
     let (chain, private) = pair.parts();
+    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let provider = Arc::new(ring::default_provider());
     let trusted = match &ca {
         Some(path) => read_certificates(path, "CA certificate (PEM)")?,

@@ -46,7 +46,7 @@ pub(crate) enum Message {
     /// These grants were never sent, and are reserved for the client to reattach.
     Unclaimed(ConnId, Vec<UndeliveredGrant>),
     /// Like `Unclaimed`, and the connection closed: its queue positions are reserved too.
-    Parted(ConnId, Vec<UndeliveredGrant>),
+    Detached(ConnId, Vec<UndeliveredGrant>),
     /// From the server: start draining.
     Drain,
     /// From the admin API: read the engine.

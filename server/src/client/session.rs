@@ -412,7 +412,7 @@ impl<S: Transport> Session<S> {
     async fn return_undelivered(&mut self, last: bool) {
         let undelivered = self.output.discard_unsent(self.mailbox.extensions());
         let message = match self.mailbox.keeper() {
-            Some(id) if last => Message::Parted(id, undelivered),
+            Some(id) if last => Message::Detached(id, undelivered),
             _ if undelivered.is_empty() => return,
             Some(id) => Message::Unclaimed(id, undelivered),
             None => Message::Undelivered(undelivered),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 #[cfg(feature = "full")]
 use ticketing_cluster::Cluster;
 use ticketing_cluster::ClusterState;
-use ticketing_engine::{Batch, Epoch, Fate, Replica, Seq, record};
+use ticketing_engine::{Batch, BatchOutcome, Epoch, Replica, Seq, record};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -39,7 +39,7 @@ pub trait Log: Debug + Send + Sync + 'static {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(BatchOutcome) + Send + Sync + 'static,
     ) -> impl Future<Output = ()> + Send;
 
     /// See [`Cluster::abandon_epoch`].
@@ -64,7 +64,7 @@ impl Log for Cluster {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(BatchOutcome) + Send + Sync + 'static,
     ) {
         self.propose(epoch, seq, record, on_outcome).await;
     }
@@ -88,7 +88,13 @@ impl Log for Infallible {
         match *self {}
     }
 
-    async fn propose(&self, _: Epoch, _: Seq, _: Bytes, _: impl FnOnce(Fate) + Send + Sync + 'static) {
+    async fn propose(
+        &self,
+        _: Epoch,
+        _: Seq,
+        _: Bytes,
+        _: impl FnOnce(BatchOutcome) + Send + Sync + 'static,
+    ) {
         match *self {}
     }
 
@@ -110,7 +116,7 @@ pub(crate) enum Commit<L> {
 #[derive(Debug)]
 pub(crate) enum Event {
     /// The outcome of a batch is known.
-    Settled(Epoch, Seq, Fate),
+    Settled(Epoch, Seq, BatchOutcome),
     /// This node's state or its leader changed.
     State(Box<ClusterState>),
 }
@@ -146,9 +152,9 @@ impl<L: Log> Commit<L> {
 pub(crate) struct Proposals<L> {
     pub(crate) log: L,
     state: watch::Receiver<ClusterState>,
-    outcome_sender: mpsc::UnboundedSender<(Epoch, Seq, Fate)>,
+    outcome_sender: mpsc::UnboundedSender<(Epoch, Seq, BatchOutcome)>,
     /// Effectively bounded: there is one message per batch in flight.
-    outcomes: mpsc::UnboundedReceiver<(Epoch, Seq, Fate)>,
+    outcomes: mpsc::UnboundedReceiver<(Epoch, Seq, BatchOutcome)>,
     in_flight: VecDeque<(Epoch, Seq, Instant)>,
 }
 
@@ -180,7 +186,7 @@ impl<L: Log> Proposals<L> {
         let (start, timings) = (Instant::now(), Arc::clone(timings));
         self.in_flight.push_back((epoch, seq, start + OUTCOME_TIMEOUT));
         let settled = move |outcome| {
-            if outcome == Fate::Applied {
+            if outcome == BatchOutcome::Applied {
                 timings.commit.observe(start.elapsed());
             }
             // Sending fails only if the server is stopping.
@@ -217,7 +223,7 @@ impl<L: Log> Proposals<L> {
             }
         }
         let (epoch, seq, _) = self.in_flight.pop_front_if(|(.., until)| *until <= Instant::now())?;
-        Some(Event::Settled(epoch, seq, Fate::Unknown))
+        Some(Event::Settled(epoch, seq, BatchOutcome::Unknown))
     }
 
     fn state(&mut self) -> Event {
@@ -225,7 +231,7 @@ impl<L: Log> Proposals<L> {
     }
 
     /// Returns `None` if the batch has already timed out.
-    fn settled(&mut self, epoch: Epoch, seq: Seq, outcome: Fate) -> Option<Event> {
+    fn settled(&mut self, epoch: Epoch, seq: Seq, outcome: BatchOutcome) -> Option<Event> {
         let position =
             self.in_flight.iter().position(|(in_flight, number, _)| (*in_flight, *number) == (epoch, seq))?;
         self.in_flight.remove(position);

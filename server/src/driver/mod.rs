@@ -16,7 +16,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use ticketing_cluster::{ClusterState, Stage};
-use ticketing_engine::{ConnId, Decider, Engine, Epoch, ExpiredLease, Fate, Input, Nanos, Request, Stats};
+use ticketing_engine::{
+    BatchOutcome, ConnId, Decider, Engine, Epoch, ExpiredLease, Input, Nanos, Request, Stats,
+};
 use ticketing_peer::ClusterId;
 use ticketing_protocol::handshake::Domain;
 use tokio::sync::{mpsc, watch};
@@ -203,7 +205,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             Event::Settled(epoch, seq, outcome) => {
                 self.decider.settle(now, epoch, seq, outcome);
                 if let Commit::Log(proposals) = &self.commit
-                    && outcome != Fate::Applied
+                    && outcome != BatchOutcome::Applied
                 {
                     proposals.log.abandon_epoch(epoch);
                 }
@@ -334,10 +336,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 Message::Unclaimed(id, grants) => {
                     grants.iter().for_each(|grant| self.handle(now, grant.input(Some(id))));
                 }
-                Message::Parted(id, grants) => {
+                Message::Detached(id, grants) => {
                     work.forget(id);
                     grants.iter().for_each(|grant| self.handle(now, grant.input(Some(id))));
-                    self.handle(now, Input::Parted(id));
+                    self.handle(now, Input::Detached(id));
                 }
                 Message::Drain => {
                     // Clients can reattach only to replicated queue entries.
@@ -393,7 +395,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             Commit::Memory => {
                 while let Some((epoch, batch)) = self.decider.seal() {
                     work.grants.decided(&batch);
-                    self.decider.settle(now, epoch, batch.seq(), Fate::Applied);
+                    self.decider.settle(now, epoch, batch.seq(), BatchOutcome::Applied);
                     self.decider.recycle(batch);
                 }
             }
@@ -440,7 +442,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         });
         wakers.extend(open.and_then(|(_, answers)| answers.done()));
         wakers.extend(served.drain(..).filter_map(|mailbox| mailbox.served()));
-        let settled = half_closed.extract_if(.., |mailbox| !decider.owes_any(mailbox.id));
+        let settled = half_closed.extract_if(.., |mailbox| !decider.has_pending_responses(mailbox.id));
         wakers.extend(settled.filter_map(|mailbox| mailbox.settled()));
         wakers.drain(..).for_each(Waker::wake);
     }

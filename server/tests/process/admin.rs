@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until};
 
 #[test]
 fn every_outcome_and_every_bound_has_a_metric() {
@@ -36,13 +36,13 @@ fn every_outcome_and_every_bound_has_a_metric() {
         ("requests_total", 6.0),
         ("sessions_total", 1.0),
     ] {
-        wait_until(name, PATIENCE, || value(name) == Some(expected));
+        wait_until(name, TIMEOUT, || value(name) == Some(expected));
     }
-    raw.give_back("very-secret-key", token);
+    raw.release_held("very-secret-key", token);
     raw.expect_granted("very-secret-key", 3);
-    wait_until("the release is counted", PATIENCE, || value("releases_total") == Some(1.0));
+    wait_until("the release is counted", TIMEOUT, || value("releases_total") == Some(1.0));
     drop(raw);
-    wait_until("the connection is gone", PATIENCE, || value("connections") == Some(0.0));
+    wait_until("the connection is gone", TIMEOUT, || value("connections") == Some(0.0));
 
     let (_, page) = server.admin_get("/metrics");
     for bound in [
@@ -67,7 +67,7 @@ fn the_status_is_json() {
     let mut raw = Raw::open(server.addr());
     let token = raw.take("k", 1, 60);
     let status = || serde_json::from_str::<serde_json::Value>(&server.admin_get("/status").1).unwrap();
-    wait_until("the lock shows", PATIENCE, || status()["locks"]["held"] == 1);
+    wait_until("the lock shows", TIMEOUT, || status()["locks"]["held"] == 1);
     let status = status();
     assert_eq!(status["mode"], "single");
     assert_eq!(status["ready"], true);
@@ -82,8 +82,8 @@ fn charts_include_data_from_before_the_page_was_opened() {
     let server = Server::builder().admin().start();
     let mut raw = Raw::open(server.addr());
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
-    wait_until("three seconds of locks", PATIENCE, || {
-        raw.take_turn("key");
+    wait_until("three seconds of locks", TIMEOUT, || {
+        raw.acquire_and_release("key");
         json(&server.admin_get("/status").1)["uptime_seconds"].as_u64().unwrap() >= 3
     });
     let (_, event) = server.admin_get("/events");

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use ticketing_test_support::{
-    Cluster, PATIENCE, PEER_SECRET, Raw, Reply, Server, binary, wait_for_queue, wait_until,
+    Cluster, PEER_SECRET, Raw, Reply, Server, TIMEOUT, binary, wait_for_queue, wait_until,
 };
 
 fn run(args: &[&str]) -> (bool, String) {
@@ -18,7 +18,7 @@ fn follower_responds_busy_and_redirects() {
     let leader = cluster.leader();
     let address = cluster.node(leader).addr().to_string();
     let other = (leader + 1) % 3;
-    wait_until("the follower knows the leader", PATIENCE, || {
+    wait_until("the follower knows the leader", TIMEOUT, || {
         Raw::connect(cluster.node(other).addr()).greet(b"", false) == Ok(address.clone())
     });
     let mut raw = Raw::open(cluster.node(other).addr());
@@ -35,9 +35,7 @@ fn clients_are_notified_of_a_new_leader_and_locks_stay_held() {
     let leader = cluster.leader();
     let token = Raw::open(cluster.node(leader).addr()).take("held", 1, 250);
     let other = (leader + 1) % 3;
-    wait_until("the follower takes clients", PATIENCE, || {
-        Raw::try_open(cluster.node(other).addr()).is_some()
-    });
+    wait_until("the follower takes clients", TIMEOUT, || Raw::try_open(cluster.node(other).addr()).is_some());
     let mut watcher = Raw::open(cluster.node(other).addr());
     cluster.kill(leader);
     let next = cluster.leader();
@@ -47,7 +45,7 @@ fn clients_are_notified_of_a_new_leader_and_locks_stay_held() {
     let mut raw = Raw::open(cluster.node(next).addr());
     raw.acquire("held", 2, 0, 10);
     raw.expect(&Reply::timed_out(2, "held"));
-    raw.give_back("held", token);
+    raw.release_held("held", token);
     assert!(raw.take("held", 3, 10) > token);
 }
 
@@ -55,14 +53,14 @@ fn clients_are_notified_of_a_new_leader_and_locks_stay_held() {
 fn leader_exit_triggers_an_election_before_the_timeout() {
     let mut cluster = Cluster::steady(3, true);
     let leader = cluster.leader();
-    wait_until("all nodes are ready", PATIENCE, || {
+    wait_until("all nodes are ready", TIMEOUT, || {
         (0..3).all(|index| cluster.node(index).admin_get("/readyz").0 == 200)
     });
     cluster.kill(leader);
     let next = cluster.leader();
     // Logged only by a follower that has not reached its election timeout yet.
     let early = "refuses connections; starting an election";
-    wait_until("a follower skips the election timeout", PATIENCE, || {
+    wait_until("a follower skips the election timeout", TIMEOUT, || {
         (1..3).any(|offset| cluster.node((leader + offset) % 3).log().contains(early))
     });
     assert_ne!(next, leader);
@@ -81,7 +79,7 @@ fn stopping_leader_transfers_leadership_and_rejects_its_waiters() {
     raw.expect(&Reply::busy(2, "k"));
     let next = cluster.leader();
     let mut raw = Raw::open(cluster.node(next).addr());
-    raw.give_back("k", token);
+    raw.release_held("k", token);
 }
 
 #[test]
@@ -105,7 +103,7 @@ fn uninitialized_node_rejects_clients() {
 fn uninitialized_node_reports_why_it_is_not_ready() {
     let mut cluster = Cluster::blank(3, false);
     let reports = |cluster: &Cluster, text: &str| {
-        wait_until(text, PATIENCE, || {
+        wait_until(text, TIMEOUT, || {
             let (code, body) = cluster.node(0).admin_get("/readyz");
             code == 503 && body.contains(text)
         });
@@ -140,7 +138,9 @@ fn status_and_replace_commands_work_on_a_cluster() {
     let cluster = Cluster::steady(3, false);
     let leader = cluster.leader();
     let admin = cluster.node(leader).admin_addr().to_string();
-    wait_until("the node reports the leader role", PATIENCE, || cluster.says(leader, "\"role\":\"leader\""));
+    wait_until("the node reports the leader role", TIMEOUT, || {
+        cluster.status_contains(leader, "\"role\":\"leader\"")
+    });
     let (success, page) = run(&["status", "--admin", &admin]);
     assert!(success && page.contains("leader") && page.contains("voter"), "{page}");
     let (success, json) = run(&["status", "--admin", &admin, "--json"]);
@@ -153,7 +153,7 @@ fn status_and_replace_commands_work_on_a_cluster() {
     // Any node accepts the request.
     for index in 0..3 {
         let admin = cluster.node(index).admin_addr().to_string();
-        wait_until("the replacement is allowed", PATIENCE, || run(&["replace", "b", "--admin", &admin]).0);
+        wait_until("the replacement is allowed", TIMEOUT, || run(&["replace", "b", "--admin", &admin]).0);
         let (success, text) = run(&["replace", "z", "--admin", &admin]);
         assert!(!success && text.contains("no node"), "{text}");
         for name in ["", "a/b", "a b"] {
@@ -171,7 +171,7 @@ fn nothing_is_replaced_while_another_node_is_down() {
     cluster.kill(down);
     let name = ["a", "b", "c"][up];
     let admin = cluster.node(leader).admin_addr().to_string();
-    wait_until("the leader detects the outage", PATIENCE, || {
+    wait_until("the leader detects the outage", TIMEOUT, || {
         let (success, text) = run(&["replace", name, "--admin", &admin]);
         !success && text.contains("another node is down")
     });
@@ -185,14 +185,14 @@ fn roll(restart: impl Fn(&mut Cluster, usize)) {
         restart(&mut cluster, index);
     }
     let mut raw = Raw::open(cluster.node(cluster.leader()).addr());
-    raw.give_back("held", token);
+    raw.release_held("held", token);
 }
 
 #[test]
 fn rolling_restart_can_proceed_once_a_node_is_ready() {
     roll(|cluster, index| {
         cluster.restart(index);
-        wait_until("the node is ready", PATIENCE, || cluster.node(index).admin_get("/readyz").0 == 200);
+        wait_until("the node is ready", TIMEOUT, || cluster.node(index).admin_get("/readyz").0 == 200);
     });
 }
 
@@ -222,7 +222,7 @@ fn cluster_serves_as_soon_as_init_returns() {
     for _ in 0..3 {
         let cluster = Cluster::blank(3, false);
         assert!(cluster.init().0);
-        let leader = (0..3).find(|&index| cluster.says(index, "\"serving\":true")).unwrap();
+        let leader = (0..3).find(|&index| cluster.status_contains(index, "\"serving\":true")).unwrap();
         let _ = Raw::open(cluster.node(leader).addr()).take("k", 1, 10);
     }
 }
@@ -292,16 +292,16 @@ fn durable_nodes_keep_their_ids_and_locks_after_all_are_killed() {
     let mut raw = Raw::open(cluster.node(leader).addr());
     let held = raw.take("held", 1, 250);
     let freed = raw.take("freed", 2, 250);
-    raw.give_back("freed", freed);
+    raw.release_held("freed", freed);
     (0..3).for_each(|index| cluster.kill(index));
     (0..3).for_each(|index| cluster.restart(index));
     let leader = cluster.leader();
-    assert!((0..3).all(|index| cluster.says(index, &format!("\"node\":{}", index + 1))));
+    assert!((0..3).all(|index| cluster.status_contains(index, &format!("\"node\":{}", index + 1))));
     let mut raw = Raw::open(cluster.node(leader).addr());
     raw.acquire("held", 3, 0, 10);
     raw.expect(&Reply::timed_out(3, "held"));
     assert!(raw.take("freed", 4, 10) > freed);
-    raw.give_back("held", held);
+    raw.release_held("held", held);
 }
 
 #[test]
@@ -312,5 +312,5 @@ fn peer_with_a_wrong_secret_is_rejected() {
     let output = command.env("TICKETING_PEER_SECRET", "quite another secret").output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && text.contains("secret"), "{text}");
-    wait_until("the node logs the rejection", PATIENCE, || cluster.node(0).log().contains("secret"));
+    wait_until("the node logs the rejection", TIMEOUT, || cluster.node(0).log().contains("secret"));
 }

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use serde_json::Value;
-use ticketing_test_support::{PATIENCE, Raw, Server, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Raw, Server, TIMEOUT, wait_for_queue, wait_until, wire};
 
 fn get(server: &Server, path: &str) -> Value {
     let (status, body) = server.admin_get(path);
@@ -16,7 +16,7 @@ fn get(server: &Server, path: &str) -> Value {
 /// Sends a raw request and returns the response, starting at the status code.
 fn send(admin: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(admin).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
@@ -85,7 +85,7 @@ fn expired_leases_that_are_not_logged_are_counted() {
         Some((_, count)) => count.parse().unwrap_or(0),
         None => u32::from(line.contains("lease expired")),
     };
-    wait_until("every lease is accounted for", PATIENCE, || {
+    wait_until("every lease is accounted for", TIMEOUT, || {
         server.log().lines().map(count_in).sum::<u32>() == 500
     });
 }

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 
 use socket2::{Domain, Socket, Type};
-use ticketing_test_support::{PATIENCE, Raw, binary, wait_until};
+use ticketing_test_support::{Raw, TIMEOUT, binary, wait_until};
 
 const SECRET: &str = "a client secret of many bytes";
 
@@ -31,7 +31,7 @@ impl UnloggedServer {
             .stderr(stderr)
             .spawn()
             .unwrap();
-        wait_until("the server listens", PATIENCE, || std::net::TcpStream::connect(address).is_ok());
+        wait_until("the server listens", TIMEOUT, || std::net::TcpStream::connect(address).is_ok());
         Self { child, address, _port: port }
     }
 
@@ -42,7 +42,7 @@ impl UnloggedServer {
     /// Opens a session, then acquires and releases a lock.
     fn assert_serves(&self) {
         let mut raw = Raw::open_with(self.address, SECRET.as_bytes(), false);
-        raw.take_turn("k");
+        raw.acquire_and_release("k");
     }
 
     /// Triggers each kind of event that the server logs.
@@ -59,7 +59,7 @@ impl UnloggedServer {
 
     fn assert_stops(mut self) {
         self.signal(rustix::process::Signal::TERM);
-        wait_until("the server exits", PATIENCE, || self.child.try_wait().unwrap().is_some());
+        wait_until("the server exits", TIMEOUT, || self.child.try_wait().unwrap().is_some());
         let status = self.child.wait().unwrap();
         assert!(status.success(), "{status}");
     }

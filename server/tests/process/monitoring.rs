@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use ticketing_test_support::{Authority, Cluster, PATIENCE, Server, wait_until};
+use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, wait_until};
 
 fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap()
@@ -22,7 +22,7 @@ fn offered() -> BTreeSet<String> {
     let authority = Authority::new();
     let with_tls = Server::builder().tls(&authority.issue("server", &["localhost"])).admin().start();
     let leader = cluster.node(cluster.leader());
-    wait_until("the leader has contact with both followers", PATIENCE, || {
+    wait_until("the leader has contact with both followers", TIMEOUT, || {
         leader.admin_get("/metrics").1.matches("ticketing_member_lag_entries{").count() == 2
     });
     let pages = [leader, &with_tls].map(|server| server.admin_get("/metrics").1);

@@ -38,7 +38,7 @@ fn data_directory_preserves_grants_and_releases() {
     let held = raw.take("held", 1, 250);
     let freed = raw.take("freed", 2, 250);
     let brief = raw.take("brief", 3, 2);
-    raw.give_back("freed", freed);
+    raw.release_held("freed", freed);
     server.kill();
 
     let server = builder.start();
@@ -47,7 +47,7 @@ fn data_directory_preserves_grants_and_releases() {
     raw.expect(&Reply::timed_out(4, "held"));
     let next = raw.take("freed", 5, 10);
     assert!(next > brief, "token {next} after {brief}");
-    raw.give_back("held", held);
+    raw.release_held("held", held);
     // The recovered lease still expires.
     raw.acquire("brief", 6, 10, 10);
     raw.expect_granted("brief", 6);

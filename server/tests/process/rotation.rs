@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls::ClientConfig;
-use ticketing_test_support::{Authority, Identity, PATIENCE, PEER_SECRET, Raw, Server, Signal, wait_until};
+use ticketing_test_support::{Authority, Identity, PEER_SECRET, Raw, Server, Signal, TIMEOUT, wait_until};
 
 const OLD: &str = "the old secret of many bytes";
 const NEW: &str = "the new secret of many bytes";
@@ -43,7 +43,7 @@ fn a_secret_is_rotated_without_losing_a_session() {
     {
         fs::write(&file, bad).unwrap();
         server.signal(Signal::HUP);
-        wait_until("the failure is logged", PATIENCE, || {
+        wait_until("the failure is logged", TIMEOUT, || {
             server.log().matches("reload failed").count() == number
         });
         assert!(is_accepted(&server, OLD) && is_accepted(&server, NEW));
@@ -52,10 +52,10 @@ fn a_secret_is_rotated_without_losing_a_session() {
 
     fs::write(&file, NEW).unwrap();
     server.signal(Signal::HUP);
-    wait_until("the old secret is gone", PATIENCE, || !is_accepted(&server, OLD));
+    wait_until("the old secret is gone", TIMEOUT, || !is_accepted(&server, OLD));
     assert!(is_accepted(&server, NEW));
     assert!([OLD, NEW].iter().all(|secret| !server.log().contains(secret)), "{}", server.log());
-    early.give_back("k", held);
+    early.release_held("k", held);
 }
 
 /// `cat new >> secret` does this if the file lacks a trailing newline.
@@ -68,7 +68,7 @@ fn concatenated_secrets_are_rejected_on_reload() {
     for (number, joined) in (1..).zip([format!("{OLD}{NEW}\n"), format!("{NEW}{OLD}")]) {
         fs::write(&file, &joined).unwrap();
         server.signal(Signal::HUP);
-        wait_until("the failure is logged", PATIENCE, || {
+        wait_until("the failure is logged", TIMEOUT, || {
             server.log().matches("reload failed").count() == number
         });
         assert!(is_accepted(&server, OLD) && !is_accepted(&server, &joined));
@@ -79,7 +79,7 @@ fn concatenated_secrets_are_rejected_on_reload() {
     // A leaked secret can be replaced in one step.
     fs::write(&file, NEW).unwrap();
     server.signal(Signal::HUP);
-    wait_until("the new secret is active", PATIENCE, || is_accepted(&server, NEW));
+    wait_until("the new secret is active", TIMEOUT, || is_accepted(&server, NEW));
     assert!(!is_accepted(&server, OLD));
 }
 
@@ -110,7 +110,7 @@ fn a_certificate_is_rotated_without_losing_a_session() {
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
     assert_eq!(trusted(), [false, true]);
-    early.give_back("k", held);
+    early.release_held("k", held);
 }
 
 /// A cluster node whose peers never respond, while the returned listeners are open.
@@ -144,7 +144,7 @@ fn reload_rejects_a_certificate_that_the_node_ca_does_not_trust() {
     {
         fs::write(&ca, roots).unwrap();
         server.signal(Signal::HUP);
-        wait_until(message, PATIENCE, || server.log().matches("reload").count() == number);
+        wait_until(message, TIMEOUT, || server.log().matches("reload").count() == number);
         let log = server.log();
         assert!(log.lines().rfind(|line| line.contains("reload")).unwrap().contains(message), "{log}");
     }
@@ -168,7 +168,7 @@ fn untrusted_peer_certificate_is_logged_at_startup() {
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
     server.signal(Signal::HUP);
-    wait_until("two reloads", PATIENCE, || server.log().matches("reloaded").count() == 2);
+    wait_until("two reloads", TIMEOUT, || server.log().matches("reloaded").count() == 2);
     assert_eq!(server.log().matches("not trusted by").count(), 1, "{}", server.log());
 }
 
@@ -199,7 +199,7 @@ fn reload_rejects_special_files_without_blocking() {
             }
             let before = failures(&server);
             server.signal(Signal::HUP);
-            wait_until("the failure is logged", PATIENCE, || failures(&server) > before);
+            wait_until("the failure is logged", TIMEOUT, || failures(&server) > before);
             let log = server.log();
             let line = log.lines().last().unwrap();
             assert!(line.contains("not a regular file") && line.contains(path.to_str().unwrap()), "{line}");
@@ -253,7 +253,7 @@ fn status_of(server: &Server, path: &str, password: Option<&str>) -> u16 {
     let credentials = password.map(|password| BASE64_STANDARD.encode(format!("anybody:{password}")));
     let credentials = credentials.map(|it| format!("authorization: Basic {it}\r\n")).unwrap_or_default();
     let mut page = TcpStream::connect(server.admin_addr()).unwrap();
-    page.set_read_timeout(Some(PATIENCE)).unwrap();
+    page.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(page, "GET {path} HTTP/1.0\r\nhost: locks.example\r\n{credentials}\r\n").unwrap();
     let mut response = String::new();
     page.read_to_string(&mut response).unwrap();

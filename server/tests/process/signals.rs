@@ -1,6 +1,6 @@
 //! Graceful shutdown.
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, Signal, wait_until};
+use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, wait_until};
 
 #[test]
 fn idle_server_stops_on_sigterm_and_sigint() {
@@ -19,7 +19,7 @@ fn draining_server_rejects_acquires_and_serves_releases() {
     let [token, other] = ["k", "other"].map(|key| holder.take(key, 1, 60));
     waiter.acquire("k", 2, 60, 10);
     waiter.acquire("k", 3, 60, 10);
-    wait_until("two waiters", PATIENCE, || server.metric("ticketing_waiters") == Some(2.0));
+    wait_until("two waiters", TIMEOUT, || server.metric("ticketing_waiters") == Some(2.0));
     server.signal(Signal::TERM);
     let mut rejected = [waiter.read(), waiter.read()];
     rejected.sort();
@@ -33,8 +33,8 @@ fn draining_server_rejects_acquires_and_serves_releases() {
     Raw::connect(server.addr()).expect_error("shutting_down");
     holder.release("other", other + 1);
     holder.expect(&Reply::not_held(other + 1, "other"));
-    holder.give_back("k", token);
-    holder.give_back("other", other);
+    holder.release_held("k", token);
+    holder.release_held("other", other);
     for raw in [&mut holder, &mut waiter, &mut idle] {
         raw.expect_error("shutting_down");
     }

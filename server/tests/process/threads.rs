@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::thread;
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until, wire};
 
 const CLIENTS: u64 = 8;
 const ROUNDS: u64 = 200;
@@ -21,7 +21,7 @@ fn every_request_gets_a_response_and_tokens_are_unique() {
         assert_eq!(tokens.len() as u64, CLIENTS * ROUNDS);
         assert_eq!(tokens.iter().collect::<HashSet<_>>().len(), tokens.len());
         // Responses are sent before the statistics of their iteration are published.
-        wait_until("no waiters remain", PATIENCE, || server.metric("ticketing_waiters") == Some(0.0));
+        wait_until("no waiters remain", TIMEOUT, || server.metric("ticketing_waiters") == Some(0.0));
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use ticketing_history::{Event, History, Note};
-use ticketing_test_support::{PATIENCE, Raw};
+use ticketing_test_support::{Raw, TIMEOUT};
 
 use crate::record::{Recorder, now};
 
@@ -129,7 +129,7 @@ impl<'a> Client<'a> {
 
     fn run(mut self) -> History {
         let end = Instant::now() + self.load.duration;
-        while Instant::now() < end || (self.grants < MIN_GRANTS && Instant::now() < end + PATIENCE) {
+        while Instant::now() < end || (self.grants < MIN_GRANTS && Instant::now() < end + TIMEOUT) {
             self.send_acquires();
             self.misbehave();
             self.poll(Duration::from_millis(1));
@@ -142,7 +142,7 @@ impl<'a> Client<'a> {
     /// Waits for every response and releases every lock.
     fn settle(&mut self) {
         let longest = self.load.waits.iter().max().copied().unwrap_or(0);
-        let deadline = Instant::now() + Duration::from_secs(longest.into()) + PATIENCE;
+        let deadline = Instant::now() + Duration::from_secs(longest.into()) + TIMEOUT;
         while !(self.recorder.is_settled() && self.held.is_empty()) && Instant::now() < deadline {
             self.poll(Duration::from_millis(20));
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rand::RngExt as _;
-use ticketing_test_support::{PATIENCE, wait_until};
+use ticketing_test_support::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -183,7 +183,7 @@ impl Proxy {
     /// Closes or reopens the listening socket. While it is closed, the kernel refuses connections.
     pub fn listen(&self, listens: bool) {
         self.shared.should_listen.send_replace(listens);
-        wait_until("the proxy's listener", PATIENCE, || {
+        wait_until("the proxy's listener", TIMEOUT, || {
             self.shared.listens.load(Ordering::Relaxed) == listens
         });
     }

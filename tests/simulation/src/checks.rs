@@ -34,9 +34,11 @@ impl World {
         let mut states = Vec::new();
         for node in &self.nodes {
             let (table, (stats, pending)) = (node.replica.table(), node.server.stats);
-            let (held, buried, queued) = (table.held(), table.buried(), table.places().count());
-            if held + buried + queued > 0 {
-                let text = format!("node {}: {held} held, {buried} tombstones, {queued} queued", node.slot);
+            let (held, tombstone_count, queued) =
+                (table.held(), table.tombstone_count(), table.places().count());
+            if held + tombstone_count + queued > 0 {
+                let text =
+                    format!("node {}: {held} held, {tombstone_count} tombstones, {queued} queued", node.slot);
                 self.ctx.ledger.fail("Memory", text);
             }
             let Stats { held, waiters, tombstones, connections, .. } = stats;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use ticketing_engine::{Epoch, Fate, Seq};
+use ticketing_engine::{BatchOutcome, Epoch, Seq};
 use tokio::sync::oneshot;
 
 use crate::cluster::Message;
@@ -39,10 +39,10 @@ pub(crate) enum NodeEvent {
     Leads,
     /// Raft receives a proposal.
     Propose(Box<Command>),
-    Fate {
+    BatchOutcome {
         epoch: Epoch,
         seq: Seq,
-        fate: Fate,
+        fate: BatchOutcome,
     },
     /// The outcome of the proposal to start this epoch.
     Epoch {

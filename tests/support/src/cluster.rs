@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::{PATIENCE, Server, ServerBuilder, binary, free_addr, wait_until};
+use crate::{Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_until};
 
 /// The peer secret of every test cluster.
 pub const PEER_SECRET: &str = "the secret of the peers in tests";
@@ -102,8 +102,8 @@ impl Cluster {
     #[must_use]
     pub fn leader(&self) -> usize {
         let mut leader = None;
-        wait_until("a serving leader", PATIENCE, || {
-            leader = (0..self.nodes.len()).find(|&index| self.says(index, "\"serving\":true"));
+        wait_until("a serving leader", TIMEOUT, || {
+            leader = (0..self.nodes.len()).find(|&index| self.status_contains(index, "\"serving\":true"));
             leader.is_some()
         });
         leader.expect("a leader")
@@ -111,7 +111,7 @@ impl Cluster {
 
     /// Whether the node is running and its `/status` response contains `text`.
     #[must_use]
-    pub fn says(&self, index: usize, text: &str) -> bool {
+    pub fn status_contains(&self, index: usize, text: &str) -> bool {
         self.nodes[index].as_ref().is_some_and(|node| node.admin_get("/status").1.contains(text))
     }
 

@@ -58,7 +58,7 @@ pub use wire::Reply;
 
 /// The timeout for operations that normally complete immediately. It is generous because test machines
 /// are often overloaded.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Polls until `condition` holds. Panics after `timeout` with a message that names `what`.
 #[track_caller]

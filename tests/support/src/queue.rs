@@ -1,6 +1,6 @@
 //! Queue inspection, using extension 1.
 
-use crate::{PATIENCE, Raw, Reply, wait_until, wire};
+use crate::{Raw, Reply, TIMEOUT, wait_until, wire};
 
 /// Returns the queue position of `owner` and the length of the queue.
 #[track_caller]
@@ -17,7 +17,7 @@ pub fn place(raw: &mut Raw, key: &str, owner: u64) -> (u32, u32) {
 /// Waits until the key has exactly `waiters` waiters.
 #[track_caller]
 pub fn wait_for_queue(raw: &mut Raw, key: &str, waiters: usize) {
-    wait_until(&format!("{waiters} waiters of {key}"), PATIENCE, || {
+    wait_until(&format!("{waiters} waiters of {key}"), TIMEOUT, || {
         place(raw, key, u64::MAX).1 as usize == waiters
     });
 }

@@ -10,7 +10,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ticketing_protocol::handshake::{Greeting, digest};
 
 use crate::stream::Stream;
-use crate::{PATIENCE, Reply, wire};
+use crate::{Reply, TIMEOUT, wire};
 
 /// How a connection was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Closed {
 /// One connection to a server, without automatic keep-alives or retries.
 ///
 /// Empty frames from the server are skipped and counted in [`Raw::keep_alives`]. Blocking calls time out
-/// after [`PATIENCE`] unless they take a timeout, and panic on an unexpected response.
+/// after [`TIMEOUT`] unless they take a timeout, and panic on an unexpected response.
 #[derive(Debug)]
 pub struct Raw {
     stream: Stream,
@@ -49,9 +49,9 @@ impl Raw {
     /// # Errors
     /// If the connection cannot be established.
     pub fn try_connect(addr: SocketAddr) -> io::Result<Self> {
-        let tcp = TcpStream::connect_timeout(&addr, PATIENCE)?;
+        let tcp = TcpStream::connect_timeout(&addr, TIMEOUT)?;
         tcp.set_nodelay(true)?;
-        tcp.set_write_timeout(Some(PATIENCE))?;
+        tcp.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self::over(Stream::Plain(tcp)))
     }
 
@@ -120,7 +120,7 @@ impl Raw {
         let answer = digest(b"", Greeting::parse(line.as_bytes()).ok()?.nonce);
         raw.try_send(format!("{answer}\n")).ok()?;
         raw.greeting = line;
-        matches!(raw.read_within(PATIENCE)?, Reply::Leader(_)).then_some(raw)
+        matches!(raw.read_within(TIMEOUT)?, Reply::Leader(_)).then_some(raw)
     }
 
     /// Performs the handshake and returns the leader address from the first frame.
@@ -230,7 +230,7 @@ impl Raw {
     /// # Panics
     /// If the lock is not held with this token.
     #[track_caller]
-    pub fn give_back(&mut self, key: impl AsRef<[u8]>, token: u64) {
+    pub fn release_held(&mut self, key: impl AsRef<[u8]>, token: u64) {
         self.release(key.as_ref(), token);
         self.expect(&Reply::released(token, key));
     }
@@ -240,9 +240,9 @@ impl Raw {
     /// # Panics
     /// If the key is held or the server rejects a request.
     #[track_caller]
-    pub fn take_turn(&mut self, key: impl AsRef<[u8]>) {
+    pub fn acquire_and_release(&mut self, key: impl AsRef<[u8]>) {
         let token = self.take(key.as_ref(), 1, 60);
-        self.give_back(key, token);
+        self.release_held(key, token);
     }
 
     /// Shuts down the write side of the connection.
@@ -260,9 +260,9 @@ impl Raw {
     /// Reads the next frame.
     #[track_caller]
     pub fn read(&mut self) -> Reply {
-        match self.read_within(PATIENCE) {
+        match self.read_within(TIMEOUT) {
             Some(reply) => reply,
-            None => panic!("no frame within {PATIENCE:?}; closed: {:?}", self.closed),
+            None => panic!("no frame within {TIMEOUT:?}; closed: {:?}", self.closed),
         }
     }
 
@@ -335,12 +335,12 @@ impl Raw {
     /// Asserts that the connection closes without another frame.
     #[track_caller]
     pub fn expect_closed(&mut self) -> Closed {
-        if let Some(reply) = self.read_within(PATIENCE) {
+        if let Some(reply) = self.read_within(TIMEOUT) {
             panic!("expected the connection to close, got {reply:?}");
         }
         let rest = self.received[self.used..].escape_ascii().to_string();
         assert_eq!(rest, "", "the last frame is truncated");
-        self.closed.unwrap_or_else(|| panic!("still open after {PATIENCE:?}"))
+        self.closed.unwrap_or_else(|| panic!("still open after {TIMEOUT:?}"))
     }
 
     /// Asserts that the connection stays open and delivers only keep-alives for `time`.
@@ -356,7 +356,7 @@ impl Raw {
     #[track_caller]
     pub fn read_to_end(&mut self) -> Vec<Reply> {
         let mut replies = Vec::new();
-        while let Some(reply) = self.read_within(PATIENCE) {
+        while let Some(reply) = self.read_within(TIMEOUT) {
             replies.push(reply);
         }
         self.expect_closed();
@@ -373,7 +373,7 @@ impl Raw {
     }
 
     fn try_read_line(&mut self) -> Option<String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let rest = &self.received[self.used..];
             if let Some(end) = rest.iter().position(|&byte| byte == b'\n') {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Identity, PATIENCE, Usage, binary, free_addr, wait_until};
+use crate::{Identity, TIMEOUT, Usage, binary, free_addr, wait_until};
 
 /// The configuration of a server. Each start spawns a new process.
 #[must_use]
@@ -127,10 +127,10 @@ impl ServerBuilder {
                 return Ok(server);
             }
             if let Some(status) = server.child.try_wait().expect("the state of the server process") {
-                wait_until("EOF on the server log", PATIENCE, || server.log.has_ended());
+                wait_until("EOF on the server log", TIMEOUT, || server.log.has_ended());
                 return Err((status, server.log()));
             }
-            assert!(start.elapsed() < PATIENCE, "the server is not listening:\n{}", server.log());
+            assert!(start.elapsed() < TIMEOUT, "the server is not listening:\n{}", server.log());
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -241,7 +241,7 @@ impl Server {
     pub fn wait_log(&self, text: &str) {
         let start = Instant::now();
         while !self.log.lines().iter().any(|line| line.contains(text)) {
-            assert!(start.elapsed() < PATIENCE, "no {text:?} in the log:\n{}", self.log());
+            assert!(start.elapsed() < TIMEOUT, "no {text:?} in the log:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -258,10 +258,10 @@ impl Server {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().expect("the state of the server process") {
-                wait_until("EOF on the server log", PATIENCE, || self.log.has_ended());
+                wait_until("EOF on the server log", TIMEOUT, || self.log.has_ended());
                 return status;
             }
-            assert!(start.elapsed() < PATIENCE, "the server did not exit:\n{}", self.log());
+            assert!(start.elapsed() < TIMEOUT, "the server did not exit:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -288,7 +288,7 @@ impl Server {
     #[must_use]
     #[track_caller]
     pub fn admin_get(&self, path: &str) -> (u16, String) {
-        self.try_admin_get(path, PATIENCE).expect("an admin response")
+        self.try_admin_get(path, TIMEOUT).expect("an admin response")
     }
 
     /// Sends a GET request to the admin API and returns the HTTP status and the body.

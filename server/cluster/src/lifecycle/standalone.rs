@@ -73,15 +73,6 @@ impl Cluster {
     pub async fn alone(config: StandaloneConfig) -> Result<Self, StartError> {
         Self::standalone(config).await
     }
-
-    /// The former name of [`Self::standalone_with_log_memory`].
-    #[doc(hidden)]
-    pub async fn alone_with_log_memory(
-        config: StandaloneConfig,
-        log_memory: usize,
-    ) -> Result<Self, StartError> {
-        Self::standalone_with_log_memory(config, log_memory).await
-    }
 }
 
 /// A peer configuration with a random secret, so that no peer can authenticate.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use openraft::type_config::alias::SnapshotOf;
 use serde::{Deserialize, Serialize};
-use ticketing_engine::{BadSnapshot, Broken, Effect, Epoch, Nanos, Progress, Replica, Table};
+use ticketing_engine::{ApplyError, BadSnapshot, Effect, Epoch, Nanos, Progress, Replica, Table};
 
 use crate::state::registry::{Registry, UnsupportedLevel};
 use crate::types::calls::{decode, encode};
@@ -55,7 +55,7 @@ pub(crate) enum BadImage {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadEntry {
     #[error(transparent)]
-    Batch(#[from] Broken),
+    Batch(#[from] ApplyError),
     #[error(transparent)]
     Level(#[from] UnsupportedLevel),
 }

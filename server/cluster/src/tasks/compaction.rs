@@ -80,7 +80,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 fn snapshot_timeout(running: &Running) -> Duration {
     let replica = running.state_machine.latest().replica;
     let table = replica.table();
-    let items = u32::try_from(table.held() + table.queued() + table.buried()).unwrap_or(u32::MAX);
+    let items = u32::try_from(table.held() + table.queued() + table.tombstone_count()).unwrap_or(u32::MAX);
     STALL_TIMEOUT + SNAPSHOT_TIME_PER_ITEM * items
 }
 

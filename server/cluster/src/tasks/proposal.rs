@@ -24,7 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
-use ticketing_engine::{Epoch, Fate, Seq};
+use ticketing_engine::{BatchOutcome, Epoch, Seq};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -45,7 +45,7 @@ pub(crate) struct Proposal {
     pub(crate) epoch: Epoch,
     pub(crate) seq: Seq,
     pub(crate) record: Bytes,
-    pub(crate) on_outcome: Box<dyn FnOnce(Fate) + Send + Sync>,
+    pub(crate) on_outcome: Box<dyn FnOnce(BatchOutcome) + Send + Sync>,
 }
 
 impl Cluster {
@@ -57,7 +57,7 @@ impl Cluster {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        on_outcome: impl FnOnce(Fate) + Send + Sync + 'static,
+        on_outcome: impl FnOnce(BatchOutcome) + Send + Sync + 'static,
     ) {
         let proposal =
             Proposal { inner: Arc::clone(&self.0), epoch, seq, record, on_outcome: Box::new(on_outcome) };
@@ -67,12 +67,12 @@ impl Cluster {
 
 impl Proposal {
     pub(crate) async fn send(self) {
-        let Some(running) = self.inner.running() else { return (self.on_outcome)(Fate::Unknown) };
+        let Some(running) = self.inner.running() else { return (self.on_outcome)(BatchOutcome::Unknown) };
         let Epoch { term, run } = self.epoch;
         let proposed_at = ProposedAt::at((self.inner.config.clock)());
         let command = Command::Batch { term, run, seq: self.seq, record: self.record.clone(), proposed_at };
         let report = if fault!(AcknowledgesBeforeCommit) {
-            (self.on_outcome)(Fate::Applied);
+            (self.on_outcome)(BatchOutcome::Applied);
             Report::to(drop)
         } else {
             Report::to(move |result| self.settle(result))
@@ -83,7 +83,7 @@ impl Proposal {
 
     fn settle(self, result: Option<ClientWriteResult<Types>>) {
         let outcome_of = outcome_of(result);
-        if outcome_of == Fate::Refused && self.may_still_be_next() {
+        if outcome_of == BatchOutcome::Refused && self.may_still_be_next() {
             // Contact with the quorum may be restored, so retry instead of failing the requests.
             tokio::spawn(self.retry());
         } else {
@@ -110,20 +110,20 @@ impl Proposal {
 }
 
 /// Maps a write result to an outcome. The outcome is definite only where openraft guarantees it.
-pub(crate) fn outcome_of(result: Option<ClientWriteResult<Types>>) -> Fate {
+pub(crate) fn outcome_of(result: Option<ClientWriteResult<Types>>) -> BatchOutcome {
     match result {
         Some(Ok(done)) => match done.response() {
-            Applied::Done | Applied::Admitted(_) => Fate::Applied,
-            Applied::Skipped => Fate::Refused,
+            Applied::Done | Applied::Admitted(_) => BatchOutcome::Applied,
+            Applied::Skipped => BatchOutcome::Refused,
         },
         // openraft documents that the entry was never appended.
-        Some(Err(ClientWriteError::ForwardToLeader(_))) => Fate::Refused,
+        Some(Err(ClientWriteError::ForwardToLeader(_))) => BatchOutcome::Refused,
         Some(Err(
             ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_),
         ))
-        | None => Fate::Unknown,
+        | None => BatchOutcome::Unknown,
     }
 }
 
@@ -138,6 +138,6 @@ impl Running {
         if write.responder(report).await.is_err() {
             return false;
         }
-        matches!(timeout(TIMEOUT, outcome).await, Ok(Ok(Fate::Applied)))
+        matches!(timeout(TIMEOUT, outcome).await, Ok(Ok(BatchOutcome::Applied)))
     }
 }

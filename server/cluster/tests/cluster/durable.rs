@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ticketing_cluster::{DataDirError, InitError, Stage, StartError};
-use ticketing_engine::{Effect, Fate};
+use ticketing_engine::{BatchOutcome, Effect};
 
 use crate::harness::{ExpectedLocks, Harness, Memory, eventually, grant, outcome_of, wait};
 
@@ -143,7 +143,7 @@ fn grow_log(harness: &Harness) {
             effects.push(Effect::Release { key: &long, token });
         }
         seq += 1;
-        if outcome_of(&node.propose(epoch, seq, &effects)) != Fate::Applied {
+        if outcome_of(&node.propose(epoch, seq, &effects)) != BatchOutcome::Applied {
             // The epoch has ended. The caller continues with the next leader.
             return;
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ticketing_cluster::Stage;
-use ticketing_engine::{Effect, Fate};
+use ticketing_engine::{BatchOutcome, Effect};
 
 use crate::harness::{Node, grant, outcome_of};
 
@@ -25,7 +25,7 @@ fn write_until_full(directory: &str) {
         }
         let key = token.to_string();
         effects.push(grant(key.as_bytes(), token));
-        if outcome_of(&node.propose(epoch, seq, &effects)) != Fate::Applied {
+        if outcome_of(&node.propose(epoch, seq, &effects)) != BatchOutcome::Applied {
             break;
         }
         println!("\ngranted {token}");

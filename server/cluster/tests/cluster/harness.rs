@@ -13,7 +13,7 @@ use ticketing_cluster::{
     Cluster, Config, DataDirError, Init, InitError, LOG_MEMORY, Slots, Stage, StandaloneConfig, StartError,
     Status, Timing,
 };
-use ticketing_engine::{Effect, Epoch, Fate, record};
+use ticketing_engine::{BatchOutcome, Effect, Epoch, record};
 use ticketing_peer::Secret;
 use ticketing_test_support::free_addr;
 use tokio::runtime::Runtime;
@@ -147,7 +147,12 @@ impl Node {
         self.cluster.state().borrow().stage
     }
 
-    pub(crate) fn propose(&self, epoch: Epoch, seq: u64, effects: &[Effect<'_>]) -> mpsc::Receiver<Fate> {
+    pub(crate) fn propose(
+        &self,
+        epoch: Epoch,
+        seq: u64,
+        effects: &[Effect<'_>],
+    ) -> mpsc::Receiver<BatchOutcome> {
         let mut bytes = Vec::new();
         record::encode(effects.iter().copied(), &mut bytes);
         let (sender, pending) = mpsc::channel();
@@ -208,13 +213,13 @@ impl Node {
         let mut applied = 0;
         for (key, token, is_released, pending) in in_flight {
             match outcome_of(&pending) {
-                Fate::Applied if is_released => applied += 1,
-                Fate::Applied => {
+                BatchOutcome::Applied if is_released => applied += 1,
+                BatchOutcome::Applied => {
                     applied += 1;
                     held.tokens.insert(key, token);
                 }
-                Fate::Unknown if !is_released => drop(held.indeterminate.insert(key, token)),
-                Fate::Refused | Fate::Unknown => {}
+                BatchOutcome::Unknown if !is_released => drop(held.indeterminate.insert(key, token)),
+                BatchOutcome::Refused | BatchOutcome::Unknown => {}
             }
         }
         applied
@@ -486,6 +491,6 @@ pub(crate) fn grant(key: &[u8], token: u64) -> Effect<'_> {
     Effect::Grant { key, owner: 1, token, lease_secs: 250 }
 }
 
-pub(crate) fn outcome_of(pending: &mpsc::Receiver<Fate>) -> Fate {
+pub(crate) fn outcome_of(pending: &mpsc::Receiver<BatchOutcome>) -> BatchOutcome {
     pending.recv_timeout(TIMEOUT).expect("every batch has an outcome")
 }

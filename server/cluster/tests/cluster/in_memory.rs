@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ticketing_cluster::{InitError, Stage};
-use ticketing_engine::{Effect, Epoch, Fate};
+use ticketing_engine::{BatchOutcome, Effect, Epoch};
 
 use crate::harness::{Harness, eventually, grant, outcome_of, wait};
 
@@ -19,7 +19,7 @@ fn all_nodes_agree_on_what_was_proposed() {
             harness.node(leader).propose(epoch, seq, &[grant(key.as_bytes(), first + seq)])
         });
         for pending in outcomes.collect::<Vec<_>>() {
-            assert_eq!(outcome_of(&pending), Fate::Applied);
+            assert_eq!(outcome_of(&pending), BatchOutcome::Applied);
         }
         wait("all nodes have the same state", || {
             let hash = harness.node(leader).status().state_hash;
@@ -36,17 +36,17 @@ fn batches_are_applied_in_order_and_only_in_their_epoch() {
     let token = node.cluster.replica().unwrap().progress().first_token;
     let second = node.propose(epoch, 2, &[Effect::Release { key: b"k", token }]);
     let earlier = Epoch { run: epoch.run + 7, ..epoch };
-    assert_eq!(outcome_of(&node.propose(earlier, 1, &[grant(b"k", token)])), Fate::Refused);
+    assert_eq!(outcome_of(&node.propose(earlier, 1, &[grant(b"k", token)])), BatchOutcome::Refused);
     let follower = harness.up().find(|node| node.epoch().is_none()).unwrap();
-    assert_eq!(outcome_of(&follower.propose(epoch, 1, &[grant(b"k", token)])), Fate::Refused);
+    assert_eq!(outcome_of(&follower.propose(epoch, 1, &[grant(b"k", token)])), BatchOutcome::Refused);
     assert!(second.try_recv().is_err(), "batch 2 waits for batch 1");
-    assert_eq!(outcome_of(&node.propose(epoch, 1, &[grant(b"k", token)])), Fate::Applied);
-    assert_eq!(outcome_of(&second), Fate::Applied);
+    assert_eq!(outcome_of(&node.propose(epoch, 1, &[grant(b"k", token)])), BatchOutcome::Applied);
+    assert_eq!(outcome_of(&second), BatchOutcome::Applied);
     node.cluster.abandon_epoch(epoch);
     let next = eventually("a new epoch starts", || node.epoch().filter(|next| *next != epoch));
     assert_eq!((next.term, next.run), (epoch.term, epoch.run + 1));
-    assert_eq!(outcome_of(&node.propose(epoch, 3, &[])), Fate::Refused);
-    assert_eq!(outcome_of(&node.propose(next, 1, &[])), Fate::Applied);
+    assert_eq!(outcome_of(&node.propose(epoch, 3, &[])), BatchOutcome::Refused);
+    assert_eq!(outcome_of(&node.propose(next, 1, &[])), BatchOutcome::Applied);
 }
 
 #[test]
@@ -54,7 +54,10 @@ fn a_killed_leader_is_replaced_and_rejoins_under_a_new_id() {
     let mut harness = Harness::initialized(3);
     let (leader, epoch) = harness.leader();
     let token = harness.node(leader).cluster.replica().unwrap().progress().first_token;
-    assert_eq!(outcome_of(&harness.node(leader).propose(epoch, 1, &[grant(b"k", token)])), Fate::Applied);
+    assert_eq!(
+        outcome_of(&harness.node(leader).propose(epoch, 1, &[grant(b"k", token)])),
+        BatchOutcome::Applied
+    );
     let old = harness.node(leader).status().node.unwrap();
     harness.kill(leader);
     let (next, later) = harness.leader();

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use ticketing_cluster::Slots;
-use ticketing_engine::{Effect, Fate};
+use ticketing_engine::{BatchOutcome, Effect};
 
 use crate::harness::{Harness, free_slots, grant, outcome_of};
 
@@ -54,7 +54,7 @@ fn run_until_killed(directory: &str) {
                 }
             }
             for (what, token, pending) in pending {
-                if outcome_of(&pending) != Fate::Applied {
+                if outcome_of(&pending) != BatchOutcome::Applied {
                     break 'epoch;
                 }
                 report(what, token);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ticketing_engine::{Effect, Fate};
+use ticketing_engine::{BatchOutcome, Effect};
 
 use crate::harness::{Clock, Harness, Memory, eventually, grant, outcome_of, wait};
 
@@ -21,7 +21,10 @@ fn take(harness: &Harness, key: &[u8]) -> u64 {
     let progress = replica.progress();
     let token = progress.first_token.max(replica.table().next_token());
     let before = harness.now();
-    assert_eq!(outcome_of(&node.propose(epoch, progress.batches + 1, &[grant(key, token)])), Fate::Applied);
+    assert_eq!(
+        outcome_of(&node.propose(epoch, progress.batches + 1, &[grant(key, token)])),
+        BatchOutcome::Applied
+    );
     before
 }
 
@@ -82,7 +85,7 @@ fn a_handed_off_lease_counts_from_the_hand_off() {
     let handed =
         Effect::HandOff { key: b"k", ended, expired: false, owner: 2, token: ended + 1, lease_secs: 9 };
     let pending = harness.node(leader).propose(epoch, replica.progress().batches + 1, &[handed]);
-    assert_eq!(outcome_of(&pending), Fate::Applied);
+    assert_eq!(outcome_of(&pending), BatchOutcome::Applied);
     for slot in 0..3 {
         // A follower may not know of the first grant yet.
         let token = || Some(harness.node(slot).cluster.replica()?.table().get(b"k")?.token);

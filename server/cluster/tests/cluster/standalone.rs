@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use ticketing_cluster::{DataDirError, Stage, StartError};
-use ticketing_engine::Fate;
+use ticketing_engine::BatchOutcome;
 
 use crate::harness::{ExpectedLocks, Harness, Memory, Node, grant, outcome_of};
 
@@ -29,7 +29,10 @@ fn a_restart_recovers_all_locks() {
         assert_eq!(node.status().out_of_touch_ms, 0, "a standalone server is its own quorum");
         if run % 2 == 0 {
             node.runtime.as_ref().unwrap().block_on(node.cluster.shutdown());
-            assert_eq!(outcome_of(&node.propose(epoch, 101, &[grant(b"late", 1 << 62)])), Fate::Unknown);
+            assert_eq!(
+                outcome_of(&node.propose(epoch, 101, &[grant(b"late", 1 << 62)])),
+                BatchOutcome::Unknown
+            );
         }
     }
 }
@@ -44,8 +47,8 @@ fn an_abandoned_epoch_is_followed_by_a_new_one() {
     let next =
         crate::harness::eventually("a new epoch starts", || node.epoch().filter(|next| *next != epoch));
     assert_eq!((next.term, next.run), (epoch.term, epoch.run + 1));
-    assert_eq!(outcome_of(&never), Fate::Refused, "batch 1 of that epoch was never proposed");
-    assert_eq!(outcome_of(&node.propose(next, 1, &[])), Fate::Applied);
+    assert_eq!(outcome_of(&never), BatchOutcome::Refused, "batch 1 of that epoch was never proposed");
+    assert_eq!(outcome_of(&node.propose(next, 1, &[])), BatchOutcome::Applied);
 }
 
 #[test]

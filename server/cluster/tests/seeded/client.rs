@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use ticketing_engine::{Answer, Config, ConnId, Decider, Engine, Epoch, Fate, Input, Request};
+use ticketing_engine::{Answer, BatchOutcome, Config, ConnId, Decider, Engine, Epoch, Input, Request};
 use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Violation, check};
 
 use crate::harness::{CLOCKS, Harness, Node, clock};
@@ -90,9 +90,9 @@ impl Client {
         while let Some((epoch, batch)) = self.decider.seal() {
             let pending = node.propose(epoch, batch.seq(), &batch.effects().collect::<Vec<_>>());
             let left = until.saturating_duration_since(Instant::now());
-            let fate = pending.recv_timeout(left).unwrap_or(Fate::Unknown);
+            let fate = pending.recv_timeout(left).unwrap_or(BatchOutcome::Unknown);
             self.decider.settle(clock(), epoch, batch.seq(), fate);
-            if fate != Fate::Applied {
+            if fate != BatchOutcome::Applied {
                 node.cluster.abandon_epoch(epoch);
             }
         }

@@ -7,7 +7,7 @@ mod snapshot;
 mod state;
 mod violation;
 
-pub use self::queue_entries::Queued;
+pub use self::queue_entries::QueueEntryRef;
 pub use self::snapshot::BadSnapshot;
 pub use self::state::{LockRef, Table, TombstoneRef};
 pub use self::violation::Violation;

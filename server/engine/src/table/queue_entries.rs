@@ -29,7 +29,7 @@ const NUMBERS: u64 = 1 << (u64::BITS - TIME_BITS);
 
 /// A replicated queue entry: one waiter for a held key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Queued<'a> {
+pub struct QueueEntryRef<'a> {
     /// The lock's name.
     pub key: &'a [u8],
     /// Owner of the acquire.
@@ -81,7 +81,7 @@ struct Names {
     ends: Vec<usize>,
 }
 
-impl Queued<'_> {
+impl QueueEntryRef<'_> {
     /// Returns this entry's contribution to the table digest.
     pub(super) fn digest(self) -> u64 {
         digest::of_place(self.key, self.owner, self.place, [self.wait_secs, self.lease_secs])
@@ -94,12 +94,12 @@ impl QueueEntries {
     }
 
     /// Iterates in ascending order of entry number.
-    pub(super) fn iter(&self) -> impl Iterator<Item = Queued<'_>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = QueueEntryRef<'_>> {
         self.groups.iter().flat_map(|group| group.iter())
     }
 
     /// Inserts an entry. Returns false, and does nothing, if its number already exists.
-    pub(super) fn insert(&mut self, queued: Queued<'_>) -> bool {
+    pub(super) fn insert(&mut self, queued: QueueEntryRef<'_>) -> bool {
         // A number above all others belongs in the last group.
         let at = self.group_of(queued.place).min(self.groups.len().saturating_sub(1));
         match self.groups.get(at) {
@@ -121,7 +121,7 @@ impl QueueEntries {
     }
 
     /// Removes the entry with this number, if there is one, and passes it to `on_removed`.
-    pub(super) fn remove(&mut self, number: u64, on_removed: impl FnOnce(Queued<'_>)) {
+    pub(super) fn remove(&mut self, number: u64, on_removed: impl FnOnce(QueueEntryRef<'_>)) {
         let at = self.group_of(number);
         let Some(index) = self.groups.get(at).and_then(|group| group.find(number).ok()) else { return };
         let group = Arc::make_mut(&mut self.groups[at]);
@@ -159,7 +159,7 @@ impl QueueEntries {
 }
 
 /// Packs sorted entries into half-full groups.
-fn grouped<'a>(entries: impl Iterator<Item = Queued<'a>>) -> Vec<Arc<Group>> {
+fn grouped<'a>(entries: impl Iterator<Item = QueueEntryRef<'a>>) -> Vec<Arc<Group>> {
     let mut groups = Vec::<Group>::new();
     for queued in entries {
         match groups.last_mut() {
@@ -172,7 +172,7 @@ fn grouped<'a>(entries: impl Iterator<Item = Queued<'a>>) -> Vec<Arc<Group>> {
 
 impl Group {
     /// Creates a group that starts with this entry.
-    fn of(queued: Queued<'_>) -> Self {
+    fn of(queued: QueueEntryRef<'_>) -> Self {
         let earliest = queued.since.saturating_sub(TIMES / 2);
         let mut group = Self { first: queued.place, earliest, ..Self::default() };
         group.insert(queued);
@@ -180,19 +180,26 @@ impl Group {
     }
 
     /// Returns whether the entry's number and time can be encoded as offsets in this group.
-    fn fits(&self, queued: &Queued<'_>) -> bool {
+    fn fits(&self, queued: &QueueEntryRef<'_>) -> bool {
         let is_within = |value: u64, least, most| value.checked_sub(least).is_some_and(|more| more < most);
         is_within(queued.place, self.first, NUMBERS) && is_within(queued.since, self.earliest, TIMES)
     }
 
-    fn iter(&self) -> impl Iterator<Item = Queued<'_>> {
+    fn iter(&self) -> impl Iterator<Item = QueueEntryRef<'_>> {
         self.entries.iter().map(|place| self.queued(place))
     }
 
-    fn queued(&self, place: &PackedEntry) -> Queued<'_> {
+    fn queued(&self, place: &PackedEntry) -> QueueEntryRef<'_> {
         let PackedEntry { owner, number_and_since, key, wait_secs, lease_secs } = *place;
         let since = self.earliest + number_and_since % TIMES;
-        Queued { key: self.names.get(key), owner, place: self.number(place), wait_secs, lease_secs, since }
+        QueueEntryRef {
+            key: self.names.get(key),
+            owner,
+            place: self.number(place),
+            wait_secs,
+            lease_secs,
+            since,
+        }
     }
 
     const fn number(&self, place: &PackedEntry) -> u64 {
@@ -209,11 +216,11 @@ impl Group {
     }
 
     /// Inserts an entry that fits this group and whose number is not present.
-    fn insert(&mut self, queued: Queued<'_>) {
+    fn insert(&mut self, queued: QueueEntryRef<'_>) {
         if self.names.ends.len() == NAMES {
             self.drop_names();
         }
-        let Queued { key, owner, place: number, wait_secs, lease_secs, since } = queued;
+        let QueueEntryRef { key, owner, place: number, wait_secs, lease_secs, since } = queued;
         let (Ok(index) | Err(index)) = self.find(number);
         if self.entries.len() == self.entries.capacity() {
             // Most groups fill up, and none grows beyond `GROUP`.
@@ -261,13 +268,13 @@ mod tests {
 
     use super::*;
 
-    fn queued(key: &[u8], place: u64) -> Queued<'_> {
-        Queued { key, owner: place * 3, place, wait_secs: 9, lease_secs: 7, since: place + 1 }
+    fn queued(key: &[u8], place: u64) -> QueueEntryRef<'_> {
+        QueueEntryRef { key, owner: place * 3, place, wait_secs: 9, lease_secs: 7, since: place + 1 }
     }
 
     /// Gives about one entry in a thousand a much later or earlier time.
-    fn scattered(key: &[u8], place: u64) -> Queued<'_> {
-        Queued { since: place % 1_009 / 1_000 * (place % 7) * TIMES / 3 + place, ..queued(key, place) }
+    fn scattered(key: &[u8], place: u64) -> QueueEntryRef<'_> {
+        QueueEntryRef { since: place % 1_009 / 1_000 * (place % 7) * TIMES / 3 + place, ..queued(key, place) }
     }
 
     #[test]

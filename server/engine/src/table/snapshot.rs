@@ -18,7 +18,7 @@
 //!
 //! All integers are little-endian. Entries are in no particular order.
 
-use super::queue_entries::Queued;
+use super::queue_entries::QueueEntryRef;
 use super::state::{LockRef, Table, TombstoneRef};
 use crate::bytes::{Reader, put_key, put_u64};
 use crate::types::{Nanos, SECOND};
@@ -40,7 +40,7 @@ impl Table {
         put_u64(out, self.last_token);
         put_u64(out, self.hash());
         put_u64(out, self.held() as u64);
-        put_u64(out, self.buried() as u64);
+        put_u64(out, self.tombstone_count() as u64);
         if is_version_2 {
             put_u64(out, self.queued() as u64);
         }
@@ -60,7 +60,7 @@ impl Table {
             put_u64(out, owner);
             put_key(out, key);
         }
-        for Queued { key, owner, place, wait_secs, lease_secs, since } in self.places() {
+        for QueueEntryRef { key, owner, place, wait_secs, lease_secs, since } in self.places() {
             put_u64(out, now.saturating_sub(since));
             put_u64(out, owner);
             put_u64(out, place);
@@ -162,10 +162,10 @@ fn tombstone<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<TombstoneRef<'a>
     Some(TombstoneRef { key: reader.key()?, owner, since })
 }
 
-fn place<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<Queued<'a>> {
+fn place<'a>(reader: &mut Reader<'a>, now: Nanos) -> Option<QueueEntryRef<'a>> {
     let since = now.saturating_sub(reader.u64()?);
     let (owner, place, wait_secs, lease_secs) = (reader.u64()?, reader.u64()?, reader.u8()?, reader.u8()?);
-    Some(Queued { key: reader.key()?, owner, place, wait_secs, lease_secs, since })
+    Some(QueueEntryRef { key: reader.key()?, owner, place, wait_secs, lease_secs, since })
 }
 
 /// An invalid snapshot.

@@ -5,7 +5,7 @@ use std::fmt;
 use smallvec::SmallVec;
 
 use super::digest;
-use super::queue_entries::{QueueEntries, Queued};
+use super::queue_entries::{QueueEntries, QueueEntryRef};
 use super::shards::{Hashed, Shards};
 use super::violation::{Rule, Violation};
 use crate::hash::Seed;
@@ -141,15 +141,15 @@ impl Table {
             }
             Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs } => {
                 let since = since.saturating_sub(u64::from(waited_ms) * MILLISECOND);
-                self.add_place(Queued { key, owner, place, wait_secs, lease_secs, since });
+                self.add_place(QueueEntryRef { key, owner, place, wait_secs, lease_secs, since });
                 Ok(())
             }
             Effect::Leave { place } => {
                 self.remove_place(place);
                 Ok(())
             }
-            Effect::Bury { key, owner } => self.try_add_tombstone(TombstoneRef { key, owner, since }),
-            Effect::Forget { key, owner } => self.remove_tombstone(key, owner),
+            Effect::AddTombstone { key, owner } => self.try_add_tombstone(TombstoneRef { key, owner, since }),
+            Effect::RemoveTombstone { key, owner } => self.remove_tombstone(key, owner),
         };
         applied.map_err(|rule| rule.violated_for(effect.key()))
     }
@@ -182,7 +182,7 @@ impl Table {
     }
 
     /// Iterates over the queue entries in order of arrival.
-    pub fn places(&self) -> impl Iterator<Item = Queued<'_>> {
+    pub fn places(&self) -> impl Iterator<Item = QueueEntryRef<'_>> {
         self.places.iter()
     }
 
@@ -200,7 +200,7 @@ impl Table {
 
     /// Returns the number of tombstones.
     #[must_use]
-    pub const fn buried(&self) -> usize {
+    pub const fn tombstone_count(&self) -> usize {
         self.tombstones.len()
     }
 
@@ -242,7 +242,7 @@ impl Table {
         }
         let digests =
             self.locks.iter().map(Lock::digest).chain(self.tombstones.iter().map(Tombstone::digest));
-        let digests = digests.chain(self.places().map(Queued::digest));
+        let digests = digests.chain(self.places().map(QueueEntryRef::digest));
         ensure(self.digests == digests.fold(0, u64::wrapping_add), "the hash matches the entries")
     }
 
@@ -318,7 +318,7 @@ impl Table {
 
     /// Ignores a duplicate number, just as removal ignores a missing one. An inconsistent queue
     /// entry is not worth stopping the node for.
-    pub(super) fn add_place(&mut self, queued: Queued<'_>) {
+    pub(super) fn add_place(&mut self, queued: QueueEntryRef<'_>) {
         if self.places.insert(queued) {
             self.digests = self.digests.wrapping_add(queued.digest());
         }

@@ -117,7 +117,7 @@ impl<'a> Lockstep<'a> {
                 for (token, key) in sent.into_iter().rev().take(unsent) {
                     self.handle(epoch, Input::Unclaimed { connection: conn_id, token, key });
                 }
-                self.handle(epoch, Input::Parted(conn_id));
+                self.handle(epoch, Input::Detached(conn_id));
                 self.connect(conn);
             }
             Step::Attach { conn, key, owner, lease_secs, late_ns } => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 
 use siphasher::sip::SipHasher13;
-use ticketing_engine::{Effect, Nanos, Queued, Table};
+use ticketing_engine::{Effect, Nanos, QueueEntryRef, Table};
 
 use crate::fixture::K;
 use crate::model::Key;
@@ -66,12 +66,12 @@ impl ModelTable {
                 self.locks.contains_key(key) && self.places.insert(place, queued).is_none()
             }
             Effect::Leave { place } => self.places.remove(&place).is_some(),
-            Effect::Bury { key, owner } => {
+            Effect::AddTombstone { key, owner } => {
                 let key = known(&ALL_KEYS, key);
                 self.locks.get(key).is_none_or(|lock| lock.owner != owner)
                     && self.tombstones.insert((owner, key), now).is_none()
             }
-            Effect::Forget { key, owner } => {
+            Effect::RemoveTombstone { key, owner } => {
                 self.tombstones.remove(&(owner, known(&ALL_KEYS, key))).is_some()
             }
         };
@@ -135,11 +135,11 @@ impl ModelTable {
             read.tombstones.insert((tombstone.owner, known(&ALL_KEYS, tombstone.key)), tombstone.since);
         }
         for queued in table.places() {
-            let Queued { key, owner, place, wait_secs, lease_secs, since } = queued;
+            let QueueEntryRef { key, owner, place, wait_secs, lease_secs, since } = queued;
             let key = known(&ALL_KEYS, key);
             read.places.insert(place, ModelQueueEntry { key, owner, wait_secs, lease_secs, since });
         }
-        let counts = (table.held(), table.buried(), table.queued());
+        let counts = (table.held(), table.tombstone_count(), table.queued());
         if read != *self || counts != (self.locks.len(), self.tombstones.len(), self.places.len()) {
             return Err(format!("the table holds {counts:?}: {read:#?}\nand not {self:#?}"));
         }

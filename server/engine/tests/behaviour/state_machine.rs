@@ -141,8 +141,8 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
             )
         }
         Effect::Leave { place } => format!("{place} leaves"),
-        Effect::Bury { key, owner } => format!("add tombstone {owner} for {}", name(key)),
-        Effect::Forget { key, owner } => format!("remove tombstone {owner} for {}", name(key)),
+        Effect::AddTombstone { key, owner } => format!("add tombstone {owner} for {}", name(key)),
+        Effect::RemoveTombstone { key, owner } => format!("remove tombstone {owner} for {}", name(key)),
     }
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn input(now: Nanos, input: Input<'_>) -> String {
         Input::Request(ConnId(conn), request) => format!("c{conn} {}", self::request(now, request)),
         Input::HalfClosed(ConnId(conn)) => format!("c{conn} half-closes"),
         Input::Closed(ConnId(conn)) => format!("c{conn} closes"),
-        Input::Parted(ConnId(conn)) => format!("c{conn} detaches"),
+        Input::Detached(ConnId(conn)) => format!("c{conn} detaches"),
         Input::Unclaimed { connection: ConnId(conn), token, key } => {
             format!("c{conn} never received grant {token} of {}", name(key))
         }
@@ -209,8 +209,8 @@ pub(crate) fn kind_of_effect(effect: Effect<'_>) -> &'static str {
         Effect::Renew { .. } => "renew",
         Effect::Wait { .. } => "wait",
         Effect::Leave { .. } => "leave",
-        Effect::Bury { .. } => "add tombstone",
-        Effect::Forget { .. } => "remove tombstone",
+        Effect::AddTombstone { .. } => "add tombstone",
+        Effect::RemoveTombstone { .. } => "remove tombstone",
     }
 }
 

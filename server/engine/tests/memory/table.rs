@@ -46,9 +46,9 @@ fn entries_are_compact_clones_are_shared_and_memory_is_freed() {
     drop(copy);
 
     for token in 2..=COUNT {
-        table.apply(0, Effect::Bury { key: &token.to_be_bytes(), owner: 0 }).unwrap();
+        table.apply(0, Effect::AddTombstone { key: &token.to_be_bytes(), owner: 0 }).unwrap();
         table.apply(0, Effect::Release { key: &token.to_be_bytes(), token }).unwrap();
-        table.apply(0, Effect::Forget { key: &token.to_be_bytes(), owner: 0 }).unwrap();
+        table.apply(0, Effect::RemoveTombstone { key: &token.to_be_bytes(), owner: 0 }).unwrap();
     }
     let token = COUNT + 1;
     table.apply(0, grant(b"payroll", token)).unwrap();
@@ -67,6 +67,6 @@ fn entries_are_compact_clones_are_shared_and_memory_is_freed() {
     }
     (1..=COUNT).for_each(|place| table.apply(0, Effect::Leave { place }).unwrap());
     table.apply(0, Effect::Release { key: b"payroll", token }).unwrap();
-    assert_eq!((table.held(), table.buried(), table.queued()), (0, 0, 0));
+    assert_eq!((table.held(), table.tombstone_count(), table.queued()), (0, 0, 0));
     assert!(used(before) < MAX_RETAINED, "{} bytes remain of {full}", used(before));
 }

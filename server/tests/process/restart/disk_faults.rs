@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use ticketing_test_support::{
-    PATIENCE, PEER_SECRET, Raw, Reply, Server, ServerBuilder, binary, free_addr, wait_until, wire,
+    PEER_SECRET, Raw, Reply, Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_until, wire,
 };
 
 /// A temporary directory with the compiled fault injector.
@@ -43,7 +43,7 @@ impl Injector {
 fn try_acquire(server: &Server, key: &str, owner: u64, lease_secs: u8) -> Option<Reply> {
     let mut raw = Raw::try_open(server.addr())?;
     raw.try_send(wire::acquire(key, owner, 0, lease_secs)).ok()?;
-    raw.read_within(PATIENCE)
+    raw.read_within(TIMEOUT)
 }
 
 fn is_granted(server: &Server, key: &str, owner: u64, lease_secs: u8) -> bool {
@@ -53,7 +53,7 @@ fn is_granted(server: &Server, key: &str, owner: u64, lease_secs: u8) -> bool {
 /// Polls until a server grants the key. Returns when the successful request was sent.
 fn acquire(servers: &[Server], key: &str, owner: u64, lease_secs: u8) -> Instant {
     let mut sent = Instant::now();
-    wait_until("a grant", 4 * PATIENCE, || {
+    wait_until("a grant", 4 * TIMEOUT, || {
         servers.iter().any(|server| {
             sent = Instant::now();
             is_granted(server, key, owner, lease_secs)

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use ticketing_protocol::handshake::digest;
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until, wire};
 
 use crate::{concurrently, raise_descriptor_limit, trickle};
 
@@ -179,7 +179,7 @@ fn nothing_is_executed_before_the_handshake() {
     raw.send([format!("{}\n", digest(b"wrong", &nonce)).as_bytes(), &*acquire].concat());
     raw.expect_error("auth_failed");
     let mut witness = Raw::open_with(server.addr(), SECRET.as_bytes(), false);
-    witness.take_turn("k");
+    witness.acquire_and_release("k");
     // An acquire that directly follows a correct digest is served, wherever the bytes are split.
     for cut in [1, 20, 42, 43, 44, 45, 60] {
         let mut raw = Raw::connect(server.addr());
@@ -212,13 +212,13 @@ fn idle_unauthenticated_connections_are_limited_and_closed() {
     // The limit is 1,024 at a time, and each admitted connection occupies its share for 5 s.
     let periods = 1 + start.elapsed().as_secs() / 5;
     assert!((1024..=1024 * periods).contains(&greeted), "{greeted} admitted in {:?}", start.elapsed());
-    witness.take_turn("k");
+    witness.acquire_and_release("k");
     for raw in &mut idle {
-        while raw.read_within(PATIENCE).is_some() {}
+        while raw.read_within(TIMEOUT).is_some() {}
         raw.expect_closed();
     }
     drop(idle);
-    wait_until("capacity for a new connection", PATIENCE, || {
+    wait_until("capacity for a new connection", TIMEOUT, || {
         Raw::connect(server.addr()).read_line().starts_with("TICKETING")
     });
 }

@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::set_socket_recv_buffer_size;
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until, wire};
 
 use crate::closing::fill_with_unread_responses;
 use crate::timed;
@@ -28,10 +28,10 @@ fn max_waiters_per_key() {
     }
     // The limit is per key.
     raw.acquire("other", 20, 60, 60);
-    holder.give_back("other", other);
+    holder.release_held("other", other);
     let _ = raw.expect_granted("other", 20);
     // Freed capacity is available immediately.
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let _ = raw.expect_granted("k", 10);
     raw.acquire("k", 15, 60, 60);
     raw.acquire("k", 16, 60, 60);
@@ -65,7 +65,7 @@ fn max_waiters() {
         raws[0].acquire(format!("k-{number}"), 13, 60, 60);
     }
     for (number, token) in tokens.into_iter().enumerate() {
-        holder.give_back(format!("k-{number}"), token);
+        holder.release_held(format!("k-{number}"), token);
         let _ = raws[0].expect_granted(format!("k-{number}"), 13);
     }
 }
@@ -81,7 +81,7 @@ fn max_held() {
     }
     // A hand-off does not increase the number of held locks.
     raw.acquire("a", 3, 60, 3);
-    raw.give_back("a", tokens[0]);
+    raw.release_held("a", tokens[0]);
     let _ = raw.expect_granted("a", 3);
     raw.acquire("d", 4, 0, 60);
     raw.expect(&Reply::busy(4, "d"));
@@ -89,7 +89,7 @@ fn max_held() {
     raw.expect(&Reply::released(tokens[1], "b"));
     let _ = raw.expect_granted("d", 5);
     // An expiry frees capacity, as a release does.
-    wait_until("the lease of a to expire", PATIENCE, || {
+    wait_until("the lease of a to expire", TIMEOUT, || {
         raw.acquire("e", 6, 0, 60);
         matches!(raw.read(), Reply::Granted { .. })
     });
@@ -115,7 +115,7 @@ fn max_in_flight() {
     other.acquire("k-4", 20, 60, 60);
     // A release gets its response no later than when capacity frees up.
     raw.release("k-3", 1);
-    holder.give_back("k-0", tokens[0]);
+    holder.release_held("k-0", tokens[0]);
     let mut replies = [raw.read(), raw.read()];
     replies.sort();
     assert!(matches!(&replies[0], Reply::Granted { owner: 10, .. }), "{replies:?}");
@@ -139,13 +139,13 @@ fn max_connections() {
     let token = raws[4].take("k", 1, 60);
     raws.remove(0);
     let mut next = None;
-    wait_until("capacity for a new connection", PATIENCE, || {
+    wait_until("capacity for a new connection", TIMEOUT, || {
         let mut raw = Raw::connect(server.addr());
         let greeted = raw.read_line().starts_with("TICKETING");
         next = greeted.then_some(raw);
         greeted
     });
-    raws[3].give_back("k", token);
+    raws[3].release_held("k", token);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn max_unauthenticated() {
     // Authenticated connections do not count, and a failed handshake frees its capacity.
     unauthenticated[0].send("wrong\n");
     unauthenticated[0].expect_error("auth_failed");
-    wait_until("capacity for a new connection", PATIENCE, || {
+    wait_until("capacity for a new connection", TIMEOUT, || {
         Raw::connect(server.addr()).read_line().starts_with("TICKETING")
     });
     let _ = sessions[5].take("k", 1, 60);
@@ -194,19 +194,19 @@ fn unread_responses_are_bounded_and_close_the_connection() {
     let before = server.usage();
     let mut non_reader = Raw::open(server.addr());
     let mut writer = non_reader.tcp().try_clone().unwrap();
-    writer.set_write_timeout(Some(2 * PATIENCE)).unwrap();
+    writer.set_write_timeout(Some(2 * TIMEOUT)).unwrap();
     let start = Instant::now();
     let requests = wire::release("k".repeat(128), 1).repeat(10_000);
     // The write fails when the server closes the connection.
     while std::io::Write::write_all(&mut writer, &requests).is_ok() {
-        assert!(start.elapsed() < PATIENCE, "the server did not close the connection");
+        assert!(start.elapsed() < TIMEOUT, "the server did not close the connection");
     }
     let took = start.elapsed();
     assert!(took >= Duration::from_secs(5), "closed after only {took:?}");
     let grown = server.usage().rss.saturating_sub(before.rss);
     assert!(grown < 4 * 1024 * 1024, "{grown} bytes for one client that does not read");
     // Everything that the server sent consists of complete frames.
-    while let Some(reply) = non_reader.read_within(PATIENCE) {
+    while let Some(reply) = non_reader.read_within(TIMEOUT) {
         assert!(matches!(reply, Reply::NotHeld { .. } | Reply::Error(_)), "{reply:?}");
     }
     assert!(non_reader.closed().is_some());
@@ -219,10 +219,10 @@ fn unread_responses_end_with_an_overloaded_error() {
     let server = Server::builder().args(["--max-unread-output", "65536"]).admin().start();
     let mut non_reader = Raw::open(server.addr());
     fill_with_unread_responses(&non_reader);
-    wait_until("the write timeout", PATIENCE, || server.metric("ticketing_errors_total") == Some(1.0));
+    wait_until("the write timeout", TIMEOUT, || server.metric("ticketing_errors_total") == Some(1.0));
     let (last, took) = timed(|| {
         let mut last = None;
-        while let Some(reply) = non_reader.read_within(PATIENCE) {
+        while let Some(reply) = non_reader.read_within(TIMEOUT) {
             last = Some(reply);
         }
         last
@@ -251,7 +251,7 @@ fn a_slow_reader_is_served() {
         slow.expect(&Reply::not_held(1, "k".repeat(128)));
         if number % 10_000 == 0 {
             sleep(Duration::from_secs(1));
-            witness.take_turn("witness");
+            witness.acquire_and_release("witness");
         }
     }
     sender.join().unwrap().unwrap();

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use rustix::net::sockopt;
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, Signal, place, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, place, wait_for_queue, wait_until, wire};
 
 use crate::in_every_mode;
 
@@ -33,7 +33,7 @@ fn half_close_is_a_close() {
         // The disconnected waiter is skipped, and the next one gets the lock.
         let mut next = Raw::open(server.addr());
         next.acquire("held", 4, 60, 10);
-        holder.give_back("held", token);
+        holder.release_held("held", token);
         assert_eq!(next.expect_granted("held", 4), token + 501);
         let _ = next.take("unfinished", 5, 10);
         // Delivered grants stay valid.
@@ -86,7 +86,7 @@ fn an_undelivered_grant_is_released() {
         fill_with_unread_responses(&non_reader);
         let mut next = Raw::open(server.addr());
         next.acquire("k", 3, 60, 10);
-        holder.give_back("k", token);
+        holder.release_held("k", token);
         next.expect_silence(Duration::from_millis(300));
         non_reader.reset();
         let second = next.expect_granted("k", 3);
@@ -133,11 +133,11 @@ fn waiters_of_closed_connections_are_skipped() {
                     _ => raw.tcp().shutdown(std::net::Shutdown::Write).unwrap(),
                 }
             }
-            wait_until("one waiter", PATIENCE, || place(&mut last, &key, 20) == (1, 1));
-            holder.give_back(&key, token);
+            wait_until("one waiter", TIMEOUT, || place(&mut last, &key, 20) == (1, 1));
+            holder.release_held(&key, token);
             let (next, _) = last.expect_granted_until(&key, 20);
             assert_eq!(next, token + 1);
-            last.give_back(&key, next);
+            last.release_held(&key, next);
         }
     });
 }
@@ -153,7 +153,7 @@ fn a_waiter_disconnects_during_its_grant() {
             let token = holder.take(key, 1, 60);
             let mut dying = Raw::open_extended(server.addr());
             dying.acquire(key, 2, 60, 2);
-            wait_until("the waiter to be queued", PATIENCE, || place(&mut dying, key, 2) == (1, 1));
+            wait_until("the waiter to be queued", TIMEOUT, || place(&mut dying, key, 2) == (1, 1));
             next.acquire(key, 3 + round, 60, 60);
             std::thread::scope(|scope| {
                 scope.spawn(|| holder.release(key, token));
@@ -183,7 +183,7 @@ fn a_delivered_grant_outlives_its_connection() {
         other.acquire("k", 2, 0, 10);
         other.expect(&Reply::timed_out(2, "k"));
         // Any connection can release the lock.
-        other.give_back("k", token);
+        other.release_held("k", token);
         let _ = other.take("k", 3, 10);
     });
 }

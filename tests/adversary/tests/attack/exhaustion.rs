@@ -4,7 +4,7 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, prlimit};
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_for_queue, wait_until, wire};
 
 use crate::bulk::{pipelined, scaled, token_of};
 use crate::raise_descriptor_limit;
@@ -39,7 +39,7 @@ fn thousands_of_idle_connections() {
     let ticks = server.usage().cpu_ticks - ticks;
     assert!(ticks < 20, "{ticks} ticks of CPU time in two idle seconds");
     drop(idle);
-    wait_until("all connections to close", PATIENCE, || server.usage().descriptors <= before.descriptors);
+    wait_until("all connections to close", TIMEOUT, || server.usage().descriptors <= before.descriptors);
 }
 
 #[test]
@@ -51,12 +51,12 @@ fn descriptor_exhaustion() {
     let addr = server.addr();
     let mut early = Raw::open(addr);
     let mut raws: Vec<Raw> = (0..400).map(|_| Raw::connect(addr)).collect();
-    wait_until("the descriptors to be exhausted", PATIENCE, || server.usage().descriptors >= 250);
+    wait_until("the descriptors to be exhausted", TIMEOUT, || server.usage().descriptors >= 250);
     // The server neither exits nor spins, and it serves existing sessions.
     let ticks = server.usage().cpu_ticks;
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(2) {
-        early.take_turn("k");
+        early.acquire_and_release("k");
         sleep(Duration::from_millis(50));
     }
     let ticks = server.usage().cpu_ticks - ticks;
@@ -128,7 +128,7 @@ fn released_keys_use_no_memory() {
 fn wait_for_memory(server: &Server, before: u64, full: u64) {
     let (start, mut now) = (Instant::now(), full);
     while now > before + (full - before) / 5 {
-        assert!(start.elapsed() < 2 * PATIENCE, "{now} bytes resident, {before} before, {full} at the peak");
+        assert!(start.elapsed() < 2 * TIMEOUT, "{now} bytes resident, {before} before, {full} at the peak");
         sleep(Duration::from_millis(50));
         now = server.usage().rss;
     }
@@ -238,6 +238,6 @@ fn a_hundred_thousand_waiters_disconnect() {
     let full = server.usage().rss;
     drop(sessions);
     wait_for_queue(&mut holder, "k", 0);
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     wait_for_memory(&server, before, full);
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_for_queue, wait_until, wire};
 
 use crate::bulk::{pipelined, scaled, token_of};
 use crate::timed;
@@ -132,7 +132,7 @@ fn wall_clock_steps_have_no_effect() {
             assert!(took >= wait, "a wait of {wait:?} timed out after {took:?}");
         }
     });
-    holder.give_back("k", token);
+    holder.release_held("k", token);
 }
 
 /// A lease starts at the grant, not at the request.
@@ -147,7 +147,7 @@ fn a_wait_longer_than_the_lease() {
     // The server measures `ends_ms` from its receipt of the request.
     wait_for_queue(&mut waiter, "k", 1);
     thread::sleep(Duration::from_secs(3));
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let (token, ends_ms) = waiter.expect_granted_until("k", 2);
     let elapsed = requested.elapsed();
     // The lease expires two seconds after the grant, which happened between three seconds and now.
@@ -156,7 +156,7 @@ fn a_wait_longer_than_the_lease() {
         ends >= Duration::from_millis(4900) && ends <= elapsed + Duration::from_secs(2),
         "{ends:?} of {elapsed:?}"
     );
-    waiter.give_back("k", token);
+    waiter.release_held("k", token);
 }
 
 #[test]
@@ -178,8 +178,8 @@ fn expiry_storm() {
     });
     // Other clients are served while the leases expire.
     let mut witness = Raw::open(addr);
-    wait_until("all leases to expire", PATIENCE, || {
-        witness.take_turn("witness");
+    wait_until("all leases to expire", TIMEOUT, || {
+        witness.acquire_and_release("witness");
         server.metric("ticketing_held_locks") == Some(0.0)
     });
     thread::scope(|scope| {

@@ -13,7 +13,7 @@ fn the_base_protocol_is_unaffected_by_the_extension() {
     // Immediate grants, hand-offs and grants after an expiry all use `A`.
     let token = base.take("k", 1, 60);
     base.acquire("k", 2, 60, 1);
-    base.give_back("k", token);
+    base.release_held("k", token);
     let _ = base.expect_granted("k", 2);
     base.acquire("k", 3, 60, 60);
     let token = base.expect_granted("k", 3);
@@ -59,7 +59,7 @@ fn the_reported_expiry_is_safe() {
     // The server measures `ends_ms` from its receipt of the request.
     wait_for_queue(&mut raw, "queued", 1);
     sleep(Duration::from_millis(1500));
-    other.give_back("queued", token);
+    other.release_held("queued", token);
     let (_, ends_ms) = raw.expect_granted_until("queued", 2);
     assert!(ends_ms >= 2400, "{ends_ms} ms after a wait of 1500 ms");
     other.acquire("queued", 3, 60, 10);
@@ -96,7 +96,7 @@ fn cancel() {
     raw.expect(&Reply::place(3, 1, 1, "k"));
     // It is idempotent, and has no effect after the grant.
     raw.send(wire::cancel("k", 2));
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let (token, _) = raw.expect_granted_until("k", 3);
     raw.send([wire::cancel("k", 3), wire::cancel("k", 3), wire::release("k", token)].concat());
     raw.expect(&Reply::released(token, "k"));
@@ -130,7 +130,7 @@ fn queue_position() {
             let place = u32::try_from(owner).unwrap().saturating_sub(served + 1);
             expect(&mut raw, owner, place, 4 - served);
         }
-        base.give_back("k", token);
+        base.release_held("k", token);
         token = base.expect_granted("k", u64::from(served) + 2);
     }
     expect(&mut raw, 5, 0, 0);
@@ -182,7 +182,7 @@ fn verify() {
     raw.acquire("elsewhere", 4, 0, 60);
     let _ = raw.expect_granted_until("elsewhere", 4);
     // The lock was released, so the owner no longer holds it.
-    raw.give_back("k", token);
+    raw.release_held("k", token);
     let _ = lost.expect_granted_until("k", 3);
     raw.send(wire::verify("k", 1));
     raw.expect(&Reply::busy(1, "k"));
@@ -243,7 +243,7 @@ fn a_verified_grant_is_not_released() {
     let mut non_reader = Raw::open_extended(server.addr());
     non_reader.acquire("k", 2, 60, 60);
     crate::closing::fill_with_unread_responses(&non_reader);
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let mut raw = Raw::open_extended(server.addr());
     raw.send(wire::verify("k", 2));
     let Reply::GrantedUntil { token, owner: 2, ends_ms: 0, .. } = raw.read() else {
@@ -252,5 +252,5 @@ fn a_verified_grant_is_not_released() {
     non_reader.reset();
     holder.acquire("k", 3, 2, 60);
     holder.expect(&Reply::timed_out(3, "k"));
-    raw.give_back("k", token);
+    raw.release_held("k", token);
 }

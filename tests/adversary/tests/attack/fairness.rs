@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_for_queue, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_for_queue, wire};
 
 #[test]
 fn a_hand_off_leaves_no_gap_for_barging() {
@@ -22,7 +22,7 @@ fn a_hand_off_leaves_no_gap_for_barging() {
             let mut raw = Raw::open(addr);
             let start = Instant::now();
             // The deadline stops this thread if the main thread panics.
-            while !done.load(Ordering::Relaxed) && start.elapsed() < 3 * PATIENCE {
+            while !done.load(Ordering::Relaxed) && start.elapsed() < 3 * TIMEOUT {
                 // Send batches, so that an acquire is pending at all times.
                 raw.send(wire::acquire("k", 99, 0, 60).repeat(50));
                 for _ in 0..50 {
@@ -43,7 +43,7 @@ fn a_hand_off_leaves_no_gap_for_barging() {
             // Pass the lock through the queue. The last waiter holds it for the next round.
             for waiter in 1..4 {
                 let (from, to) = ((holder + waiter - 1) % 4, (holder + waiter) % 4);
-                raws[from].give_back("k", token);
+                raws[from].release_held("k", token);
                 let next = raws[to].expect_granted("k", round * 4 + waiter as u64);
                 assert_eq!(next, token + 1, "an unobserved grant took place");
                 token = next;
@@ -129,7 +129,7 @@ fn fifo_under_churn() {
             let (next, _) = raw.expect_granted_until(&key, owner);
             assert_eq!(next, token + 1);
             token = next;
-            raw.give_back(&key, token);
+            raw.release_held(&key, token);
         }
     };
     thread::scope(|scope| {
@@ -157,7 +157,7 @@ fn an_acquire_pipelined_after_a_release_queues_behind_other_waiters() {
         me.expect(&Reply::timed_out(round, "k"));
         let others = other.expect_granted("k", round);
         assert_eq!(others, token + 1);
-        other.give_back("k", others);
+        other.release_held("k", others);
         token = me.expect_granted("k", round);
         assert_eq!(token, others + 1);
     }

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::thread;
 
-use ticketing_test_support::{PATIENCE, Raw, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Server, TIMEOUT, wait_until, wire};
 
 use crate::bulk::scaled;
 
@@ -15,7 +15,7 @@ fn serve_during(witness: &mut Raw, flood: impl FnOnce() + Send) {
         let flood = scope.spawn(flood);
         let mut cycles = 0;
         while cycles < 100 || !flood.is_finished() {
-            witness.take_turn("witness");
+            witness.acquire_and_release("witness");
             cycles += 1;
         }
     });
@@ -26,7 +26,7 @@ fn ten_million_empty_frames() {
     let server = Server::start(&[]);
     let mut witness = Raw::open(server.addr());
     let mut flooder = Raw::open(server.addr());
-    (0..200).for_each(|_| witness.take_turn("witness"));
+    (0..200).for_each(|_| witness.acquire_and_release("witness"));
     let before = server.usage();
     serve_during(&mut witness, || {
         let line_feeds = vec![b'\n'; 64 * 1024];
@@ -34,7 +34,7 @@ fn ten_million_empty_frames() {
             flooder.send(&line_feeds);
         }
         // The flooding connection is served too.
-        flooder.take_turn("k");
+        flooder.acquire_and_release("k");
     });
     let grown = server.usage().rss.saturating_sub(before.rss);
     assert!(grown < 4 * MIB, "{grown} bytes of memory for empty frames");
@@ -49,7 +49,7 @@ fn a_client_that_never_reads_does_not_affect_others() {
     let before = server.usage();
     let mut writer = non_reader.tcp().try_clone().unwrap();
     serve_during(&mut witness, move || {
-        writer.set_write_timeout(Some(PATIENCE)).unwrap();
+        writer.set_write_timeout(Some(TIMEOUT)).unwrap();
         let mut number = 0;
         // Sends a million acquire/release pairs, unless the server closes the connection first.
         while number < scaled(1_000_000) {
@@ -67,7 +67,7 @@ fn a_client_that_never_reads_does_not_affect_others() {
     let grown = server.usage().rss.saturating_sub(before.rss);
     // Unread responses are limited to 1 MiB. The rest is for the locks, which have 1 s leases.
     assert!(grown < 16 * MIB, "{grown} bytes for one client that does not read");
-    while non_reader.read_within(PATIENCE).is_some() {}
+    while non_reader.read_within(TIMEOUT).is_some() {}
     assert!(non_reader.closed().is_some());
 }
 
@@ -91,7 +91,7 @@ fn connection_churn() {
             }
         }
     });
-    wait_until("all connections to close", PATIENCE, || server.usage().descriptors <= before.descriptors);
+    wait_until("all connections to close", TIMEOUT, || server.usage().descriptors <= before.descriptors);
     let grown = server.usage().rss.saturating_sub(before.rss);
     assert!(grown < 8 * MIB, "{grown} bytes retained for closed connections");
 }

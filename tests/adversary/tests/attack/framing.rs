@@ -55,19 +55,19 @@ fn line_feeds_and_spaces_inside_headers() {
                 let token = raw.expect_granted(&key, number);
                 raw.release(&key, number);
                 raw.expect(&Reply::not_held(number, &key));
-                raw.give_back(&key, token);
+                raw.release_held(&key, token);
             }
             let number = u64::from_be_bytes([byte; 8]);
             raw.acquire("all", number, byte, byte);
             let token = raw.expect_granted("all", number);
             raw.release("all", number);
             raw.expect(&Reply::not_held(number, "all"));
-            raw.give_back("all", token);
+            raw.release_held("all", token);
         }
         for owner in [0, 1, u64::MAX, 1 << 53, (1 << 53) + 1, i64::MAX as u64] {
             raw.acquire("owner", owner, 0, 10);
             let token = raw.expect_granted("owner", owner);
-            raw.give_back("owner", token);
+            raw.release_held("owner", token);
         }
     });
 }
@@ -147,7 +147,7 @@ fn exact_limits() {
             let mut raw = Raw::open(server.addr());
             raw.acquire(key(bytes), 1, 0, 10);
             let token = raw.expect_granted(key(bytes), 1);
-            raw.give_back(key(bytes), token);
+            raw.release_held(key(bytes), token);
         }
         // The frame limit of 192 bytes includes the opcode but not the LF. That leaves 181 bytes for the
         // key of an acquire, and 183 for the key of a release.
@@ -171,7 +171,7 @@ fn exact_limits() {
         raw.expect_silence(Duration::from_millis(300));
         raw.send("k");
         raw.expect_error("line_too_long");
-        witness.take_turn("still-served");
+        witness.acquire_and_release("still-served");
     });
 }
 

@@ -79,7 +79,7 @@ fn valid_keys_are_compared_bytewise() {
         raw.expect(&Reply::timed_out(0, key));
     }
     for (key, token) in valid.into_iter().zip(tokens) {
-        raw.give_back(key, token);
+        raw.release_held(key, token);
     }
 }
 
@@ -98,7 +98,7 @@ fn out_of_range_leases_are_rejected_not_clamped() {
     let mut raw = Raw::open(server.addr());
     for lease in [1, 2, 249, 250] {
         let token = raw.take("free", 2, lease);
-        raw.give_back("free", token);
+        raw.release_held("free", token);
     }
 }
 
@@ -117,6 +117,6 @@ fn a_wait_of_0_never_queues_and_255_is_valid() {
     });
     assert!(took >= Duration::from_secs(1), "a wait of 1 s timed out after {took:?}");
     raw.expect_silence(Duration::from_millis(200));
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let _ = raw.expect_granted("k", 2);
 }

@@ -26,7 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT};
 
 /// Runs `attack` and returns its result and duration.
 fn timed<T>(attack: impl FnOnce() -> T) -> (T, Duration) {
@@ -60,7 +60,7 @@ fn trickle(raw: &mut Raw, prefix: &[u8]) -> Reply {
         if let Some(reply) = raw.read_within(Duration::from_millis(300)) {
             return reply;
         }
-        assert!(start.elapsed() < PATIENCE, "the server did not time out");
+        assert!(start.elapsed() < TIMEOUT, "the server did not time out");
     }
 }
 

@@ -61,7 +61,7 @@ fn a_stale_release_does_not_affect_the_new_holder() {
     old.expect(&Reply::not_held(token, "other"));
     old.acquire("k", 3, 0, 10);
     old.expect(&Reply::timed_out(3, "k"));
-    new.give_back("k", token);
+    new.release_held("k", token);
 }
 
 #[test]
@@ -82,13 +82,13 @@ fn an_owner_id_is_not_a_client_identity() {
     second.acquire("k", 7, 60, 60);
     second.take("elsewhere-too", 7, 60);
     let mut last = token;
-    first.give_back("k", token);
+    first.release_held("k", token);
     for raw in [0, 0, 1] {
         let raw = if raw == 0 { &mut first } else { &mut second };
         let next = raw.expect_granted("k", 7);
         assert!(next > last);
         last = next;
-        raw.give_back("k", next);
+        raw.release_held("k", next);
     }
     let _ = second.take("k", 7, 60);
 }

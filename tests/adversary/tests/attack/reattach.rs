@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, Signal, place, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, place, wait_for_queue, wait_until, wire};
 
 use crate::{in_every_mode, in_every_mode_with, timed};
 
@@ -16,7 +16,7 @@ fn cut(server: &Server, raw: Raw) {
     let before = server.usage().descriptors;
     raw.reset();
     // Until the server notices the reset, it can write a grant that counts as delivered.
-    wait_until("the server to close the connection", PATIENCE, || server.usage().descriptors < before);
+    wait_until("the server to close the connection", TIMEOUT, || server.usage().descriptors < before);
 }
 
 /// Acquires `k`, queues owners 1 and 2, and resets the connection of owner 1.
@@ -40,11 +40,11 @@ fn a_reattached_waiter_keeps_its_position() {
         let mut reattached = Raw::open_keeping_places(server.addr());
         reattached.send(wire::attach("k", 1, 30));
         assert_eq!(place(&mut reattached, "k", 1), (1, 2));
-        holder.give_back("k", token);
+        holder.release_held("k", token);
         let (token, ends_ms) = reattached.expect_granted_until("k", 1);
         assert!((30_000..250_000).contains(&ends_ms), "the lease of the attach applies: {ends_ms} ms");
         second.expect_silence(Duration::from_millis(100));
-        reattached.give_back("k", token);
+        reattached.release_held("k", token);
         second.expect_granted_until("k", 2);
     });
 }
@@ -53,7 +53,7 @@ fn a_reattached_waiter_keeps_its_position() {
 fn an_undelivered_grant_is_reissued_on_reattach() {
     in_every_mode_with(&["--place-grace", "30"], |server| {
         let (mut holder, token, mut second) = queue(server);
-        holder.give_back("k", token);
+        holder.release_held("k", token);
         // Owner 1 now holds the key, but has not been notified.
         assert_eq!(place(&mut holder, "k", 2), (1, 1));
         let mut reattached = Raw::open_keeping_places(server.addr());
@@ -91,7 +91,7 @@ fn an_absent_waiter_blocks_the_key_for_one_grace_period() {
         // The grace period starts at the disconnect. The waiter's 250 s lease would outlast the read.
         let ((), took) = timed(|| {
             let (mut holder, token, mut second) = queue(server);
-            holder.give_back("k", token);
+            holder.release_held("k", token);
             second.expect_granted_until("k", 2);
         });
         assert!(took >= Duration::from_secs(3), "{took:?}");
@@ -127,7 +127,7 @@ fn an_attach_never_creates_a_queue_entry() {
     raw.expect(&Reply::busy(3, "k"));
     raw.send(wire::attach("k", 3, 30));
     raw.expect(&Reply::busy(3, "k"));
-    holder.give_back("k", token);
+    holder.release_held("k", token);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_queue_entry_belongs_to_one_connection_at_a_time() {
     new.send(wire::attach("k", 1, 20));
     old.expect(&Reply::Elsewhere { owner: 1, key: b"k".to_vec() });
     drop(old);
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     new.expect_granted_until("k", 1);
 }
 
@@ -195,8 +195,8 @@ fn without_the_extension_an_entry_is_removed_with_its_connection() {
     waits.acquire("k", 1, 60, 20);
     wait_for_queue(&mut holder, "k", 1);
     drop(waits);
-    wait_until("an empty queue", PATIENCE, || place(&mut holder, "k", 1).1 == 0);
-    holder.give_back("k", token);
+    wait_until("an empty queue", TIMEOUT, || place(&mut holder, "k", 1).1 == 0);
+    holder.release_held("k", token);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_queue_survives_a_durable_restart() {
             wait_for_queue(&mut holder, "k", owner.try_into().unwrap());
             raw
         });
-        wait_until("both queue entries to be persisted", PATIENCE, || {
+        wait_until("both queue entries to be persisted", TIMEOUT, || {
             server.metric("ticketing_places") == Some(2.0)
         });
         server.signal(signal);
@@ -235,7 +235,7 @@ fn a_queue_survives_a_durable_restart() {
         for (raw, owner) in &mut reattached {
             late.expect_silence(Duration::from_millis(50));
             let (token, _) = raw.expect_granted_until("k", *owner);
-            raw.give_back("k", token);
+            raw.release_held("k", token);
         }
         late.expect_granted_until("k", 3);
     }

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{Cluster, PATIENCE, Raw, Reply, Server, wait_for_queue, wait_until, wire};
+use ticketing_test_support::{Cluster, Raw, Reply, Server, TIMEOUT, wait_for_queue, wait_until, wire};
 
 use crate::in_every_mode;
 
@@ -64,7 +64,7 @@ fn a_renewed_lease_survives_a_restart() {
     holder.acquire("k", 2, 0, 20);
     holder.expect(&Reply::timed_out(2, "k"));
     assert!(renew(&mut holder, "k", token, 61) >= 61_000);
-    holder.give_back("k", token);
+    holder.release_held("k", token);
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_renewed_lease_survives_a_failover() {
     let mut holder = Raw::open_renewing(cluster.node(leader).addr());
     let token = take(&mut holder, "k", 60);
     // Renewals are enabled only after the leader has learned that every node supports them.
-    wait_until("a renewal", PATIENCE, || renew(&mut holder, "k", token, 200) > 0);
+    wait_until("a renewal", TIMEOUT, || renew(&mut holder, "k", token, 200) > 0);
     cluster.kill(leader);
     let next = cluster.leader();
     let mut holder = Raw::open_renewing(cluster.node(next).addr());
@@ -124,5 +124,5 @@ fn a_renewed_lease_survives_a_failover() {
     other.acquire("k", 2, 0, 20);
     other.expect(&Reply::timed_out(2, "k"));
     assert_eq!(renew(&mut holder, "k", token, 100), 0, "more than 100 s remain");
-    holder.give_back("k", token);
+    holder.release_held("k", token);
 }

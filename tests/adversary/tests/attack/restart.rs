@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{PATIENCE, Raw, Server, wire};
+use ticketing_test_support::{Raw, Server, TIMEOUT, wire};
 
 use crate::bulk::{pipelined, token_of};
 
@@ -69,7 +69,7 @@ fn tokens_increase_across_crashes_with_a_data_directory() {
         }
         server.kill();
         // Responses that were in flight can still be read, and their tokens count as issued.
-        while let Some(reply) = busy.read_within(PATIENCE) {
+        while let Some(reply) = busy.read_within(TIMEOUT) {
             last = last.max(token_of(&reply));
         }
     }
@@ -185,7 +185,7 @@ fn restart_grace() {
     rejected.expect_error("not_active");
     assert!(sent.elapsed() >= Duration::from_millis(500), "rejected after only {:?}", sent.elapsed());
     let mut raw = loop {
-        assert!(before.elapsed() < PATIENCE, "the grace period did not expire");
+        assert!(before.elapsed() < TIMEOUT, "the grace period did not expire");
         let mut raw = Raw::connect(server.addr());
         match raw.greet(b"", false) {
             Ok(_) => break raw,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{PATIENCE, Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until, wire};
 
 use crate::{concurrently, raise_descriptor_limit, timed, trickle};
 
@@ -93,7 +93,7 @@ fn the_frame_timeout() {
             let token = raw.expect_granted("before", 1);
             expect_frame_timeout(&mut raw, start);
             let mut other = Raw::open(addr);
-            other.give_back("before", token);
+            other.release_held("before", token);
             let _ = other.take("before", 3, 10);
         }),
     ]);
@@ -109,7 +109,7 @@ fn a_thousand_stalled_frames_do_not_block_other_clients() {
         raw.send(&wire::acquire("stalled", 1, 0, 10)[..7]);
     }
     let mut witness = Raw::open(server.addr());
-    (0..100).for_each(|_| witness.take_turn("witness"));
+    (0..100).for_each(|_| witness.acquire_and_release("witness"));
     for raw in &mut stalled {
         raw.expect_error("frame_timeout");
     }
@@ -159,7 +159,7 @@ fn a_waiter_that_stops_sending_keep_alives_is_skipped() {
         dead.expect_closed()
     });
     assert!(took >= KEEP_ALIVE_TIMEOUT - Duration::from_millis(100), "closed after only {took:?}");
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     assert_eq!(quiet.expect_granted("k", 3), token + 1);
 }
 
@@ -172,7 +172,7 @@ fn keep_alives_are_sent_while_a_request_is_pending() {
     let mut waiter = Raw::open(server.addr());
     let start = Instant::now();
     waiter.acquire("k", 2, 60, 10);
-    wait_until("two keep-alives", PATIENCE, || {
+    wait_until("two keep-alives", TIMEOUT, || {
         waiter.expect_silence(Duration::from_millis(100));
         waiter.keep_alives() >= 2
     });
@@ -180,7 +180,7 @@ fn keep_alives_are_sent_while_a_request_is_pending() {
     assert!(pending <= 1 + start.elapsed().as_secs() / 2, "{pending} keep-alives in {:?}", start.elapsed());
     holder.expect_silence(Duration::from_millis(10));
     assert_eq!(idle + holder.keep_alives(), 0, "nothing was pending");
-    holder.give_back("k", token);
+    holder.release_held("k", token);
     let _ = waiter.expect_granted("k", 2);
     let answered = waiter.keep_alives();
     waiter.expect_silence(Duration::from_secs(5));
@@ -195,7 +195,7 @@ fn tcp_keep_alive_is_on() {
     let hex = |addr: SocketAddr| format!("0100007F:{:04X}", addr.port());
     let (local, remote) = (hex(server.addr()), hex(raw.tcp().local_addr().unwrap()));
     // Timer 02 is the keep-alive timer, in ticks of 10 ms. It is armed once all data is acknowledged.
-    wait_until("a keep-alive probe within five seconds", PATIENCE, || {
+    wait_until("a keep-alive probe within five seconds", TIMEOUT, || {
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
         let mut ends = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         // The table is read in chunks, so a line can be missed while other sockets open and close.

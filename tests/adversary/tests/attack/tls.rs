@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{Authority, Closed, PATIENCE, Raw, Server, wire};
+use ticketing_test_support::{Authority, Closed, Raw, Server, TIMEOUT, wire};
 
 use crate::concurrently;
 
@@ -14,7 +14,7 @@ const HELLO: &[u8] = b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03";
 /// Reads until the server closes or resets the connection.
 #[track_caller]
 fn read_until_closed(mut tcp: &TcpStream) -> Vec<u8> {
-    tcp.set_read_timeout(Some(PATIENCE)).unwrap();
+    tcp.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut bytes = Vec::new();
     if let Err(error) = tcp.read_to_end(&mut bytes) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the connection is still open");
@@ -43,7 +43,7 @@ fn a_stalled_handshake_times_out_and_does_not_block_others() {
             // The timeout runs from the accept, so writes fail long before this record is complete.
             let mut bytes = HELLO.iter().copied();
             while tcp.write_all(&[bytes.next().unwrap_or(0)]).is_ok() {
-                assert!(start.elapsed() < PATIENCE, "the handshake did not time out");
+                assert!(start.elapsed() < TIMEOUT, "the handshake did not time out");
                 std::thread::sleep(Duration::from_millis(300));
             }
         }),
@@ -53,7 +53,7 @@ fn a_stalled_handshake_times_out_and_does_not_block_others() {
                 let mut raw = Raw::connect_tls(addr, "localhost", config.clone());
                 raw.handshake(b"", false);
                 let key = format!("k-{number}");
-                raw.take_turn(&key);
+                raw.acquire_and_release(&key);
             }
             // Those sessions were served before the stalled handshakes timed out.
             let last = stalled.last().unwrap();
@@ -144,7 +144,7 @@ fn a_truncated_frame_is_ignored() {
             raw.expect_closed();
         }
         let mut other = connect();
-        other.take_turn("cut");
-        other.give_back("whole", token);
+        other.acquire_and_release("cut");
+        other.release_held("whole", token);
     }
 }

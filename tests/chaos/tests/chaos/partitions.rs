@@ -68,7 +68,7 @@ fn the_cli_never_shows_the_state_of_a_leader_without_quorum() {
     cluster.network().cut(&Partition::isolate(old, &others));
     let mut session = cluster.session(cluster.wait_leader_other_than(old));
     let token = session.take("payroll", 2, 60).to_string();
-    session.give_back("former", former);
+    session.release_held("former", former);
 
     let all = [&[old], &others[..]].concat();
     let expect_success = |args: &[&str]| {

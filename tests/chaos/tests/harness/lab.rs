@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ticketing_chaos::{Host, Network, Partition};
-use ticketing_test_support::{PATIENCE, wait_until};
+use ticketing_test_support::{TIMEOUT, wait_until};
 
 struct UdpMesh(Vec<(UdpSocket, SocketAddr)>);
 
@@ -56,7 +56,7 @@ fn partitions_block_the_expected_links() {
     let mesh = UdpMesh::new(&network, 4);
     let [a, b, c, d] = [0, 1, 2, 3].map(Host);
     // The first packets may be delayed by ARP resolution.
-    wait_until("full connectivity", PATIENCE, || mesh.map() == ".xxx x.xx xx.x xxx.");
+    wait_until("full connectivity", TIMEOUT, || mesh.map() == ".xxx x.xx xx.x xxx.");
     for (cut, map) in [
         (Partition::one_way(a, c), ".x-x x.xx xx.x xxx."),
         (Partition::isolate(b, &[a, b, c, d]), ".-xx -.-- x-.x x-x."),
@@ -74,7 +74,7 @@ fn partitions_block_the_expected_links() {
 fn packet_loss_is_applied() {
     let network = Network::namespaces(2);
     let mesh = UdpMesh::new(&network, 2);
-    wait_until("full connectivity", PATIENCE, || mesh.map() == ".x x.");
+    wait_until("full connectivity", TIMEOUT, || mesh.map() == ".x x.");
     network.lab().unwrap().apply(&Partition::none(), 30);
     (0..400).for_each(|_| mesh.send(0, 1));
     let received = mesh.received(1, Duration::from_millis(300)).len();
@@ -125,14 +125,14 @@ fn leftovers_of_a_killed_run_are_removed() {
     let process_netns = format!("/proc/{}/ns/net", process.id());
     let inode =
         |path: &std::path::Path| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(path).unwrap());
-    wait_until("the process to enter the namespace", PATIENCE, || {
+    wait_until("the process to enter the namespace", TIMEOUT, || {
         inode(process_netns.as_ref()) == inode(&netns(&left))
     });
     exited.wait().unwrap();
 
     let second = Network::namespaces(1);
     assert!(!netns(&left).exists());
-    wait_until("the process to exit", PATIENCE, || process.try_wait().unwrap().is_some());
+    wait_until("the process to exit", TIMEOUT, || process.try_wait().unwrap().is_some());
     assert!(netns(&own).exists(), "the namespace of a live process was removed");
     drop(second);
     drop(first);
@@ -149,13 +149,13 @@ fn a_lab_is_unreachable_from_outside() {
     // Send nothing from the machine's namespace, where the address may belong to a real host. Use a
     // second lab, which has the same addresses.
     let other = Network::namespaces(2);
-    let refused = other.location(Host(1)).within(|| TcpStream::connect_timeout(&addr, PATIENCE));
+    let refused = other.location(Host(1)).within(|| TcpStream::connect_timeout(&addr, TIMEOUT));
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);
     assert_eq!(TcpListener::bind(addr).unwrap_err().kind(), ErrorKind::AddrNotAvailable);
     let routes =
         Command::new("ip").args(["route", "show", "root", &format!("{}/24", addr.ip())]).output().unwrap();
     assert!(routes.status.success() && routes.stdout.is_empty(), "{routes:?}");
     assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
-    network.location(Host(1)).within(|| TcpStream::connect_timeout(&addr, PATIENCE)).unwrap();
-    wait_until("the connection from inside", PATIENCE, || listener.accept().is_ok());
+    network.location(Host(1)).within(|| TcpStream::connect_timeout(&addr, TIMEOUT)).unwrap();
+    wait_until("the connection from inside", TIMEOUT, || listener.accept().is_ok());
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ticketing::ErrorKind;
 use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Location, Proxy};
-use ticketing_test_support::{PATIENCE, Raw, Server, wait_for_queue};
+use ticketing_test_support::{Raw, Server, TIMEOUT, wait_for_queue};
 
 const KEY: &str = "seat:12";
 const WAITERS: usize = 40;
@@ -44,7 +44,7 @@ fn a_queue_survives_the_disconnection_of_its_waiters() {
         raw.release(KEY, held);
         // Cut one proxy repeatedly while grants are in flight.
         for _ in 0..5 {
-            seen.push(order.recv_timeout(PATIENCE).unwrap());
+            seen.push(order.recv_timeout(TIMEOUT).unwrap());
             proxies[0].cut();
         }
     });

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ticketing_chaos::{Direction, Host, Load, Location, Loopback, Network, Node, Partition};
 use ticketing_history::{Call, Event, History, Op, Rule, Rules, SECOND, Summary, check};
-use ticketing_test_support::{PATIENCE, Server};
+use ticketing_test_support::{Server, TIMEOUT};
 
 const SERVER: Host = Host(0);
 const CLIENT: Host = Host(1);
@@ -33,7 +33,7 @@ fn no_faults() {
     let node = node(&network);
     let load = Load { forget: 1, oversleep: 1, leases: &[1, 2], keys: 100, ..Load::default() };
     let running = load.start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
-    running.wait_granted(3000, PATIENCE);
+    running.wait_granted(3000, TIMEOUT);
     assert_eq!(node.admin("/healthz").unwrap().0, 200);
     let history = running.finish();
     let in_queue = |op: &&Op| matches!(op.call, Call::Acquire { queued: Some(_), .. });
@@ -53,11 +53,11 @@ fn the_server_is_killed() {
     let mut node = node(&network);
     let running = Load::default().start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     for _ in 0..3 {
-        running.wait_granted(500, PATIENCE);
+        running.wait_granted(500, TIMEOUT);
         running.record_event(Event::Forgot, || node.kill());
         node.start();
     }
-    running.wait_granted(500, PATIENCE);
+    running.wait_granted(500, TIMEOUT);
     let history = running.finish();
     let summary = check_history(&history, &Rules { late_expiry: Some(30 * SECOND), ..Rules::default() });
     assert!(summary.indeterminate > 0 && summary.busy == 0, "{summary:?}");
@@ -75,10 +75,10 @@ fn the_server_shuts_down_gracefully() {
     let network = Network::new(2);
     let mut node = node(&network);
     let running = Load::default().start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
-    running.wait_granted(500, PATIENCE);
+    running.wait_granted(500, TIMEOUT);
     running.record_event(Event::Forgot, || node.stop());
     node.start();
-    running.wait_granted(500, PATIENCE);
+    running.wait_granted(500, TIMEOUT);
     let summary = check_history(&running.finish(), &Rules { busy: true, ..Rules::default() });
     assert!(summary.busy > 0, "{summary:?}");
 }
@@ -91,14 +91,14 @@ fn the_server_is_paused() {
     let load = Load { leases: &[1, 2], oversleep: 2, keys: 20, ..Load::default() };
     let running = load.start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     for _ in 0..3 {
-        running.wait_granted(300, PATIENCE);
+        running.wait_granted(300, TIMEOUT);
         running.annotate("paused", || {
             node.pause();
             std::thread::sleep(Duration::from_millis(1500));
             node.resume();
         });
     }
-    running.wait_granted(300, PATIENCE);
+    running.wait_granted(300, TIMEOUT);
     check_history(&running.finish(), &Rules::default());
 }
 
@@ -109,7 +109,7 @@ fn cut_and_heal(network: &Network) {
     let running = load.start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     let (there, back) = (Partition::one_way(CLIENT, SERVER), Partition::one_way(SERVER, CLIENT));
     for (cut, secs) in [(there.clone(), 1), (back.clone(), 1), (there | back, 7)] {
-        running.wait_granted(300, 2 * PATIENCE);
+        running.wait_granted(300, 2 * TIMEOUT);
         network.cut(&cut);
         // Let in-flight grants arrive and be counted.
         running.annotate(&format!("{cut:?}"), || std::thread::sleep(Duration::from_millis(1200)));
@@ -122,7 +122,7 @@ fn cut_and_heal(network: &Network) {
         }
         network.heal();
     }
-    running.wait_granted(300, 2 * PATIENCE);
+    running.wait_granted(300, 2 * TIMEOUT);
     let rules = Rules { late_answer: Some(20 * SECOND), ..Rules::default() };
     let summary = check_history(&running.finish(), &rules);
     assert!(summary.indeterminate > 0, "{summary:?}");
@@ -155,10 +155,10 @@ fn connections_are_delayed_and_cut_at_any_byte() {
     let running = load.start(&Location::default(), &[proxy.addr()], 0);
     for bytes in 0..16 {
         let way = if bytes % 2 == 0 { Direction::Upstream } else { Direction::Downstream };
-        running.wait_granted(10, PATIENCE);
+        running.wait_granted(10, TIMEOUT);
         running.annotate("a connection is cut", || proxy.cut_after(way, bytes * 31));
     }
-    running.wait_granted(100, PATIENCE);
+    running.wait_granted(100, TIMEOUT);
     let history = running.finish();
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // The metric is a counter.
     let lost = server.metric("ticketing_lost_grants_total").unwrap() as u64;
@@ -174,7 +174,7 @@ fn the_checker_detects_split_brain() {
     let load = Load { brokers: 2, ..Load::default() };
     let running =
         [0, 1].map(|half| load.start(&Location::default(), &[servers[half].addr()], 100 * half as u64));
-    running.iter().for_each(|running| running.wait_granted(500, PATIENCE));
+    running.iter().for_each(|running| running.wait_granted(500, TIMEOUT));
     let mut history = History::default();
     for half in running.map(ticketing_chaos::Running::finish) {
         history.ops.extend(half.ops);

@@ -1,6 +1,6 @@
 //! Applies committed entries to the production replica, on the node's own clock.
 
-use ticketing_engine::{Broken, Fate, Replica};
+use ticketing_engine::{ApplyError, BatchOutcome, Replica};
 
 use super::log::{Command, Entry};
 use crate::context::Context;
@@ -31,7 +31,11 @@ impl Node {
             ledger.lagging = members.lagging();
             ledger.applied(*now, trace, (index, self.slot), &entry, counts, &self.replica);
             if let Some(waiting) = self.raft.waiting.remove(&index) {
-                self.report_outcome(ctx, waiting, if counts { Fate::Applied } else { Fate::Refused });
+                self.report_outcome(
+                    ctx,
+                    waiting,
+                    if counts { BatchOutcome::Applied } else { BatchOutcome::Refused },
+                );
             }
         }
         if self.raft.applied - self.raft.log.base() > 2 * ctx.plan.log_kept {
@@ -49,7 +53,7 @@ impl Node {
         }
     }
 
-    fn apply_entry(&mut self, ctx: &Context, entry: &Entry) -> Result<bool, Broken> {
+    fn apply_entry(&mut self, ctx: &Context, entry: &Entry) -> Result<bool, ApplyError> {
         match &*entry.command {
             Command::Epoch { epoch, first_token } => Ok(self.replica.begin(entry.term, *epoch, *first_token)),
             Command::Batch { epoch, seq, record } => {

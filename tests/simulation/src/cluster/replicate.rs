@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ticketing_engine::{Effect, Fate, Replica, Table};
+use ticketing_engine::{BatchOutcome, Effect, Replica, Table};
 
 use super::Message;
 use super::log::{Command, Entry};
@@ -25,11 +25,11 @@ impl Node {
         };
         let leads = self.raft.leading.is_some() && self.raft.term == command.term();
         if !leads || (ctx.refusal > 0.0 && ctx.random.chance(ctx.refusal)) {
-            return self.report_outcome(ctx, waiting, Fate::Refused);
+            return self.report_outcome(ctx, waiting, BatchOutcome::Refused);
         }
         let index = self.raft.log.push(Entry { term: self.raft.term, command: Rc::new(command) });
         if ctx.plan.is(Mutant::SettlesAtAppend) && matches!(waiting, Waiting::Batch(..)) {
-            self.report_outcome(ctx, waiting, Fate::Applied);
+            self.report_outcome(ctx, waiting, BatchOutcome::Applied);
         } else {
             self.raft.waiting.insert(index, waiting);
         }
@@ -38,16 +38,16 @@ impl Node {
     }
 
     /// Reports the outcome of a proposal to the driver.
-    pub(crate) fn report_outcome(&mut self, ctx: &mut Context, waiting: Waiting, fate: Fate) {
+    pub(crate) fn report_outcome(&mut self, ctx: &mut Context, waiting: Waiting, fate: BatchOutcome) {
         // Notifications from different parts of a server can be reordered.
         let pause = ctx.random.between(0, ctx.plan.outcome_delay);
         let what = match waiting {
-            Waiting::Epoch(epoch) => NodeEvent::Epoch { epoch, begun: fate == Fate::Applied },
-            Waiting::Batch(epoch, seq) => NodeEvent::Fate { epoch, seq, fate },
+            Waiting::Epoch(epoch) => NodeEvent::Epoch { epoch, begun: fate == BatchOutcome::Applied },
+            Waiting::Batch(epoch, seq) => NodeEvent::BatchOutcome { epoch, seq, fate },
         };
         if let (Waiting::Batch(epoch, seq), true) = (waiting, ctx.random.chance(0.02)) {
             // A duplicate notification must have no effect, whenever it arrives.
-            let again = NodeEvent::Fate { epoch, seq, fate };
+            let again = NodeEvent::BatchOutcome { epoch, seq, fate };
             let later = ctx.random.between(0, SECOND);
             ctx.node_in(pause + later, self.slot, self.incarnation, again);
         }
@@ -214,7 +214,8 @@ impl Node {
             ctx.ledger.fail("Log", text);
         }
         self.raft.log.truncate(from);
-        let fate = if ctx.plan.is(Mutant::DroppedIsApplied) { Fate::Applied } else { Fate::Unknown };
+        let fate =
+            if ctx.plan.is(Mutant::DroppedIsApplied) { BatchOutcome::Applied } else { BatchOutcome::Unknown };
         for waiting in self.raft.waiting.split_off(&from).into_values() {
             self.report_outcome(ctx, waiting, fate);
         }
@@ -234,7 +235,7 @@ impl Node {
         let (kept, lost) = waiting.partition::<BTreeMap<_, _>, _>(|(index, _)| known.contains(index));
         self.raft.waiting = kept;
         for waiting in lost.into_values() {
-            self.report_outcome(ctx, waiting, Fate::Unknown);
+            self.report_outcome(ctx, waiting, BatchOutcome::Unknown);
         }
         self.save(ctx);
         self.apply(ctx);

@@ -59,7 +59,7 @@ impl Ledger {
         }
         match &*entry.command {
             Command::Batch { epoch, record, .. } if counts => {
-                self.record_batch(now, *epoch, progress, record)
+                self.record_batch(now, *epoch, progress, record);
             }
             Command::Batch { .. } => self.count.skipped += 1,
             Command::Epoch { epoch, .. } => self.epoch = Some(*epoch),
@@ -134,11 +134,11 @@ impl Ledger {
                     match ask {
                         Some(ask) => ask.has_place = false,
                         None => {
-                            self.fail("Place", format!("queue entry {place} is removed, but does not exist"))
+                            self.fail("Place", format!("queue entry {place} is removed, but does not exist"));
                         }
                     }
                 }
-                Effect::Bury { .. } | Effect::Forget { .. } => {}
+                Effect::AddTombstone { .. } | Effect::RemoveTombstone { .. } => {}
             }
         }
     }
@@ -237,7 +237,10 @@ impl Ledger {
                     running.remove(&ended);
                     running.insert(token, now);
                 }
-                Effect::Wait { .. } | Effect::Leave { .. } | Effect::Bury { .. } | Effect::Forget { .. } => {}
+                Effect::Wait { .. }
+                | Effect::Leave { .. }
+                | Effect::AddTombstone { .. }
+                | Effect::RemoveTombstone { .. } => {}
             }
         }
     }
@@ -345,8 +348,8 @@ const fn is_of_this_release(effect: Effect<'_>) -> bool {
         | Effect::Release { .. }
         | Effect::Expire { .. }
         | Effect::HandOff { .. }
-        | Effect::Bury { .. }
-        | Effect::Forget { .. } => false,
+        | Effect::AddTombstone { .. }
+        | Effect::RemoveTombstone { .. } => false,
     }
 }
 
@@ -368,8 +371,8 @@ fn describe(command: &Command, counts: bool) -> String {
                 Effect::Renew { token, lease_secs, .. } => format!(" renew {token} for {lease_secs} s;"),
                 Effect::Wait { owner, place, .. } => format!(" {owner:x} waits at {place};"),
                 Effect::Leave { place } => format!(" {place} leaves;"),
-                Effect::Bury { owner, .. } => format!(" tombstone {owner:x};"),
-                Effect::Forget { owner, .. } => format!(" forget {owner:x};"),
+                Effect::AddTombstone { owner, .. } => format!(" tombstone {owner:x};"),
+                Effect::RemoveTombstone { owner, .. } => format!(" forget {owner:x};"),
             });
             format!("{epoch} batch {seq}:{}", effects.collect::<String>())
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketing_engine::{Answer, Nanos, Queued, SECOND, Table};
+use ticketing_engine::{Answer, Nanos, QueueEntryRef, SECOND, Table};
 
 use super::{Ledger, PROMPT};
 
@@ -69,7 +69,7 @@ impl Queues {
         let mut places = table.places().collect::<Vec<_>>();
         places.sort_unstable_by_key(|queued| queued.place);
         let mut latest = 0;
-        for Queued { key, owner, wait_secs, since, .. } in places {
+        for QueueEntryRef { key, owner, wait_secs, since, .. } in places {
             latest = since.max(latest);
             self.asked(FORMER, owner, key, latest + u64::from(wait_secs) * SECOND, (true, true));
             self.writes(key, owner);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ticketing_cluster::ClusterState;
-use ticketing_engine::{Effect, Epoch, Fate, Replica, Seq, record};
+use ticketing_engine::{BatchOutcome, Effect, Epoch, Replica, Seq, record};
 use ticketing_server::sans_io::Log;
 use tokio::sync::watch;
 
@@ -53,7 +53,7 @@ impl Log for NodeLog {
         epoch: Epoch,
         seq: Seq,
         record: Bytes,
-        notify: impl FnOnce(Fate) + Send + Sync + 'static,
+        notify: impl FnOnce(BatchOutcome) + Send + Sync + 'static,
     ) {
         with(self.process, |ctx, node| {
             let tokens = record::decode(&record).into_iter().flatten().filter_map(|effect| match effect {
@@ -63,14 +63,14 @@ impl Log for NodeLog {
                 | Effect::Renew { .. }
                 | Effect::Wait { .. }
                 | Effect::Leave { .. }
-                | Effect::Bury { .. }
-                | Effect::Forget { .. } => None,
+                | Effect::AddTombstone { .. }
+                | Effect::RemoveTombstone { .. } => None,
             });
             let notify = PendingBatch { tokens: tokens.collect(), notify: Box::new(notify) };
             node.server.pending_batches.insert((epoch, seq), notify);
             node.propose_soon(ctx, Command::Batch { epoch, seq, record: record.as_ref().into() });
             if ctx.plan.is(Mutant::LateIsRefused) {
-                let late = NodeEvent::Fate { epoch, seq, fate: Fate::Refused };
+                let late = NodeEvent::BatchOutcome { epoch, seq, fate: BatchOutcome::Refused };
                 ctx.node_in(TIMEOUT, node.slot, node.incarnation, late);
             }
         });
@@ -91,16 +91,16 @@ impl Node {
     }
 
     /// Delivers the outcome of a batch. Only the first one counts.
-    pub(crate) fn fate(&mut self, ctx: &mut Context, epoch: Epoch, seq: Seq, fate: Fate) {
+    pub(crate) fn fate(&mut self, ctx: &mut Context, epoch: Epoch, seq: Seq, fate: BatchOutcome) {
         let Some(PendingBatch { tokens, notify }) = self.server.pending_batches.remove(&(epoch, seq)) else {
             return;
         };
-        if fate == Fate::Applied {
+        if fate == BatchOutcome::Applied {
             tokens.into_iter().for_each(|token| ctx.ledger.begins(ctx.now, token));
         } else {
-            ctx.note(Line::Fate { slot: self.slot, epoch, seq, fate });
+            ctx.note(Line::BatchOutcome { slot: self.slot, epoch, seq, fate });
         }
-        let refused = fate == Fate::Refused && ctx.plan.is(Mutant::RefusedIsApplied);
-        notify(if refused { Fate::Applied } else { fate });
+        let refused = fate == BatchOutcome::Refused && ctx.plan.is(Mutant::RefusedIsApplied);
+        notify(if refused { BatchOutcome::Applied } else { fate });
     }
 }

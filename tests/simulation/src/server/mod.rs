@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ticketing_cluster::ClusterState;
-use ticketing_engine::{Epoch, Fate, Nanos, Progress, Replica, Seq, Stats};
+use ticketing_engine::{BatchOutcome, Epoch, Nanos, Progress, Replica, Seq, Stats};
 use ticketing_server::sans_io::Core;
 use tokio::sync::watch;
 
@@ -90,7 +90,7 @@ pub(crate) struct Server {
 /// The callback for a batch's outcome, and the tokens that the batch issues.
 struct PendingBatch {
     tokens: BTreeSet<u64>,
-    notify: Box<dyn FnOnce(Fate) + Send + Sync>,
+    notify: Box<dyn FnOnce(BatchOutcome) + Send + Sync>,
 }
 
 impl fmt::Debug for PendingBatch {

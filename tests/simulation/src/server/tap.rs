@@ -117,7 +117,7 @@ impl Node {
                 ctx.ledger.undelivered(token, decider.epoch());
                 return !ctx.plan.is(Mutant::ForgetsUndelivered);
             }
-            Input::Parted(ConnId(id)) => {
+            Input::Detached(ConnId(id)) => {
                 self.server.queues.parted(id, self.local(ctx) + PLACE_GRACE);
                 ctx.ledger.parted(ctx.now, id, decider.epoch());
                 return !ctx.plan.is(Mutant::ForgetsClosed);
@@ -187,8 +187,8 @@ impl Node {
             Effect::Grant { .. }
             | Effect::Renew { .. }
             | Effect::Leave { .. }
-            | Effect::Bury { .. }
-            | Effect::Forget { .. } => None,
+            | Effect::AddTombstone { .. }
+            | Effect::RemoveTombstone { .. } => None,
         };
         if let Effect::Grant { key, owner, token, .. } | Effect::HandOff { key, owner, token, .. } = effect {
             self.server.queues.granted(&mut ctx.ledger, key, (owner, token), from);

@@ -41,36 +41,36 @@ const fn expected(fault: Fault) -> Detection {
     match fault {
         Fault::ReleasesUnderAnyToken | Fault::ConfirmsEveryRelease => Simulation(Rule::PhantomRelease),
         Fault::SkipsTokens => Simulation(Rule::TokenGap),
-        Fault::TellsTwiceTheLease => Simulation(Rule::Overclaim),
-        Fault::ServesTheLastFirst => Simulation(Rule::Fifo),
-        Fault::WaitsRunOutEarly => Simulation(Rule::EarlyTimeout),
+        Fault::ReportsDoubleLease => Simulation(Rule::Overclaim),
+        Fault::ServesLifo => Simulation(Rule::Fifo),
+        Fault::WaitsTimeOutEarly => Simulation(Rule::EarlyTimeout),
         Fault::AnswersBeforeTheCommit | Fault::UnknownIsApplied => Simulation(Rule::UniqueToken),
         Fault::HalvesLeases
         | Fault::KeepsTheOldLease
-        | Fault::EndsLeasesThatItFinds
+        | Fault::ExpiresRestoredLeases
         | Fault::HandOffKeepsTheAge
         | Fault::SnapshotsAgeLeases => Simulation(Rule::Exclusion),
         Fault::UnknownIsRefused => Scenario(a_lost_leader, Rule::TokenGap),
         Fault::VerifyLeavesTheWaiter => Scenario(a_verified_waiter, Rule::TokenGap),
         Fault::VerifyLeavesNoTombstone => Scenario(a_late_acquire, Rule::TokenGap),
-        Fault::ForgetsWhatItVerified => RareScenario(a_verified_grant, Rule::LostLock),
-        Fault::GivesBackWhateverIsHeld => Scenario(a_late_compensation, Rule::LostLock),
-        Fault::PlacesEndWithTheirConnection
-        | Fault::NobodyIsTooLate
-        | Fault::GivesBackBeforeTheWaitersLeave
-        | Fault::ClaimsTellTheOldToken
+        Fault::RevokesVerifiedGrants => RareScenario(a_verified_grant, Rule::LostLock),
+        Fault::RevokesWithoutTokenCheck => Scenario(a_late_compensation, Rule::LostLock),
+        Fault::SkipsGracePeriod
+        | Fault::ExtendsGracePeriod
+        | Fault::RevokesBeforeRemovingWaiters
+        | Fault::ClaimsReturnOldToken
         | Fault::ClaimsShortenLeases
-        | Fault::GivesBackClaimsInUse
-        | Fault::AttachMakesAPlace
-        | Fault::NewLeadersForgetPlaces
-        | Fault::NewLeadersTurnQueuesRound
-        | Fault::PlacesNeverLeave
-        | Fault::RefusesWhoHasAPlace
-        | Fault::RefusedGrantsForgetThePlace
-        | Fault::WaitsBeginAnew
+        | Fault::RevokesClaimsInUse
+        | Fault::AttachCreatesQueueEntry
+        | Fault::NewLeaderDropsQueues
+        | Fault::NewLeaderReversesQueues
+        | Fault::LeaksQueueEntries
+        | Fault::RejectsReplicatedWaiters
+        | Fault::LostGrantDropsQueueEntry
+        | Fault::NewLeaderRestartsWaits
         | Fault::RenewalsShortenLeases
-        | Fault::RenewalsAreToldAtOnce => Ledger,
-        Fault::CountsPlacesTwice => Check("the replicated queue entry count is correct"),
+        | Fault::AcknowledgesRenewalBeforeCommit => Ledger,
+        Fault::CountsQueueEntriesTwice => Check("the replicated queue entry count is correct"),
     }
 }
 

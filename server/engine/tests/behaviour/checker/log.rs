@@ -52,8 +52,8 @@ impl Checker {
                 Effect::Renew { .. }
                 | Effect::Wait { .. }
                 | Effect::Leave { .. }
-                | Effect::Bury { .. }
-                | Effect::Forget { .. } => {}
+                | Effect::AddTombstone { .. }
+                | Effect::RemoveTombstone { .. } => {}
             }
         }
         let has_ended = |token: &u64| self.grants.get(token).is_some_and(|grant| grant.ended.is_some());
@@ -109,8 +109,8 @@ impl Checker {
             Effect::Renew { .. }
             | Effect::Wait { .. }
             | Effect::Leave { .. }
-            | Effect::Bury { .. }
-            | Effect::Forget { .. } => {}
+            | Effect::AddTombstone { .. }
+            | Effect::RemoveTombstone { .. } => {}
         }
     }
 
@@ -215,12 +215,12 @@ impl Checker {
                 self.held.contains_key(key) && self.places.insert(place, (owner, key)).is_none()
             }
             Effect::Leave { place } => self.places.remove(&place).is_some(),
-            Effect::Bury { key, owner } => {
+            Effect::AddTombstone { key, owner } => {
                 let holds = self.held.get(key).is_some_and(|held| held.owner == owner);
                 self.ever_tombstoned.insert((owner, key));
                 self.tombstones.insert((owner, key), now).is_none() && !holds
             }
-            Effect::Forget { key, owner } => {
+            Effect::RemoveTombstone { key, owner } => {
                 let tick = self.last_tick;
                 self.tombstones.remove(&(owner, key)).is_some_and(|since| since + TOMBSTONE <= tick)
             }
@@ -272,8 +272,8 @@ impl Checker {
                 Effect::Wait { key: own(key), owner, place, wait_secs, waited_ms, lease_secs }
             }
             Effect::Leave { place } => Effect::Leave { place },
-            Effect::Bury { key, owner } => Effect::Bury { key: own(key), owner },
-            Effect::Forget { key, owner } => Effect::Forget { key: own(key), owner },
+            Effect::AddTombstone { key, owner } => Effect::AddTombstone { key: own(key), owner },
+            Effect::RemoveTombstone { key, owner } => Effect::RemoveTombstone { key: own(key), owner },
         }
     }
 }

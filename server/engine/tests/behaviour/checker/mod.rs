@@ -266,7 +266,7 @@ impl Checker {
                 self.closed.insert(conn);
             }
             // Its waiters keep their queue positions.
-            Input::Parted(conn) => {
+            Input::Detached(conn) => {
                 self.abandon_attaches(now, conn);
                 let attaches = self.attaches.keys().filter(|(of, ..)| *of == conn);
                 self.detached.extend(attaches.map(|&(_, owner, key)| (owner, key)));

@@ -106,7 +106,7 @@ impl Model {
                 Kind::Tombstone => {
                     let index = self.tombstones.iter().position(|tomb| tomb.age == Some(timer)).unwrap();
                     let Tombstone { owner, key, .. } = self.tombstones.remove(index);
-                    self.effect(Effect::Forget { key, owner });
+                    self.effect(Effect::RemoveTombstone { key, owner });
                 }
             }
         }
@@ -138,7 +138,7 @@ impl Model {
                         self.keep_unclaimed(now, conn, token, key);
                     }
                 }
-                Effect::Bury { key, owner } => {
+                Effect::AddTombstone { key, owner } => {
                     let age = self.timer(now, Kind::Tombstone, TOMBSTONE_SECS);
                     let is_match = |tomb: &&mut Tombstone| (tomb.owner, tomb.key) == (owner, key);
                     self.tombstones.iter_mut().find(is_match).unwrap().age = Some(age);
@@ -148,7 +148,7 @@ impl Model {
                 | Effect::Renew { .. }
                 | Effect::Wait { .. }
                 | Effect::Leave { .. }
-                | Effect::Forget { .. } => {}
+                | Effect::RemoveTombstone { .. } => {}
             }
         }
         self.revoke(now, self.unsent());

@@ -168,7 +168,7 @@ impl Model {
             Input::Request(conn, request) => self.request(now, conn, request),
             Input::HalfClosed(conn) => drop(self.remove_waiters(|waiter| waiter.conn == conn)),
             Input::Closed(conn) => self.close(now, conn),
-            Input::Parted(conn) => self.detach(now, conn),
+            Input::Detached(conn) => self.detach(now, conn),
             Input::Unclaimed { connection, token, key } => {
                 if !self.retired && self.is_revocable(token, key) {
                     self.keep_unclaimed(now, connection, token, key);

@@ -197,7 +197,7 @@ impl Model {
                 return;
             }
             self.tombstones.push(Tombstone { owner, key, by: Some(conn), age: None });
-            self.effect(Effect::Bury { key, owner });
+            self.effect(Effect::AddTombstone { key, owner });
         }
         self.respond_after_commit(conn, key, Answer::VerifiedBusy { owner, key });
     }

@@ -67,7 +67,7 @@ fn attaches_with_undelivered_responses_do_not_extend_a_hold<M: StateMachine>() {
     let grace_secs = u64::from(high_limits().place_grace_secs);
     assert_bounded::<M>(1 + grace_secs, |fixture, conn| {
         attach(fixture, conn, 1);
-        fixture.handle(Input::Parted(ConnId(conn)));
+        fixture.handle(Input::Detached(ConnId(conn)));
         fixture.seal();
         fixture.commit();
     });
@@ -94,7 +94,7 @@ fn a_renewal_after_an_attach_counts_from_the_first_grant<M: StateMachine>() {
 fn an_undelivered_grant_gets_a_full_lease_at_any_limit<M: StateMachine>() {
     let mut fixture = held::<M>(0);
     fixture.handle(Input::Unclaimed { connection: ConnId(1), token: 1, key: K });
-    fixture.handle(Input::Parted(ConnId(1)));
+    fixture.handle(Input::Detached(ConnId(1)));
     fixture.advance(2 * SECOND);
     attach(&mut fixture, 8, 10);
     assert_eq!(fixture.settle(), "c8: claimed k for 1 under 2 for 10000 ms");

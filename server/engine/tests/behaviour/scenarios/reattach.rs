@@ -18,7 +18,7 @@ scenarios![
 ];
 
 fn detach<M: StateMachine>(fixture: &mut Fixture<M>, conn: u64) {
-    fixture.handle(Input::Parted(ConnId(conn)));
+    fixture.handle(Input::Detached(ConnId(conn)));
 }
 
 fn attach<M: StateMachine>(fixture: &mut Fixture<M>, conn: u64, owner: u64) {
@@ -129,7 +129,7 @@ fn assert_held_for<M: StateMachine>(fixture: &mut Fixture<M>, secs: u64) {
 fn late_attach_does_not_shorten_an_acknowledged_lease<M: StateMachine>() {
     let (connection, token) = (ConnId(8), 3);
     let unsent = [Input::Unclaimed { connection, token, key: K }, Input::Undelivered { token, key: K }];
-    for end in [Input::Parted(connection), Input::Closed(connection)] {
+    for end in [Input::Detached(connection), Input::Closed(connection)] {
         for unsent in unsent.map(Some).into_iter().chain([None]) {
             let mut fixture = one_holds_and_three_wait::<M>();
             attach(&mut fixture, 9, 1);

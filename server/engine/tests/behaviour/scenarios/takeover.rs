@@ -56,7 +56,7 @@ fn simultaneous_leases_expire_in_token_order<M: StateMachine>() {
 }
 
 fn restored_tombstone_keeps_its_age<M: StateMachine>() {
-    let add_tombstone = |owner| Effect::Bury { key: K, owner };
+    let add_tombstone = |owner| Effect::AddTombstone { key: K, owner };
     let applied = [(599 * SECOND, add_tombstone(1)), (1, add_tombstone(2))];
     let mut fixture = Fixture::<M>::after(&high_limits(), &applied);
     fixture.acquire(1, K, 1, 30);
@@ -120,7 +120,7 @@ fn restored_lock_supports_release_verify_and_queueing<M: StateMachine>() {
 fn restored_locks_and_tombstones_count_against_the_limits<M: StateMachine>() {
     let mut config = high_limits();
     (config.limits.held, config.limits.tombstones) = (1, 1);
-    let tombstone = Effect::Bury { key: OTHER, owner: 9 };
+    let tombstone = Effect::AddTombstone { key: OTHER, owner: 9 };
     let mut fixture = Fixture::<M>::after(&config, &[(SECOND, grant(K, 1, 1)), (SECOND, tombstone)]);
     fixture.acquire(2, OTHER, 2, 30);
     fixture.verify(2, OTHER, 3);

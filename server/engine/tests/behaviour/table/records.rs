@@ -39,8 +39,8 @@ const GOLDEN: [(Effect<'static>, &str); 10] = [
         },
         "050807060504030201faffffffffffffffff090706050403020107000000736561743a3132",
     ),
-    (Effect::Bury { key: ARABIC, owner: 9 }, "06090000000000000006000000d982d981d984"),
-    (Effect::Forget { key: ARABIC, owner: 9 }, "07090000000000000006000000d982d981d984"),
+    (Effect::AddTombstone { key: ARABIC, owner: 9 }, "06090000000000000006000000d982d981d984"),
+    (Effect::RemoveTombstone { key: ARABIC, owner: 9 }, "07090000000000000006000000d982d981d984"),
     (
         Effect::Wait {
             key: KEY,
@@ -122,14 +122,14 @@ impl Fields {
             2 => Effect::Expire { key, token },
             3 => Effect::HandOff { key, ended, expired: false, owner, token, lease_secs },
             4 => Effect::HandOff { key, ended, expired: true, owner, token, lease_secs },
-            5 => Effect::Bury { key, owner },
+            5 => Effect::AddTombstone { key, owner },
             6 => Effect::Renew { key, token, lease_secs, held_secs: lease_secs.into() },
             7 => {
                 let (wait_secs, waited_ms) = (lease_secs ^ 1, u32::from(lease_secs) << 20);
                 Effect::Wait { key, owner, place: token, wait_secs, waited_ms, lease_secs }
             }
             8 => Effect::Leave { place: token },
-            _ => Effect::Forget { key, owner },
+            _ => Effect::RemoveTombstone { key, owner },
         }
     }
 }

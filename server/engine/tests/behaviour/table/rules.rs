@@ -15,7 +15,7 @@ fn hand_off(key: &[u8], ended: u64, owner: u64, token: u64) -> Effect<'_> {
 /// Owner 1 holds `K` with token 5, and owner 9 has a tombstone.
 fn table() -> Table {
     let mut table = Table::new([1, 2]);
-    table.apply_batch(3, [grant(K, 1, 5), Effect::Bury { key: K, owner: 9 }].into_iter()).unwrap();
+    table.apply_batch(3, [grant(K, 1, 5), Effect::AddTombstone { key: K, owner: 9 }].into_iter()).unwrap();
     table
 }
 
@@ -40,14 +40,17 @@ fn inconsistent_effects_report_the_rule_and_change_nothing() {
         (hand_off(b"x", 5, 2, 6), "key \"x\": token 5 is not current: not held"),
         (hand_off(K, 5, 2, 5), "key \"k\": cannot grant token 5: token 5 was already issued"),
         (hand_off(K, 5, 9, 6), "key \"k\": cannot grant token 6: owner 9 has a tombstone"),
-        (Effect::Bury { key: K, owner: 9 }, "key \"k\": duplicate tombstone for owner 9"),
+        (Effect::AddTombstone { key: K, owner: 9 }, "key \"k\": duplicate tombstone for owner 9"),
         (
-            Effect::Bury { key: K, owner: 1 },
+            Effect::AddTombstone { key: K, owner: 1 },
             "key \"k\": cannot add tombstone: owner 1 holds the lock with token 5",
         ),
-        (Effect::Forget { key: K, owner: 1 }, "key \"k\": cannot remove tombstone: none exists for owner 1"),
         (
-            Effect::Forget { key: b"\xd9\x85\n", owner: 9 },
+            Effect::RemoveTombstone { key: K, owner: 1 },
+            "key \"k\": cannot remove tombstone: none exists for owner 1",
+        ),
+        (
+            Effect::RemoveTombstone { key: b"\xd9\x85\n", owner: 9 },
             "key \"\u{645}\\n\": cannot remove tombstone: none exists for owner 9",
         ),
         (Effect::Release { key: b"\xff", token: 1 }, "key \"\u{fffd}\": token 1 is not current: not held"),
@@ -67,7 +70,7 @@ fn a_free_key_is_not_granted_to_an_owner_with_a_tombstone() {
     table.apply(4, Effect::Release { key: K, token: 5 }).unwrap();
     let violation = table.apply(5, grant(K, 9, 6)).unwrap_err().to_string();
     assert!(violation.ends_with("key \"k\": cannot grant token 6: owner 9 has a tombstone"));
-    table.apply(6, Effect::Forget { key: K, owner: 9 }).unwrap();
+    table.apply(6, Effect::RemoveTombstone { key: K, owner: 9 }).unwrap();
     table.apply(7, grant(K, 9, 6)).unwrap();
 }
 
@@ -107,7 +110,7 @@ fn clone_is_unaffected_by_later_changes() {
     let mut table = table();
     let clone = table.clone();
     table.apply(8, hand_off(K, 5, 2, 6)).unwrap();
-    table.apply(8, Effect::Forget { key: K, owner: 9 }).unwrap();
+    table.apply(8, Effect::RemoveTombstone { key: K, owner: 9 }).unwrap();
     assert_eq!(clone.get(K).map(|held| held.token), Some(5));
     assert_eq!((clone.has_tombstone(9, K), table.has_tombstone(9, K)), (true, false));
     assert_ne!(clone.hash(), table.hash());
@@ -131,8 +134,8 @@ fn everything_but_time_is_in_the_hash() {
         &[grant(K, 1, 6)],
         &[Effect::Grant { key: K, owner: 1, token: 5, lease_secs: 11 }],
         &[grant(K, 1, 5), Effect::Release { key: K, token: 5 }],
-        &[grant(K, 1, 5), Effect::Bury { key: K, owner: 2 }],
-        &[grant(K, 1, 5), Effect::Bury { key: b"kk", owner: 2 }],
+        &[grant(K, 1, 5), Effect::AddTombstone { key: K, owner: 2 }],
+        &[grant(K, 1, 5), Effect::AddTombstone { key: b"kk", owner: 2 }],
     ];
     let hashes = different.iter().map(|effects| of(1, effects)).collect::<std::collections::BTreeSet<_>>();
     assert_eq!(hashes.len(), different.len());

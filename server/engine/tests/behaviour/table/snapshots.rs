@@ -12,7 +12,7 @@ fn table() -> Table {
     let mut table = Table::new([1, 2]);
     let effects = [
         Effect::Grant { key: b"seat:12", owner: 7, token: TOKEN, lease_secs: 10 },
-        Effect::Bury { key: "قفل".as_bytes(), owner: 9 },
+        Effect::AddTombstone { key: "قفل".as_bytes(), owner: 9 },
     ];
     table.apply(100 * SECOND, effects[0]).unwrap();
     table.apply(101 * SECOND + SECOND / 2, effects[1]).unwrap();
@@ -97,7 +97,7 @@ fn round_trip_preserves_content_and_elapsed_times() {
     let mut table = Table::new([1, 2]);
     table.apply(100, Effect::Grant { key: b"a", owner: 1, token: 7, lease_secs: 10 }).unwrap();
     table.apply(130, Effect::Grant { key: b"b", owner: 2, token: 8, lease_secs: 250 }).unwrap();
-    table.apply(160, Effect::Bury { key: b"b", owner: 3 }).unwrap();
+    table.apply(160, Effect::AddTombstone { key: b"b", owner: 3 }).unwrap();
     table.apply(161, Effect::Release { key: b"a", token: 7 }).unwrap();
     table.apply(162, Effect::Grant { key: b"a", owner: 4, token: 9, lease_secs: 1 }).unwrap();
     table.apply(163, Effect::Release { key: b"a", token: 9 }).unwrap();
@@ -206,8 +206,8 @@ fn assert_sound(bytes: &[u8]) {
     if let Ok(table) = Table::read(1_000 * SECOND, [3, 4], bytes) {
         let again = Table::read(0, [5, 6], &write(&table, 0)).unwrap();
         assert_eq!(
-            (again.hash(), again.held(), again.buried()),
-            (table.hash(), table.held(), table.buried())
+            (again.hash(), again.held(), again.tombstone_count()),
+            (table.hash(), table.held(), table.tombstone_count())
         );
     }
 }

@@ -34,7 +34,7 @@ impl Acknowledged {
             if owner % 2 == 0 {
                 state.held.push((key, token));
             } else {
-                session.give_back(&key, token);
+                session.release_held(&key, token);
                 state.released.push((key, token));
             }
         }
@@ -52,7 +52,7 @@ impl Acknowledged {
         for (key, token) in &self.held {
             session.acquire(key, 1000, 0, 250);
             session.expect(&Reply::timed_out(1000, key));
-            session.give_back(key, *token);
+            session.release_held(key, *token);
         }
     }
 }
