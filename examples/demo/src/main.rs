@@ -1,9 +1,10 @@
 //! Starts a standalone server with its status page, and shows three clients taking turns on one key.
 
-#![allow(clippy::print_stdout, reason = "the output is the demo")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the output is the demo")]
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -31,8 +32,14 @@ struct Args {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
-    let mut server = start(&Args::parse()).await?;
+async fn main() -> ExitCode {
+    let Err(error) = run(&Args::parse()).await else { return ExitCode::SUCCESS };
+    eprintln!("error: {error:#}");
+    ExitCode::FAILURE
+}
+
+async fn run(args: &Args) -> Result<()> {
+    let mut server = start(args).await?;
     let admin = server.admin_addr().context("the server has no admin address")?;
     println!("Server:      {}", server.client_addr());
     println!("Status page: http://{admin}/\n");
