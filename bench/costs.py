@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from sizing import CLIENT, TARGET, Server, standalone, cluster
+from sizing import CLIENT, TARGET, Server, cluster, standalone
 
 ROUNDS = 3
 EVENTS = ("task-clock", "context-switches", "raw_syscalls:sys_enter")

@@ -42,7 +42,7 @@ pub(crate) enum NodeEvent {
     BatchOutcome {
         epoch: Epoch,
         seq: Seq,
-        fate: BatchOutcome,
+        outcome: BatchOutcome,
     },
     /// The outcome of the proposal to start this epoch.
     Epoch {

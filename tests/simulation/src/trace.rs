@@ -37,7 +37,7 @@ pub(crate) enum Line {
     EpochBegan { slot: u8, epoch: Epoch, held: usize },
     EpochEnded { slot: u8, epoch: Epoch },
     Committed { index: u64, term: u64, what: String },
-    BatchOutcome { slot: u8, epoch: Epoch, seq: Seq, fate: BatchOutcome },
+    BatchOutcome { slot: u8, epoch: Epoch, seq: Seq, outcome: BatchOutcome },
     Asked { client: u8, owner: u64, key: Arc<str>, wait: u8, lease: u8 },
     Granted { client: u8, owner: u64, token: u64, left_ms: u64, verified: bool },
     Refused { client: u8, owner: u64, why: &'static str },
@@ -111,8 +111,8 @@ impl fmt::Display for Line {
             Self::EpochBegan { slot, epoch, held } => write!(f, "node {slot}: {epoch} begins, {held} held"),
             Self::EpochEnded { slot, epoch } => write!(f, "node {slot}: {epoch} ends"),
             Self::Committed { index, term, what } => write!(f, "entry {index} of term {term}: {what}"),
-            Self::BatchOutcome { slot, epoch, seq, fate } => {
-                write!(f, "node {slot}: {epoch} batch {seq}: {fate:?}")
+            Self::BatchOutcome { slot, epoch, seq, outcome } => {
+                write!(f, "node {slot}: {epoch} batch {seq}: {outcome:?}")
             }
             Self::Asked { client, owner, key, wait, lease } => {
                 write!(f, "client {client}: {owner:x} requests {key}, wait {wait}, lease {lease}")

@@ -337,7 +337,7 @@ fn node_event(ctx: &mut Context, node: &mut Node, what: NodeEvent) {
         NodeEvent::Peer(message) => node.receive(ctx, *message),
         NodeEvent::Leads => node.refresh_leadership(ctx),
         NodeEvent::Propose(command) => node.propose(ctx, *command),
-        NodeEvent::BatchOutcome { epoch, seq, fate } => node.fate(ctx, epoch, seq, fate),
+        NodeEvent::BatchOutcome { epoch, seq, outcome } => node.deliver_outcome(ctx, epoch, seq, outcome),
         NodeEvent::Epoch { epoch, begun } => node.epoch(ctx, epoch, begun),
     }
 }

@@ -1,10 +1,11 @@
 //! Allocates ports that stay free until a test binds them.
 
+use std::collections::VecDeque;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::net::SocketAddr;
-use std::sync::LazyLock;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
@@ -25,7 +26,20 @@ pub fn free_addr() -> SocketAddr {
         let port = FIRST + NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
         SocketAddr::from(([127, 0, 0, 1], port))
     });
-    candidates.find(is_free).expect("a free port")
+    candidates.find(|addr| is_free(addr) && reserve(addr)).expect("a free port")
+}
+
+/// Keeps other test processes from picking the port while no server listens on it, by holding the UDP port
+/// with the same number. Only the most recent reservations are kept, to bound the number of descriptors.
+fn reserve(addr: &SocketAddr) -> bool {
+    const MAX_RESERVATIONS: usize = 128;
+    static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+
+    let Ok(socket) = UdpSocket::bind(addr) else { return false };
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    reserved.push_front(socket);
+    reserved.truncate(MAX_RESERVATIONS);
+    true
 }
 
 /// Probes without listening. A child that another thread is spawning holds a copy of every socket until

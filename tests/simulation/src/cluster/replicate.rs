@@ -38,16 +38,16 @@ impl Node {
     }
 
     /// Reports the outcome of a proposal to the driver.
-    pub(crate) fn report_outcome(&mut self, ctx: &mut Context, waiting: Waiting, fate: BatchOutcome) {
+    pub(crate) fn report_outcome(&mut self, ctx: &mut Context, waiting: Waiting, outcome: BatchOutcome) {
         // Notifications from different parts of a server can be reordered.
         let pause = ctx.random.between(0, ctx.plan.outcome_delay);
         let what = match waiting {
-            Waiting::Epoch(epoch) => NodeEvent::Epoch { epoch, begun: fate == BatchOutcome::Applied },
-            Waiting::Batch(epoch, seq) => NodeEvent::BatchOutcome { epoch, seq, fate },
+            Waiting::Epoch(epoch) => NodeEvent::Epoch { epoch, begun: outcome == BatchOutcome::Applied },
+            Waiting::Batch(epoch, seq) => NodeEvent::BatchOutcome { epoch, seq, outcome },
         };
         if let (Waiting::Batch(epoch, seq), true) = (waiting, ctx.random.chance(0.02)) {
             // A duplicate notification must have no effect, whenever it arrives.
-            let again = NodeEvent::BatchOutcome { epoch, seq, fate };
+            let again = NodeEvent::BatchOutcome { epoch, seq, outcome };
             let later = ctx.random.between(0, SECOND);
             ctx.node_in(pause + later, self.slot, self.incarnation, again);
         }
@@ -214,10 +214,10 @@ impl Node {
             ctx.ledger.fail("Log", text);
         }
         self.raft.log.truncate(from);
-        let fate =
+        let outcome =
             if ctx.plan.is(Mutant::DroppedIsApplied) { BatchOutcome::Applied } else { BatchOutcome::Unknown };
         for waiting in self.raft.waiting.split_off(&from).into_values() {
-            self.report_outcome(ctx, waiting, fate);
+            self.report_outcome(ctx, waiting, outcome);
         }
     }
 

@@ -70,7 +70,7 @@ impl Log for NodeLog {
             node.server.pending_batches.insert((epoch, seq), notify);
             node.propose_soon(ctx, Command::Batch { epoch, seq, record: record.as_ref().into() });
             if ctx.plan.is(Mutant::LateIsRefused) {
-                let late = NodeEvent::BatchOutcome { epoch, seq, fate: BatchOutcome::Refused };
+                let late = NodeEvent::BatchOutcome { epoch, seq, outcome: BatchOutcome::Refused };
                 ctx.node_in(TIMEOUT, node.slot, node.incarnation, late);
             }
         });
@@ -91,16 +91,22 @@ impl Node {
     }
 
     /// Delivers the outcome of a batch. Only the first one counts.
-    pub(crate) fn fate(&mut self, ctx: &mut Context, epoch: Epoch, seq: Seq, fate: BatchOutcome) {
+    pub(crate) fn deliver_outcome(
+        &mut self,
+        ctx: &mut Context,
+        epoch: Epoch,
+        seq: Seq,
+        outcome: BatchOutcome,
+    ) {
         let Some(PendingBatch { tokens, notify }) = self.server.pending_batches.remove(&(epoch, seq)) else {
             return;
         };
-        if fate == BatchOutcome::Applied {
+        if outcome == BatchOutcome::Applied {
             tokens.into_iter().for_each(|token| ctx.ledger.begins(ctx.now, token));
         } else {
-            ctx.note(Line::BatchOutcome { slot: self.slot, epoch, seq, fate });
+            ctx.note(Line::BatchOutcome { slot: self.slot, epoch, seq, outcome });
         }
-        let refused = fate == BatchOutcome::Refused && ctx.plan.is(Mutant::RefusedIsApplied);
-        notify(if refused { BatchOutcome::Applied } else { fate });
+        let refused = outcome == BatchOutcome::Refused && ctx.plan.is(Mutant::RefusedIsApplied);
+        notify(if refused { BatchOutcome::Applied } else { outcome });
     }
 }
