@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use ticketing_engine::{Epoch, Nanos, Replica};
-use ticketing_peer::{ClusterId, Party};
+use ticketing_peer::{ClusterId, PeerIdentity};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -65,7 +65,7 @@ pub(crate) struct Inner {
 /// A node that must not vote again, because its log has regressed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Quarantined {
-    pub(crate) node: Party,
+    pub(crate) node: PeerIdentity,
     /// The highest fencing token in its applied state.
     pub(crate) last_token: u64,
 }

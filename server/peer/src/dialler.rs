@@ -14,7 +14,7 @@ use crate::call::{CallError, QueuedCall};
 use crate::config::Config;
 use crate::handshake::dial::{ConnectError, dial};
 use crate::handshake::messages::Binding;
-use crate::identity::Party;
+use crate::identity::PeerIdentity;
 use crate::log_limiter::LogLimiter;
 use crate::outbound::{CloseReason, Disconnected, send_calls};
 use crate::refusal::Refusal;
@@ -43,8 +43,8 @@ pub(crate) struct Dialler {
 /// The address to dial and the identities for the handshake.
 struct Target {
     address: Arc<str>,
-    from: Party,
-    meant: Party,
+    from: PeerIdentity,
+    meant: PeerIdentity,
     config: Config,
 }
 
@@ -58,8 +58,8 @@ struct Outage {
 impl Dialler {
     pub(crate) fn new(
         address: Arc<str>,
-        from: Party,
-        meant: Party,
+        from: PeerIdentity,
+        meant: PeerIdentity,
         config: Config,
         calls: UnboundedReceiver<QueuedCall>,
     ) -> Self {

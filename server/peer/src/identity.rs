@@ -39,19 +39,19 @@ impl fmt::Debug for ClusterId {
 
 /// The identity of a node, either claimed by itself or expected by a dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
-pub struct Party {
+pub struct PeerIdentity {
     /// The cluster ID. Zero for an uninitialized process, or if the dialler accepts any cluster.
     pub cluster: ClusterId,
     /// The node ID. Zero for an uninitialized process, or if the dialler accepts any node.
     pub node: u64,
 }
 
-impl Party {
+impl PeerIdentity {
     /// No cluster and no node: an uninitialized process, or a wildcard.
-    pub const NOBODY: Self = Self { cluster: ClusterId([0; 16]), node: 0 };
+    pub const ANONYMOUS: Self = Self { cluster: ClusterId([0; 16]), node: 0 };
 }
 
-impl fmt::Display for Party {
+impl fmt::Display for PeerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.node {
             0 => f.write_str("a process without a node ID")?,
@@ -65,9 +65,9 @@ impl fmt::Display for Party {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The dialler.
-    pub from: Party,
+    pub from: PeerIdentity,
     /// The node that the dialler expected.
-    pub meant: Party,
+    pub meant: PeerIdentity,
     /// The listener.
-    pub answering: Party,
+    pub answering: PeerIdentity,
 }

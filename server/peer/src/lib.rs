@@ -13,21 +13,21 @@
 //! ```
 //! use std::sync::Arc;
 //! use std::time::Duration;
-//! use ticketing_peer::{Call, ClusterId, Config, Handler, Limits, Link, Party, Peer, Refusal, Secret, Service};
+//! use ticketing_peer::{Call, ClusterId, Config, Handler, Limits, Link, PeerIdentity, Peer, Refusal, Secret, Service};
 //! use tokio::time::Instant;
 //!
 //! const CLUSTER: ClusterId = ClusterId([7; 16]);
-//! const ALICE: Party = Party { cluster: CLUSTER, node: 1 };
-//! const BOB: Party = Party { cluster: CLUSTER, node: 2 };
+//! const ALICE: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 1 };
+//! const BOB: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 2 };
 //!
 //! /// Node 2 repeats each request body twice.
 //! struct Bob;
 //!
 //! impl Service for Bob {
-//!     fn me(&self) -> Party {
+//!     fn me(&self) -> PeerIdentity {
 //!         BOB
 //!     }
-//!     fn admit(&self, _: Party, _: Party) -> Result<(), Refusal> {
+//!     fn admit(&self, _: PeerIdentity, _: PeerIdentity) -> Result<(), Refusal> {
 //!         Ok(())
 //!     }
 //!     fn connected(&self, _: Link) -> Box<dyn Handler> {
@@ -79,7 +79,7 @@ mod tls;
 pub use call::{CallError, CallResult};
 pub use config::{Config, Limits};
 pub use files::{FileError, SECRET_BYTES, read_file};
-pub use identity::{ClusterId, Link, Party};
+pub use identity::{ClusterId, Link, PeerIdentity};
 pub use pair::{CertifiedPair, PairError};
 pub use peer::{Peer, PendingCall};
 pub use refusal::{Refusal, VERSION};

@@ -12,7 +12,7 @@ use crate::call::{CallError, CallResult, Completion, QueuedCall};
 use crate::config::Config;
 use crate::dialler::Dialler;
 use crate::frame::HEADER;
-use crate::identity::Party;
+use crate::identity::PeerIdentity;
 
 /// A connection to a peer, opened on the first call and reopened after a failure. Clones share the
 /// connection. Dropping the last clone closes it, and calls in flight fail with
@@ -57,7 +57,12 @@ impl Peer {
     /// # Panics
     /// Outside of a Tokio runtime.
     #[must_use]
-    pub fn new(address: impl Into<Arc<str>>, from: Party, meant: Party, config: Config) -> Self {
+    pub fn new(
+        address: impl Into<Arc<str>>,
+        from: PeerIdentity,
+        meant: PeerIdentity,
+        config: Config,
+    ) -> Self {
         let limits = config.limits;
         let bytes = limits.call_bytes.max(limits.max_body as usize + HEADER);
         let semaphore = |limit: usize| Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));

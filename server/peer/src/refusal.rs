@@ -120,23 +120,23 @@ impl Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::Party;
+    use crate::identity::PeerIdentity;
 
     const A: ClusterId = ClusterId([1; 16]);
     const B: ClusterId = ClusterId([2; 16]);
     const NONE: ClusterId = ClusterId([0; 16]);
 
-    fn party(cluster: ClusterId, node: u64) -> Party {
-        Party { cluster, node }
+    fn party(cluster: ClusterId, node: u64) -> PeerIdentity {
+        PeerIdentity { cluster, node }
     }
 
     #[test]
     fn unset_ids_match_anything() {
         let ok = |from, meant, answering| Link { from, meant, answering }.check() == Ok(());
         assert!(ok(party(A, 1), party(A, 2), party(A, 2)));
-        assert!(ok(Party::NOBODY, Party::NOBODY, Party::NOBODY));
-        assert!(ok(Party::NOBODY, Party::NOBODY, party(A, 2)));
-        assert!(ok(party(A, 1), party(A, 0), Party::NOBODY));
+        assert!(ok(PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS));
+        assert!(ok(PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, party(A, 2)));
+        assert!(ok(party(A, 1), party(A, 0), PeerIdentity::ANONYMOUS));
         assert!(ok(party(NONE, 0), party(A, 0), party(A, 2)));
     }
 
@@ -151,7 +151,7 @@ mod tests {
         let node = |meant, answering| Refusal::Node { meant, answering };
         assert_eq!(refusal(party(A, 1), party(A, 2), party(A, 3)), node(2, 3));
         assert_eq!(refusal(party(A, 1), party(A, 2), party(A, 1)), node(2, 1));
-        assert_eq!(refusal(party(A, 1), party(A, 2), Party::NOBODY), node(2, 0));
+        assert_eq!(refusal(party(A, 1), party(A, 2), PeerIdentity::ANONYMOUS), node(2, 0));
         let oneself = Refusal::Oneself { node: 1 };
         assert_eq!(refusal(party(A, 1), party(A, 1), party(A, 1)), oneself);
         assert_eq!(refusal(party(A, 1), party(A, 0), party(A, 1)), oneself);

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::identity::{Link, Party};
+use crate::identity::{Link, PeerIdentity};
 use crate::refusal::Refusal;
 
 /// The server side of a node. It is queried on every handshake, because a process acquires its
 /// cluster ID and node ID at run time.
 pub trait Service: Send + Sync + 'static {
     /// The current identity of this process.
-    fn me(&self) -> Party;
+    fn me(&self) -> PeerIdentity;
 
     /// Decides whether to admit a peer. The peer has authenticated, and the identities of both
     /// sides are consistent.
     ///
     /// # Errors
     /// The reason to send to the dialler, such as [`Refusal::Retired`] or [`Refusal::NotNow`].
-    fn admit(&self, from: Party, meant: Party) -> Result<(), Refusal>;
+    fn admit(&self, from: PeerIdentity, meant: PeerIdentity) -> Result<(), Refusal>;
 
     /// Returns the handler for a new connection. [`Link::answering`] is the identity that this
     /// process had at the handshake, and that the dialler assumes.

@@ -175,8 +175,8 @@ pub struct Options {
     /// reinitialized by mistake after a restart
     #[arg(long, env = "TICKETING_STATE_DIR", help_heading = CLUSTER, value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
-    /// Initialize the cluster once all members are running. Set it on one node only, and never on a
-    /// node that restarts alone
+    /// Initialize the cluster once all members are running. Set it on one node only, and remove it
+    /// after the first start
     #[arg(long, env = "TICKETING_INIT", help_heading = CLUSTER, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub init: Option<bool>,

@@ -155,7 +155,7 @@ fn status_and_replace_commands_work_on_a_cluster() {
         let admin = cluster.node(index).admin_addr().to_string();
         wait_until("the replacement is allowed", TIMEOUT, || run(&["replace", "b", "--admin", &admin]).0);
         let (success, text) = run(&["replace", "z", "--admin", &admin]);
-        assert!(!success && text.contains("no node"), "{text}");
+        assert!(!success && text.contains("no member of this cluster is named"), "{text}");
         for name in ["", "a/b", "a b"] {
             let (success, text) = run(&["replace", name, "--admin", &admin]);
             assert!(!success && text.contains("is not a valid member name"), "{text}");

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use ticketing_peer::{ClusterId, Party, Peer};
+use ticketing_peer::{ClusterId, Peer, PeerIdentity};
 use tokio::time::{Instant, sleep};
 
 use crate::lifecycle::init::error::InitError;
@@ -101,7 +101,8 @@ impl Init {
         let config = Timing::widest().peer(self.peer.clone());
         let deadline = Instant::now() + self.wait;
         for (slot, Slot { name, peer: address, client }) in self.slots.iter() {
-            let peer = Peer::new(address.as_str(), Party::NOBODY, Party::NOBODY, config.clone());
+            let peer =
+                Peer::new(address.as_str(), PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config.clone());
             let hello = loop {
                 match hello(&peer).await {
                     Ok(hello) => break hello,
@@ -140,10 +141,10 @@ impl Init {
             let name = name.clone();
             let identity = ClusterId(hello.cluster.to_be_bytes());
             if hello.slots != names {
-                return Err(InitError::OtherSlots { name, theirs: hello.slots.join(", ") });
+                return Err(InitError::MemberListMismatch { name, theirs: hello.slots.join(", ") });
             }
             let Some(theirs) = hello.member.as_ref().filter(|theirs| theirs.slot == member.slot) else {
-                return Err(InitError::OtherSlot { name, address: member.peer.clone() });
+                return Err(InitError::WrongMember { name, address: member.peer.clone() });
             };
             if theirs != member {
                 let Member { peer, client, .. } = theirs.clone();
@@ -151,14 +152,14 @@ impl Init {
             }
             match (hello.cluster, hello.quorum_lost || *is_survivor) {
                 (0, _) if hello.previous_cluster != 0 && !self.new_identity => {
-                    return Err(InitError::Used {
+                    return Err(InitError::StateLost {
                         name,
                         identity: ClusterId(hello.previous_cluster.to_be_bytes()),
                     });
                 }
                 (0, _) => {}
                 (_, false) => return Err(InitError::Exists { name, identity }),
-                (_, true) if !self.new_identity => return Err(InitError::Ended { identity }),
+                (_, true) if !self.new_identity => return Err(InitError::ClusterLost { identity }),
                 (ended, true) if predecessor != 0 && predecessor != ended => {
                     let problem =
                         format!("it is in cluster {identity}, unlike the other nodes: check --cluster");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::error::Fatal;
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
@@ -73,7 +73,7 @@ pub(crate) async fn run_node(
             return Next::Found(request);
         }
         Exit::Regressed => {
-            let node = Party { cluster: running.identity, node: running.node };
+            let node = PeerIdentity { cluster: running.identity, node: running.node };
             match quarantine::enter(inner, node, running.state_machine.last_token()).await {
                 Ok(()) => return Next::Rejoin,
                 Err(problem) => problem,

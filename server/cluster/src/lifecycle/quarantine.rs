@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::task::spawn_blocking;
 use tracing::{error, warn};
 
@@ -30,7 +30,7 @@ pub(crate) async fn is_marked(inner: &Inner) -> Result<bool, String> {
 
 /// Returns this process to the uninitialized state. Raft must have stopped, and the log of `node`
 /// must be closed.
-pub(crate) async fn enter(inner: &Inner, node: Party, last_token: u64) -> Result<(), String> {
+pub(crate) async fn enter(inner: &Inner, node: PeerIdentity, last_token: u64) -> Result<(), String> {
     error!(
         node = node.node,
         "log regression: this node has lost entries that it had acknowledged, as after a restore from a backup. \

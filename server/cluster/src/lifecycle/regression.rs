@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
-use ticketing_peer::{Party, Peer};
+use ticketing_peer::{Peer, PeerIdentity};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
@@ -46,7 +46,7 @@ pub(crate) enum Verdict {
 
 /// Checks a node that was found on disk, before it votes or acknowledges anything.
 pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdict {
-    let me = Party { cluster: found.identity.cluster_id(), node: found.identity.node };
+    let me = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
     let peers = Peers::new(me, inner.config.peer.clone());
     let peers = inner.others().map(|(_, slot)| peers.at_address(&slot.peer)).collect::<Vec<_>>();
     check(&peers, &found.log, &found.state_machine).await
@@ -100,7 +100,7 @@ async fn position(log: &Log, state_machine: &StateMachine) -> Option<LogPosition
 }
 
 /// Reports the regression of `node`, which this process was until now, so that the leader shows it too.
-pub(crate) async fn notify_peers(inner: &Inner, node: Party) {
+pub(crate) async fn notify_peers(inner: &Inner, node: PeerIdentity) {
     let peers = Peers::new(node, inner.config.peer.clone());
     let calls = inner.others().map(|(_, slot)| {
         peers.at_address(&slot.peer).call(kind::REGRESSED, Vec::new(), Instant::now() + TIMEOUT)

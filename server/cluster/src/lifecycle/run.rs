@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 use tracing::{error, info};
@@ -69,7 +69,7 @@ async fn resume(inner: &Arc<Inner>, found: OpenedNode) -> Result<Option<Arc<Runn
         return start_node(inner, found.identity.clone(), Some(found), committed).await.map(Some);
     }
     found.log.close().await;
-    let node = Party { cluster: found.identity.cluster_id(), node: found.identity.node };
+    let node = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
     quarantine::enter(inner, node, found.state_machine.last_token()).await?;
     Ok(None)
 }

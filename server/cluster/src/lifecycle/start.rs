@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
@@ -74,7 +74,7 @@ impl Cluster {
         };
         let (founding_requests, requests) = mpsc::channel(1);
         let inner = Arc::new(Inner {
-            anonymous_peers: Peers::new(Party::NOBODY, config.peer.clone()),
+            anonymous_peers: Peers::new(PeerIdentity::ANONYMOUS, config.peer.clone()),
             incarnation: Mutex::new(incarnation),
             quarantined: Mutex::new(None),
             data_dir,

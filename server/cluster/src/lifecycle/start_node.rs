@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -56,7 +56,7 @@ pub(crate) async fn start_node(
         marker.enter(identity.cluster, first_token).map_err(|error| error.to_string())?;
     }
     let (identity, node, form) = (identity.cluster_id(), identity.node, identity.form);
-    let peers = Peers::new(Party { cluster: identity, node }, inner.config.peer.clone());
+    let peers = Peers::new(PeerIdentity { cluster: identity, node }, inner.config.peer.clone());
     let superseded = Arc::new(Notify::new());
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
     let acknowledgements = Arc::new(Acknowledgements::default());

@@ -43,7 +43,7 @@ pub(crate) enum BadImage {
     Short,
     #[error("the snapshot has version {0}, but this server supports at most {VERSION}: upgrade this server")]
     Version(u8),
-    #[error("the snapshot header is damaged: {0}")]
+    #[error("the snapshot header is corrupt: {0}")]
     Header(String),
     #[error(transparent)]
     Table(#[from] BadSnapshot),

@@ -28,7 +28,7 @@ pub enum DataDirError {
     InUse(PathBuf),
     /// Data is corrupt or missing.
     #[error(
-        "{}: {place} is damaged: {problem}. The server cannot start without the data that it acknowledged. If the other \
+        "{}: {place} is corrupt: {problem}. The server cannot start without the data that it acknowledged. If the other \
          cluster nodes are healthy, move the data directory away and restart: the node rejoins under a new ID. \
          Otherwise restore the directory as it was when the server last ran. To discard all locks instead, move it \
          away (in a cluster: on every node, then run `ticketing-server init` once)",

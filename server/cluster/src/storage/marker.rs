@@ -49,7 +49,7 @@ pub enum StateDirError {
     InUse(PathBuf),
     /// The marker file is corrupt.
     #[error(
-        "{}: the marker is damaged: delete it. If this member has ever been in a cluster, initialize the next one with \
+        "{}: the marker is corrupt: delete it. If this member has ever been in a cluster, initialize the next one with \
          --new-identity and a --token-floor of at least the highest token issued",
         .0.display()
     )]
@@ -287,7 +287,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("marker"), "ticketing-marker 1\n").unwrap();
         let error = Marker::open(directory.path()).unwrap_err().to_string();
-        assert!(error.contains("marker is damaged") && error.contains("--token-floor"), "{error}");
+        assert!(error.contains("marker is corrupt") && error.contains("--token-floor"), "{error}");
     }
 
     #[test]

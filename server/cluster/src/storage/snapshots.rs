@@ -165,7 +165,7 @@ impl Snapshots {
                     let (path, found, known) = (path.to_owned(), version.into(), MAGIC[7].into());
                     DataDirError::Newer { path, found, known }
                 }
-                _ => damaged("it is not a snapshot file"),
+                _ => damaged("not a snapshot file"),
             });
         }
         let (checked, sum) = bytes.split_last_chunk::<4>().ok_or_else(short)?;

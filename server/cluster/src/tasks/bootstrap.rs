@@ -48,8 +48,8 @@ impl Inner {
 
     /// Initializes Raft, once all founders have accepted.
     pub(crate) async fn initialize_raft(&self) -> Result<(), String> {
-        let running = self.running().ok_or("this process is not a founder")?;
-        let form = running.form.as_ref().ok_or("this process is not a founder")?;
+        let running = self.running().ok_or("this process is not in a cluster")?;
+        let form = running.form.as_ref().ok_or("this node did not take part in init")?;
         if self.stage() != Stage::Forming {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketing_engine::Nanos;
-use ticketing_peer::{Call, Handler, Link, Party, Refusal, Service};
+use ticketing_peer::{Call, Handler, Link, PeerIdentity, Refusal, Service};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::debug;
@@ -33,12 +33,15 @@ const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
 pub(crate) struct PeerService(pub(crate) Arc<Inner>);
 
 impl Service for PeerService {
-    fn me(&self) -> Party {
+    fn me(&self) -> PeerIdentity {
         let state = self.0.state.borrow();
-        Party { cluster: state.identity.unwrap_or(Party::NOBODY.cluster), node: state.node.unwrap_or(0) }
+        PeerIdentity {
+            cluster: state.identity.unwrap_or(PeerIdentity::ANONYMOUS.cluster),
+            node: state.node.unwrap_or(0),
+        }
     }
 
-    fn admit(&self, from: Party, _meant: Party) -> Result<(), Refusal> {
+    fn admit(&self, from: PeerIdentity, _meant: PeerIdentity) -> Result<(), Refusal> {
         let Some(running) = self.0.running() else { return Ok(()) };
         if from.node != 0 && running.is_removed(from.node) {
             return Err(Refusal::Retired);

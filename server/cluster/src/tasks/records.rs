@@ -1,7 +1,7 @@
 //! Maintains the cluster's feature level, which decides the kinds of log records that may be written.
 //!
 //! The level is replicated state and never falls. The leader raises it once every member supports the new
-//! one: automatically in a new cluster, otherwise on `finish-upgrade`, because that ends rollback. Until the
+//! one: automatically in a new cluster, otherwise on `finish-upgrade`, because that prevents rollback. Until the
 //! log has set a level, the cluster may contain earlier releases, and their gossiped flag applies (see
 //! [`Readers`]).
 
@@ -134,7 +134,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
                     level,
                     supported = readable,
                     "every member supports a higher feature level: `ticketing-server finish-upgrade` enables it \
-                     and ends rollback"
+                     and makes rollback impossible"
                 );
             }
         }
@@ -167,7 +167,7 @@ fn report_degradation(inner: &Inner, readable: u8, level: u8) {
 }
 
 impl Cluster {
-    /// Raises the cluster's feature level to the highest that this release supports, which ends rollback to
+    /// Raises the cluster's feature level to the highest that this release supports, which prevents rollback to
     /// an earlier release. Any node forwards this to the leader. On success, a quorum has committed the level.
     ///
     /// # Errors

@@ -271,7 +271,7 @@ impl Cluster {
     /// A message for the operator: another node is down, the member does not exist, or there is no leader.
     pub async fn allow_replacement(&self, slot: &str) -> Result<(), String> {
         let index = self.0.config.slots.index_of(slot);
-        let index = index.ok_or_else(|| format!("there is no node {slot:?} in this cluster"))?;
+        let index = index.ok_or_else(|| format!("no member of this cluster is named {slot:?}"))?;
         self.0.ask_leader(kind::REPLACE, encode(&index), async || self.0.allow_takeover(index)).await
     }
 }

@@ -104,7 +104,7 @@ impl Mismatch {
             ),
             Self::Setting { other } => warn!(
                 node,
-                "this peer has a different --peer-round-trip: {other} there, {here} here. Use the same value on \
+                "this peer has a different --peer-round-trip: remote {other}, local {here}. Use the same value on \
                  all nodes"
             ),
         }

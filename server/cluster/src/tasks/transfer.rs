@@ -27,7 +27,7 @@ impl Cluster {
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, String> {
         let slots = &self.0.config.slots;
         let find = |name: &str| {
-            slots.index_of(name).ok_or_else(|| format!("there is no node {name:?} in this cluster"))
+            slots.index_of(name).ok_or_else(|| format!("no member of this cluster is named {name:?}"))
         };
         let to = to.map(find).transpose()?;
         let mut state = self.state();

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ticketing_peer::{Config, Party, Peer};
+use ticketing_peer::{Config, Peer, PeerIdentity};
 
 use crate::types::raft::{Member, NodeId};
 
 /// The connections that this process opens under one identity. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Peers {
-    me: Party,
+    me: PeerIdentity,
     config: Config,
     open: Arc<Mutex<Open>>,
 }
@@ -29,7 +29,7 @@ pub(crate) enum Use {
 }
 
 impl Peers {
-    pub(crate) fn new(me: Party, config: Config) -> Self {
+    pub(crate) fn new(me: PeerIdentity, config: Config) -> Self {
         Self { me, config, open: Arc::default() }
     }
 
@@ -40,15 +40,15 @@ impl Peers {
 
     /// Like [`Self::to`], for a specific purpose.
     pub(crate) fn connection(&self, member: &Member, node: NodeId, purpose: Use) -> Peer {
-        self.open(&member.peer, Party { cluster: self.me.cluster, node }, purpose)
+        self.open(&member.peer, PeerIdentity { cluster: self.me.cluster, node }, purpose)
     }
 
     /// The connection to any process at `address`.
     pub(crate) fn at_address(&self, address: &str) -> Peer {
-        self.open(address, Party::NOBODY, Use::Messages)
+        self.open(address, PeerIdentity::ANONYMOUS, Use::Messages)
     }
 
-    fn open(&self, address: &str, meant: Party, purpose: Use) -> Peer {
+    fn open(&self, address: &str, meant: PeerIdentity, purpose: Use) -> Peer {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let make = || Peer::new(address, self.me, meant, self.config.clone());
         open.entry((address.to_owned(), meant.node, purpose)).or_insert_with(make).clone()

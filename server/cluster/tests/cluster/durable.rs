@@ -115,7 +115,7 @@ fn a_cluster_whose_majority_lost_its_data_can_be_reinitialized() {
     wait("the survivor reports that the cluster is lost", || {
         harness.node(survivor).stage() == Stage::QuorumLost
     });
-    assert!(matches!(harness.init(false), Err(InitError::Ended { .. })));
+    assert!(matches!(harness.init(false), Err(InitError::ClusterLost { .. })));
     let second = harness.init(true).unwrap();
     assert_ne!(first, second);
     harness.leader();

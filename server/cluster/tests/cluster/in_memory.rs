@@ -106,7 +106,7 @@ fn a_cluster_is_permanently_lost_when_a_majority_restarts() {
     });
     assert!(harness.up().all(|node| node.epoch().is_none()));
     assert!(others.iter().all(|&slot| harness.node(slot).stage() == Stage::Blank));
-    assert!(matches!(harness.init(false), Err(InitError::Ended { .. })));
+    assert!(matches!(harness.init(false), Err(InitError::ClusterLost { .. })));
     let identity = harness.init(true).unwrap();
     harness.leader();
     wait("all are in the new cluster", || {

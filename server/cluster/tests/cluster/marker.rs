@@ -20,7 +20,7 @@ fn a_second_cluster_requires_new_identity_and_starts_above_the_token_floor() {
     harness.restart_all();
     assert!(harness.up().all(|node| node.stage() == Stage::Blank));
     let error = harness.init(false).unwrap_err();
-    assert!(matches!(error, InitError::Used { .. }), "{error}");
+    assert!(matches!(error, InitError::StateLost { .. }), "{error}");
     assert!(error.to_string().contains(&first), "{error}");
     let floor =
         (0..3).map(|slot| noted(&harness, slot, "token_floor").parse::<u64>().unwrap()).max().unwrap();

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::incoming::{ForeignProtocol, Incoming, ReadError};
 use super::messages::{self, Binding, HELLO, nonce, transcript};
-use crate::identity::{Link, Party};
+use crate::identity::{Link, PeerIdentity};
 use crate::refusal::{ACCEPTED, Refusal, VERSION};
 use crate::secret::{PROOF, Role, Secret};
 
@@ -25,8 +25,8 @@ pub(crate) struct AuthenticatedPeer<T> {
 #[derive(Debug)]
 pub(crate) enum AcceptError {
     /// The dialler was rejected and sent the reason. `from` is its claimed identity, or
-    /// [`Party::NOBODY`] if it had not sent one.
-    Refused { refusal: Refusal, from: Party, meant: Party },
+    /// [`PeerIdentity::ANONYMOUS`] if it had not sent one.
+    Refused { refusal: Refusal, from: PeerIdentity, meant: PeerIdentity },
     /// The remote side uses another protocol.
     ForeignProtocol(ForeignProtocol),
     /// The connection closed.
@@ -57,13 +57,17 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin, T>(
     hello: &mut Incoming<HELLO>,
     secret: &Secret,
     binding: &Binding,
-    authorize: impl FnOnce(Party, Party) -> (Party, Result<T, Refusal>),
+    authorize: impl FnOnce(PeerIdentity, PeerIdentity) -> (PeerIdentity, Result<T, Refusal>),
 ) -> Result<AuthenticatedPeer<T>, AcceptError> {
     let version = hello.version(stream).await?;
     if version != VERSION {
         stream.write_all(&messages::prefix()).await?;
         let refusal = Refusal::Version { other: version };
-        return Err(AcceptError::Refused { refusal, from: Party::NOBODY, meant: Party::NOBODY });
+        return Err(AcceptError::Refused {
+            refusal,
+            from: PeerIdentity::ANONYMOUS,
+            meant: PeerIdentity::ANONYMOUS,
+        });
     }
     let hello = hello.read_all(stream).await?;
     let (from, meant) = messages::read_hello(hello);
@@ -77,7 +81,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin, T>(
     let shared = keys.iter().find(|key| key.verifies(Role::Dialler, &transcript, proof));
     let (answering, permit) = match shared {
         Some(_) => authorize(from, meant),
-        None => (Party::NOBODY, Err(Refusal::Secret)),
+        None => (PeerIdentity::ANONYMOUS, Err(Refusal::Secret)),
     };
     let code = permit.as_ref().map_or_else(|refusal| refusal.code(), |_| ACCEPTED);
     let decision = messages::decision(code, answering);

@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::incoming::{ForeignProtocol, Incoming, ReadError};
 use super::messages::{self, Binding, CHALLENGE, DECISION, VERDICT, nonce, transcript};
-use crate::identity::{Link, Party};
+use crate::identity::{Link, PeerIdentity};
 use crate::refusal::{ACCEPTED, Refusal, VERSION};
 use crate::secret::{Key, Role};
 
@@ -71,11 +71,11 @@ impl From<ReadError> for ConnectError {
 /// Performs mutual authentication and returns the listener's identity.
 pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
-    from: Party,
-    meant: Party,
+    from: PeerIdentity,
+    meant: PeerIdentity,
     secret: &Key,
     binding: &Binding,
-) -> Result<Party, ConnectError> {
+) -> Result<PeerIdentity, ConnectError> {
     let hello = messages::hello(from, meant, &nonce().map_err(ConnectError::Random)?);
     send(stream, &hello).await?;
 

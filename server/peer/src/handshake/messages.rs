@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 
-use crate::identity::{ClusterId, Party};
+use crate::identity::{ClusterId, PeerIdentity};
 use crate::refusal::VERSION;
 use crate::secret::PROOF;
 
@@ -29,7 +29,7 @@ pub(super) fn prefix() -> [u8; PREFIX] {
     bytes
 }
 
-pub(super) fn hello(from: Party, meant: Party, nonce: &[u8; NONCE]) -> [u8; HELLO] {
+pub(super) fn hello(from: PeerIdentity, meant: PeerIdentity, nonce: &[u8; NONCE]) -> [u8; HELLO] {
     let mut bytes = [0; HELLO];
     let mut out = &mut bytes[..];
     out.put_slice(&prefix());
@@ -40,7 +40,7 @@ pub(super) fn hello(from: Party, meant: Party, nonce: &[u8; NONCE]) -> [u8; HELL
 }
 
 /// Returns the dialler's identity and the identity that it expects of the listener.
-pub(super) fn read_hello(bytes: &[u8; HELLO]) -> (Party, Party) {
+pub(super) fn read_hello(bytes: &[u8; HELLO]) -> (PeerIdentity, PeerIdentity) {
     let mut bytes = bytes.get(PREFIX..).unwrap_or_default();
     (take_party(&mut bytes), take_party(&mut bytes))
 }
@@ -53,7 +53,7 @@ pub(super) fn challenge(nonce: &[u8; NONCE]) -> [u8; CHALLENGE] {
     bytes
 }
 
-pub(super) fn decision(code: u8, answering: Party) -> [u8; DECISION] {
+pub(super) fn decision(code: u8, answering: PeerIdentity) -> [u8; DECISION] {
     let mut bytes = [0; DECISION];
     let mut out = &mut bytes[..];
     out.put_u8(code);
@@ -62,7 +62,7 @@ pub(super) fn decision(code: u8, answering: Party) -> [u8; DECISION] {
 }
 
 /// Returns the code, the listener's identity and the proof.
-pub(super) fn read_verdict(bytes: &[u8; VERDICT]) -> (u8, Party, [u8; PROOF]) {
+pub(super) fn read_verdict(bytes: &[u8; VERDICT]) -> (u8, PeerIdentity, [u8; PROOF]) {
     let mut bytes = &bytes[..];
     let code = bytes.try_get_u8().unwrap_or_default();
     let answering = take_party(&mut bytes);
@@ -72,15 +72,15 @@ pub(super) fn read_verdict(bytes: &[u8; VERDICT]) -> (u8, Party, [u8; PROOF]) {
     (code, answering, proof)
 }
 
-fn put_party(party: Party, out: &mut &mut [u8]) {
+fn put_party(party: PeerIdentity, out: &mut &mut [u8]) {
     out.put_slice(&party.cluster.0);
     out.put_u64_le(party.node);
 }
 
-fn take_party(bytes: &mut &[u8]) -> Party {
+fn take_party(bytes: &mut &[u8]) -> PeerIdentity {
     let mut cluster = [0; 16];
     let _ = bytes.try_copy_to_slice(&mut cluster);
-    Party { cluster: ClusterId(cluster), node: bytes.try_get_u64_le().unwrap_or_default() }
+    PeerIdentity { cluster: ClusterId(cluster), node: bytes.try_get_u64_le().unwrap_or_default() }
 }
 
 /// The TLS channel binding, or zeros without TLS.

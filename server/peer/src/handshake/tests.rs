@@ -10,14 +10,14 @@ use super::accept::{AcceptError, AuthenticatedPeer, accept, close_gracefully};
 use super::dial::{ConnectError, dial};
 use super::incoming::{ForeignProtocol, Incoming};
 use super::messages::{self, Binding, CHALLENGE, DECISION, HELLO, MAGIC, PREFIX, VERDICT, transcript};
-use crate::identity::{ClusterId, Link, Party};
+use crate::identity::{ClusterId, Link, PeerIdentity};
 use crate::refusal::{ACCEPTED, Refusal, VERSION};
 use crate::secret::{PROOF, Role, Secret};
 
 const CLUSTER: ClusterId = ClusterId([0x11; 16]);
-const ONE: Party = Party { cluster: CLUSTER, node: 1 };
-const TWO: Party = Party { cluster: CLUSTER, node: 2 };
-const THREE: Party = Party { cluster: CLUSTER, node: 3 };
+const ONE: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 1 };
+const TWO: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 2 };
+const THREE: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 3 };
 const PLAIN: Binding = [0; 32];
 
 fn secret() -> Secret {
@@ -28,13 +28,13 @@ fn another_secret() -> Secret {
     Secret::new(b"another secret of many bytes").unwrap()
 }
 
-type DialResult = Result<Party, ConnectError>;
+type DialResult = Result<PeerIdentity, ConnectError>;
 type AcceptResult = Result<AuthenticatedPeer<()>, AcceptError>;
 
 /// Node 1 spawn_dialler.
 fn spawn_dialler(
     mut stream: DuplexStream,
-    meant: Party,
+    meant: PeerIdentity,
     secret: Secret,
     binding: Binding,
 ) -> JoinHandle<DialResult> {
@@ -44,7 +44,7 @@ fn spawn_dialler(
 /// Listens as `me`, and admits any dialler whose IDs are consistent.
 fn spawn_listener(
     mut stream: DuplexStream,
-    me: Party,
+    me: PeerIdentity,
     secret: Secret,
     binding: Binding,
 ) -> JoinHandle<AcceptResult> {
@@ -86,7 +86,7 @@ fn assert_accept_rejected(answered: &AcceptResult, expected: Refusal) {
 #[tokio::test(start_paused = true)]
 async fn both_sides_agree_on_their_identities() {
     for pipe in [1, 2, 7, 1024] {
-        for meant in [TWO, Party { node: 0, ..TWO }, Party::NOBODY] {
+        for meant in [TWO, PeerIdentity { node: 0, ..TWO }, PeerIdentity::ANONYMOUS] {
             let (left, right) = duplex(pipe);
             let (dialled, answered) = both(
                 spawn_dialler(left, meant, secret(), PLAIN),
@@ -357,7 +357,7 @@ async fn a_reflected_proof_is_rejected() {
 /// The expected values come from an independent HMAC implementation.
 #[test]
 fn the_bytes_of_a_handshake_are_fixed() {
-    let two = Party { node: 0x1_0000_0002, ..TWO };
+    let two = PeerIdentity { node: 0x1_0000_0002, ..TWO };
     let hello = messages::hello(ONE, two, &[0xaa; 32]);
     let text = "fe5449434b50520a0100111111111111111111111111111111110100000000000000\
                 111111111111111111111111111111110200000001000000\

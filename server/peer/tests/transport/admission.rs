@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
-use ticketing_peer::{CallError, ClusterId, Config, Limits, Party, Peer, Refusal, Secret};
+use ticketing_peer::{CallError, ClusterId, Config, Limits, Peer, PeerIdentity, Refusal, Secret};
 use ticketing_protocol::handshake::{BadHandshake, Greeting, Response};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
@@ -25,7 +25,7 @@ fn refused(refusal: Refusal) -> CallError {
 #[tokio::test]
 async fn a_wrong_secret_or_identity_is_rejected_with_its_reason() {
     let elsewhere = ClusterId([9; 16]);
-    let party = |cluster, node| Party { cluster, node };
+    let party = |cluster, node| PeerIdentity { cluster, node };
     let clusters = Refusal::Cluster { dialler: elsewhere, listener: CLUSTER };
     for (from, meant, config, refusal, reason) in [
         (ONE, TWO, another_secret(), Refusal::Secret, "the two sides have different peer secrets"),
@@ -34,7 +34,7 @@ async fn a_wrong_secret_or_identity_is_rejected_with_its_reason() {
         (ONE, THREE, config(), Refusal::Node { meant: 3, answering: 2 }, "expected node 3, found node 2"),
         (TWO, ONE, config(), Refusal::Node { meant: 1, answering: 2 }, "expected node 1, found node 2"),
         (TWO, TWO, config(), Refusal::Oneself { node: 2 }, "both sides have node ID 2"),
-        (TWO, Party::NOBODY, config(), Refusal::Oneself { node: 2 }, "both sides have node ID 2"),
+        (TWO, PeerIdentity::ANONYMOUS, config(), Refusal::Oneself { node: 2 }, "both sides have node ID 2"),
     ] {
         let logs = Logs::collect();
         let node = Node::start(crate::node::config()).await;
@@ -68,16 +68,16 @@ async fn a_rejection_by_the_service_reaches_the_dialler() {
 #[tokio::test]
 async fn the_identity_is_queried_on_every_handshake() {
     let node = Node::start(config()).await;
-    *node.state.me.lock().unwrap() = Party::NOBODY;
+    *node.state.me.lock().unwrap() = PeerIdentity::ANONYMOUS;
     let no_node_id = refused(Refusal::Node { meant: 2, answering: 0 });
     assert_eq!(echo(&node.peer(config()), "x").await, Err(no_node_id));
-    let anyone = Peer::new(node.at.to_string(), ONE, Party::NOBODY, config());
+    let anyone = Peer::new(node.at.to_string(), ONE, PeerIdentity::ANONYMOUS, config());
     echo(&anyone, "x").await.unwrap();
     *node.state.me.lock().unwrap() = TWO;
     echo(&node.peer(config()), "x").await.unwrap();
     let links = node.state.links.lock().unwrap();
     let answering = links.iter().map(|link| (link.meant, link.answering)).collect::<Vec<_>>();
-    assert_eq!(answering, [(Party::NOBODY, Party::NOBODY), (TWO, TWO)]);
+    assert_eq!(answering, [(PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS), (TWO, TWO)]);
 }
 
 #[tokio::test]

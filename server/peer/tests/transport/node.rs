@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use ticketing_peer::{
-    Call, CallResult, ClusterId, Config, Handler, Limits, Link, Party, Peer, Refusal, Reply, Secret, Service,
+    Call, CallResult, ClusterId, Config, Handler, Limits, Link, Peer, PeerIdentity, Refusal, Reply, Secret,
+    Service,
 };
 use ticketing_test_support::free_addr;
 use tokio::net::TcpListener;
@@ -19,9 +20,9 @@ use crate::logs;
 
 pub(crate) const SECRET: &[u8] = b"the secret of the test cluster";
 pub(crate) const CLUSTER: ClusterId = ClusterId([0x5a; 16]);
-pub(crate) const ONE: Party = Party { cluster: CLUSTER, node: 1 };
-pub(crate) const TWO: Party = Party { cluster: CLUSTER, node: 2 };
-pub(crate) const THREE: Party = Party { cluster: CLUSTER, node: 3 };
+pub(crate) const ONE: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 1 };
+pub(crate) const TWO: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 2 };
+pub(crate) const THREE: PeerIdentity = PeerIdentity { cluster: CLUSTER, node: 3 };
 
 /// Responds with the request body.
 pub(crate) const ECHO: u8 = 1;
@@ -76,7 +77,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 /// The node's identity, and a record of its connections and calls.
 #[derive(Default)]
 pub(crate) struct State {
-    pub(crate) me: Mutex<Party>,
+    pub(crate) me: Mutex<PeerIdentity>,
     pub(crate) refusal: Mutex<Option<Refusal>>,
     pub(crate) links: Mutex<Vec<Link>>,
     pub(crate) open: AtomicUsize,
@@ -105,11 +106,11 @@ impl State {
 struct TestService(Arc<State>);
 
 impl Service for TestService {
-    fn me(&self) -> Party {
+    fn me(&self) -> PeerIdentity {
         *self.0.me.lock().unwrap()
     }
 
-    fn admit(&self, _: Party, _: Party) -> Result<(), Refusal> {
+    fn admit(&self, _: PeerIdentity, _: PeerIdentity) -> Result<(), Refusal> {
         self.0.refusal.lock().unwrap().map_or(Ok(()), Err)
     }
 
@@ -163,7 +164,7 @@ impl Node {
         Self::listen(TWO, config, TcpListener::bind(free_addr()).await.unwrap())
     }
 
-    pub(crate) fn listen(me: Party, config: Config, listener: TcpListener) -> Self {
+    pub(crate) fn listen(me: PeerIdentity, config: Config, listener: TcpListener) -> Self {
         logs::listen();
         let state = Arc::new(State { me: Mutex::new(me), ..State::default() });
         let at = listener.local_addr().unwrap();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use ticketing_peer::Party;
+use ticketing_peer::PeerIdentity;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -15,11 +15,11 @@ pub(crate) const CHALLENGE: usize = 42;
 pub(crate) const PROOF: usize = 32;
 pub(crate) const VERDICT: usize = 57;
 
-fn party(party: Party) -> Vec<u8> {
+fn party(party: PeerIdentity) -> Vec<u8> {
     [&party.cluster.0[..], &party.node.to_le_bytes()].concat()
 }
 
-pub(crate) fn hello(from: Party, meant: Party) -> Vec<u8> {
+pub(crate) fn hello(from: PeerIdentity, meant: PeerIdentity) -> Vec<u8> {
     [PREFIX, &party(from), &party(meant), &[0xd1; 32]].concat()
 }
 
@@ -56,7 +56,13 @@ impl Wire {
     }
 
     /// Performs the dialler's handshake and returns the verdict. Sends `cut` bytes at a time.
-    pub(crate) async fn dial(&mut self, secret: &[u8], from: Party, meant: Party, cut: usize) -> Vec<u8> {
+    pub(crate) async fn dial(
+        &mut self,
+        secret: &[u8],
+        from: PeerIdentity,
+        meant: PeerIdentity,
+        cut: usize,
+    ) -> Vec<u8> {
         let hello = hello(from, meant);
         self.send(&hello, cut).await;
         let challenge = self.take(CHALLENGE).await;
@@ -71,7 +77,12 @@ impl Wire {
     }
 
     /// Connects as a dialler that must be admitted.
-    pub(crate) async fn admitted(at: std::net::SocketAddr, secret: &[u8], from: Party, meant: Party) -> Self {
+    pub(crate) async fn admitted(
+        at: std::net::SocketAddr,
+        secret: &[u8],
+        from: PeerIdentity,
+        meant: PeerIdentity,
+    ) -> Self {
         let mut wire = Self::connect(at).await;
         let verdict = wire.dial(secret, from, meant, usize::MAX).await;
         assert_eq!(verdict[0], 0, "rejected");
@@ -79,7 +90,7 @@ impl Wire {
     }
 
     /// Accepts and admits the next dialler as `me`. Sends `cut` bytes at a time.
-    pub(crate) async fn accept(listener: &TcpListener, secret: &[u8], me: Party, cut: usize) -> Self {
+    pub(crate) async fn accept(listener: &TcpListener, secret: &[u8], me: PeerIdentity, cut: usize) -> Self {
         let (tcp, _) = listener.accept().await.unwrap();
         tcp.set_nodelay(true).unwrap();
         let mut wire = Self(tcp);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rand::RngExt as _;
 use ticketing_chaos::{Cluster, Host, Load, Network, Partition, Status};
-use ticketing_peer::{CallError, ClusterId, Config, Limits, Party, Peer, Refusal, Secret};
+use ticketing_peer::{CallError, ClusterId, Config, Limits, Peer, PeerIdentity, Refusal, Secret};
 use ticketing_test_support::{Reply, Signal, wait_until};
 
 use super::{
@@ -74,10 +74,10 @@ fn calls_to_and_from_a_replaced_node_are_rejected() {
     cluster.wait_all_voters();
     let new = id(&cluster, host);
     let identity = ClusterId(u128::from_str_radix(&identity, 16).unwrap().to_be_bytes());
-    let party = |node| Party { cluster: identity, node };
+    let party = |node| PeerIdentity { cluster: identity, node };
     let secret = Secret::new(&std::fs::read(cluster.secret()).unwrap()).unwrap();
     let config = Config { secret, tls: None, limits: Limits::default() };
-    let call = |to: Host, from: Party, meant: Party| {
+    let call = |to: Host, from: PeerIdentity, meant: PeerIdentity| {
         let addr = cluster.peer_address(to).to_string();
         cluster.as_client(|| {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -98,7 +98,11 @@ fn calls_to_and_from_a_replaced_node_are_rejected() {
         call(leader, party(old), party(leaders_id)) == Err(CallError::Refused(Refusal::Retired))
     });
     let other = ClusterId([9; 16]);
-    let foreign = call(leader, Party { cluster: other, node: 2 }, Party { cluster: other, node: leaders_id });
+    let foreign = call(
+        leader,
+        PeerIdentity { cluster: other, node: 2 },
+        PeerIdentity { cluster: other, node: leaders_id },
+    );
     assert!(matches!(foreign, Err(CallError::Refused(Refusal::Cluster { .. }))), "{foreign:?}");
     let accepted = call(host, party(leaders_id), party(new));
     assert!(matches!(accepted, Err(CallError::Failed(_))), "{accepted:?}");

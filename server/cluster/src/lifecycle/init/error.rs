@@ -24,7 +24,7 @@ pub enum InitError {
     },
     /// A member has a different member list.
     #[error("node {name} has a different member list ({theirs}): give every server the same --cluster")]
-    OtherSlots {
+    MemberListMismatch {
         /// The member name.
         name: String,
         /// The member names in its configuration.
@@ -34,7 +34,7 @@ pub enum InitError {
     #[error(
         "expected node {name} at {address}, but a different member responded: check --cluster and --slot"
     )]
-    OtherSlot {
+    WrongMember {
         /// The expected member name.
         name: String,
         /// The peer address.
@@ -67,7 +67,7 @@ pub enum InitError {
     #[error(
         "cluster {identity} is permanently lost: a majority of its nodes lost their state. Use --new-identity to replace it"
     )]
-    Ended {
+    ClusterLost {
         /// The cluster ID.
         identity: ClusterId,
     },
@@ -76,7 +76,7 @@ pub enum InitError {
         "node {name} was in cluster {identity} but has lost its state. If the other nodes have too, that cluster is \
          permanently lost: use --new-identity to replace it"
     )]
-    Used {
+    StateLost {
         /// The member name.
         name: String,
         /// The previous cluster ID.

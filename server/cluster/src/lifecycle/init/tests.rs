@@ -147,11 +147,11 @@ async fn a_founder_that_restarts_during_initialization_keeps_its_identity() {
 struct Older;
 
 impl Service for Older {
-    fn me(&self) -> Party {
-        Party::NOBODY
+    fn me(&self) -> PeerIdentity {
+        PeerIdentity::ANONYMOUS
     }
 
-    fn admit(&self, _from: Party, _meant: Party) -> Result<(), Refusal> {
+    fn admit(&self, _from: PeerIdentity, _meant: PeerIdentity) -> Result<(), Refusal> {
         Ok(())
     }
 
@@ -177,7 +177,7 @@ async fn an_older_node_can_be_initialized_only_without_a_grace_period() {
     let form = init(config().slots).form(&[], 0).unwrap();
     let mut candidate = Candidate {
         name: "a".to_owned(),
-        peer: Peer::new(address, Party::NOBODY, Party::NOBODY, config().peer),
+        peer: Peer::new(address, PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config().peer),
         member: Member::default(),
         hello: Hello {
             cluster: 0,

@@ -138,7 +138,7 @@ fn the_error_names_the_corrupt_record() {
     let path = directory.path().join("node/log.redb");
     node(directory.path());
     replace_entry(&path, 5, |bytes| bytes[20] ^= 1);
-    let damaged = "entry 5 of the log is damaged: its checksum does not match";
+    let damaged = "entry 5 of the log is corrupt: its checksum does not match";
     let wanted = [path.to_str().unwrap(), damaged, "move the data directory away"];
     assert_says(&refused(directory.path()), &wanted);
     replace_entry(&path, 5, Vec::clear);
@@ -260,7 +260,7 @@ fn an_invalid_path_or_database_is_reported_with_a_remedy() {
         &["log.redb", "the file is missing", "move the data directory away"],
     );
     fs::write(directory.path().join("node/log.redb"), "something else").unwrap();
-    assert_says(&refused(directory.path()), &["the database is damaged"]);
+    assert_says(&refused(directory.path()), &["the database is corrupt"]);
 }
 
 #[test]
