@@ -44,10 +44,7 @@ pub(crate) fn run(tier: Tier, strict: bool, only: Vec<String>) -> ExitCode {
 }
 
 fn ci(report: &mut Report) {
-    report.step("cargo-test", || {
-        conformance::clear_results()?;
-        cargo::run(&mut cargo::command(["test", "--no-fail-fast"]))
-    });
+    report.step("cargo-test", || cargo::run(&mut cargo::command(["test", "--no-fail-fast"])));
     report.step("generated-files", docs::compare);
 
     let has_c = report.require("c", tools::require(&["gcc", "g++", "nm", "pkg-config", "valgrind", "cmake"]));
@@ -55,22 +52,23 @@ fn ci(report: &mut Report) {
     let checks = available(report, &Suite::STATIC);
     report.step("build-sdks", || prepare(&sdks));
     report.step("check-sdks", || run_suites(&checks, has_c.then_some(C_COMPILER_TESTS)));
-    let c_tests = format!("(binary(=c) - {C_COMPILER_TESTS})");
-    report.step("sdks", || run_suites(&sdks, has_c.then_some(&c_tests)));
-
-    let has_ignored = report.require("ignored-tests", tools::require(&["openssl", "bash", "dash", "setsid"]));
-    if has_ignored {
-        let filterset = format!("not ({SUITES} | {MUTANTS} | package(=ticketing-chaos))");
-        report.step("ignored-tests", || nextest::run(&[], "only", &filterset));
-    }
+    let c_tests = if has_c { format!("(binary(=c) - {C_COMPILER_TESTS})") } else { "none()".to_owned() };
+    report.step("sdks", || {
+        conformance::clear_results()?;
+        run_suites(&sdks, Some(&format!("{c_tests} | {RUST_CONFORMANCE}")))
+    });
     report.step("conformance", || {
-        let native = [has_ignored.then_some("rust"), has_c.then_some("c")].into_iter().flatten();
-        conformance::check(&native.chain(sdks.iter().map(|sdk| sdk.name())).collect::<Vec<_>>())
+        let languages = sdks.iter().map(|sdk| sdk.name()).chain(["rust"]).chain(has_c.then_some("c"));
+        conformance::check(&languages.collect::<Vec<_>>())
     });
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
 }
 
 fn remaining(report: &mut Report) {
+    report.step_if("ignored-tests", tools::require(&["openssl", "bash", "dash", "setsid"]), || {
+        let elsewhere = [SUITES, RUST_CONFORMANCE, MUTANTS, "package(=ticketing-chaos)"].join(" | ");
+        nextest::run(&[], "only", &format!("not ({elsewhere})"))
+    });
     let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
     chaos(report, "chaos", &["ip", "tc", "nft", "promtool", tools::FAKETIME], &others);
     let suites = available(report, &Suite::OTHERS);
@@ -96,6 +94,9 @@ const SUITES: &str = "(package(=xtask) & test(suites::))";
 /// The C tests that run a compiler. They also build the programs of the other C tests.
 const C_COMPILER_TESTS: &str =
     "(binary(=c) & test(/^(every_test_program_compiles|the_header_|package::|documents::)/))";
+
+/// The tests that run every conformance scenario with the Rust clients.
+const RUST_CONFORMANCE: &str = "(binary(=conformance) & test(every_case_passes))";
 
 /// The test that injects bugs into the simulation, one at a time.
 const MUTANTS: &str = "test(every_mutant_is_caught)";
@@ -147,6 +148,7 @@ fn run_suites(suites: &[Suite], extra: Option<&str>) -> Result<()> {
     if filterset.is_empty() {
         return Ok(());
     }
-    let mut tests = nextest::command(&["--test", "repository", "--test", "c"], "all", &filterset)?;
+    let targets = ["--test", "repository", "--test", "c", "--test", "conformance"];
+    let mut tests = nextest::command(&targets, "all", &filterset)?;
     cargo::run(tests.env(suite::PREPARED, "1").env("TICKETING_C_LIBS", paths::debug()?))
 }

@@ -17,7 +17,6 @@ type Tools = &'static [(&'static str, &'static str)];
 pub(crate) const FOR_CI: Tools = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),
-    ("openssl", "openssl"),
     ("gcc", "gcc"),
     ("g++", "g++"),
     ("make", "make"),
@@ -33,6 +32,7 @@ pub(crate) const FOR_CI: Tools = &[
 /// For the remaining faults, databases, examples, the status page and packaging.
 pub(crate) const FOR_ALL: Tools = &[
     ("tc", "iproute2"),
+    ("openssl", "openssl"),
     (FAKETIME, "libfaketime"),
     (DATABASES[0], "postgresql"),
     (DATABASES[1], "mariadb-server-core"),

@@ -24,7 +24,7 @@ import ticketing
 FORMS = ["python", "python-blocking"]
 
 #: Cases that run at the same time. Most of their time is spent waiting.
-AT_ONCE = 24
+AT_ONCE = 16
 
 #: So many calls of one case may be under way.
 MOST_CALLS = 1000

@@ -21,20 +21,30 @@ fn threads() -> usize {
     available_parallelism().map_or(1, Into::into)
 }
 
+#[test]
+fn no_rule_is_violated_in_ten_hours() {
+    simulate(1, 10);
+}
+
 /// `SIMULATION_HOURS` and `SIMULATION_FIRST_SEED` override the duration and the seeds.
 #[test]
 #[ignore = "slow: a minute of CPU time"]
 fn no_rule_is_violated_in_a_hundred_hours() {
     let hours = number("SIMULATION_HOURS", HOURS);
-    let simulated = Duration::from_secs(hours * 3600);
-    let all = campaign(number("SIMULATION_FIRST_SEED", 1), threads(), simulated, None);
+    let count = simulate(number("SIMULATION_FIRST_SEED", 1), hours);
+    if hours >= 100 {
+        assert_something_happened(count, hours);
+    }
+}
+
+/// Panics on a violation.
+fn simulate(first_seed: u64, hours: u64) -> Count {
+    let all = campaign(first_seed, threads(), Duration::from_secs(hours * 3600), None);
     println!("{all}");
     if let Some(failure) = all.failure {
         panic!("\n{failure}");
     }
-    if hours >= 100 {
-        assert_something_happened(all.count, hours);
-    }
+    all.count
 }
 
 /// Checks that the runs exercised enough to be meaningful.
