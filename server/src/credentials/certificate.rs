@@ -14,7 +14,6 @@ pub(crate) fn load(files: &TlsFiles) -> Result<(Arc<ServerConfig>, Option<Expiry
     let (chain, private) = pair.parts();
     let expiry = Expiry::of("tls-cert", &chain);
     #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
-    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

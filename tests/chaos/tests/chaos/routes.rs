@@ -117,7 +117,7 @@ fn clients_discover_a_leader_at_a_new_address() {
         cluster.server(leader).signal(Signal::STOP);
         wait_until("another leader", TIMEOUT, || is_leader(&successor) || role(third) == "leader");
         cluster.server(leader).signal(Signal::CONT);
-        wait_until("that the old one follows", TIMEOUT, || role(leader) == "the old leader to follow");
+        wait_until("the old leader to follow", TIMEOUT, || role(leader) == "follower");
     }
 
     let (runtime, broker) = broker(&cluster, &addresses);
