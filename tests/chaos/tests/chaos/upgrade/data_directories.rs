@@ -76,7 +76,9 @@ fn open_standalone(level: u8) {
 
 fn open_cluster(level: u8) {
     for signal in SIGNALS {
-        let builder = Cluster::builder().stable_leader().durable().arg("--log-memory").arg(LOG_MEMORY);
+        let builder = Cluster::builder().durable().arg("--log-memory").arg(LOG_MEMORY);
+        // The first release has no setting for the election timeout.
+        let builder = if level == 1 { builder } else { builder.stable_leader() };
         let mut cluster = builder.program(released(level)).start();
         let addr = cluster.address(cluster.wait_leader());
         let state = cluster.as_client(|| Acknowledged::write(addr));
