@@ -95,7 +95,7 @@ pub(crate) fn lock() -> Result<File> {
     Ok(lock)
 }
 
-/// Prepares for [`test`].
+/// Prepares for [`test()`].
 pub(crate) fn prepare_tests() -> Result<()> {
     build_rust_shop()?;
     reuse_sqlite_driver()?;
