@@ -16,16 +16,16 @@ use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::broker::{Lifeline, NoSession, Phase, Route};
+use crate::broker::{BrokerRef, NoSession, Phase, Route};
 use crate::clock::SECOND;
-use crate::connection::{Answer, Caller, Command, SessionHandle, Unanswered};
+use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
-use crate::error::{Cause, TicketError, Uncertain};
-use crate::input::{Invalid, Wish, check_key};
+use crate::error::{Cause, IndeterminateAcquire, TicketError};
+use crate::input::{AcquireParams, Invalid, check_key};
 use crate::options::AcquireOptions;
 use crate::placement::{Placement, SentTo};
 use crate::quota::{Permit, QuotaClass};
-use crate::session::{Kind, Request, Why};
+use crate::session::{Kind, Request, UnansweredReason};
 use crate::ticket::Ticket;
 use crate::verify::Verdict;
 
@@ -70,10 +70,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// ```
 #[must_use = "futures do nothing unless awaited"]
 pub struct Acquire {
-    lifeline: Arc<Lifeline>,
+    broker_ref: Arc<BrokerRef>,
     key: Arc<str>,
     owner: u64,
-    wish: Wish,
+    params: AcquireParams,
     began_at: u64,
     /// While nothing was sent, or no session was found to go on, it ends here.
     until: u64,
@@ -93,7 +93,7 @@ enum Step {
     Begin,
     Choose,
     Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
-    Sent(oneshot::Receiver<Answer>),
+    Sent(oneshot::Receiver<Response>),
     /// Its wait has run out, and nobody knows of it: asks for good. The cause is the outcome if nobody can say.
     Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
     Over,
@@ -110,19 +110,19 @@ struct Lost {
 }
 
 impl Acquire {
-    pub(crate) fn new(lifeline: Arc<Lifeline>, key: &str, options: &AcquireOptions) -> Self {
-        let checked = check_key(key).and_then(|()| Wish::check(options));
-        let (key, wish, step) = match checked {
-            Ok(wish) => (key, wish, Step::Begin),
+    pub(crate) fn new(broker_ref: Arc<BrokerRef>, key: &str, options: &AcquireOptions) -> Self {
+        let checked = check_key(key).and_then(|()| AcquireParams::check(options));
+        let (key, params, step) = match checked {
+            Ok(params) => (key, params, Step::Begin),
             // An illegal key may be of any size, and nobody will ask for it.
-            Err(invalid) => ("", Wish::NONE, Step::Refused(Some(invalid.into()))),
+            Err(invalid) => ("", AcquireParams::NONE, Step::Refused(Some(invalid.into()))),
         };
-        let owner = lifeline.0.next_owner();
+        let owner = broker_ref.0.next_owner();
         Self {
-            lifeline,
+            broker_ref,
             key: key.into(),
             owner,
-            wish,
+            params,
             began_at: 0,
             until: 0,
             lost: None,
@@ -148,13 +148,13 @@ impl Acquire {
         if let Some(handle) = &self.handle {
             sent_to.take(handle);
         }
-        Placement::new(Arc::clone(&self.lifeline.0), Arc::clone(&self.key), self.owner, sent_to)
+        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.owner, sent_to)
     }
 
     fn begin(&mut self) -> Result<(), Cause> {
         self.span = tracing::debug_span!("acquire", key = &*self.key, owner = self.owner);
-        let shared = &self.lifeline.0;
-        let patience = match self.wish.wait_secs {
+        let shared = &self.broker_ref.0;
+        let patience = match self.params.wait_secs {
             0 => IMMEDIATE_PATIENCE,
             secs => u64::from(secs) * SECOND,
         };
@@ -174,7 +174,7 @@ impl Acquire {
             self.wait(Duration::ZERO);
             return Ok(());
         }
-        let shared = &self.lifeline.0;
+        let shared = &self.broker_ref.0;
         let handle = {
             let route = shared.directory.route();
             if route.phase > Phase::Open {
@@ -192,9 +192,9 @@ impl Acquire {
     fn submit(&mut self, handle: Arc<SessionHandle>) {
         // It is here: every way back to this place brings it.
         let permit =
-            self.permit.take().unwrap_or_else(|| self.lifeline.0.quotas.admit_beyond(QuotaClass::Acquire));
+            self.permit.take().unwrap_or_else(|| self.broker_ref.0.quotas.admit_beyond(QuotaClass::Acquire));
         let (caller, answer) = Caller::new(permit);
-        let Wish { wait_secs, lease_secs, .. } = self.wish;
+        let AcquireParams { wait_secs, lease_secs, .. } = self.params;
         let kind = match self.lost {
             None => Kind::Acquire { owner: self.owner, wait_secs, lease_secs },
             Some(_) => Kind::Attach { owner: self.owner, lease_secs },
@@ -218,7 +218,7 @@ impl Acquire {
     }
 
     fn wait(&mut self, pause: Duration) {
-        let (shared, until) = (Arc::clone(&self.lifeline.0), self.until);
+        let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
         // Only the server that leads knows the places.
         let any = self.lost.is_none();
         self.step = Step::Wait(Box::pin(async move {
@@ -232,49 +232,53 @@ impl Acquire {
         }));
     }
 
-    fn settle(&mut self, answer: Answer) -> Option<Result<Ticket, Cause>> {
-        let closing = || self.lifeline.0.directory.route().phase > Phase::Open;
+    fn settle(&mut self, answer: Response) -> Option<Result<Ticket, Cause>> {
+        let closing = || self.broker_ref.0.directory.route().phase > Phase::Open;
         Some(match answer {
             // The hold is dropped with the answer, and so given back.
-            Answer::Granted { .. } if closing() => Err(Cause::Closed),
-            Answer::Granted { hold, ends_at } => {
-                let domain = self.handle.as_ref().and_then(|handle| handle.greeted.domain);
-                Ticket::accept(hold, Arc::clone(&self.lifeline), self.owner, domain, ends_at, self.wish)
+            Response::Granted { .. } if closing() => Err(Cause::Closed),
+            Response::Granted { hold, ends_at } => {
+                let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
+                Ticket::accept(hold, Arc::clone(&self.broker_ref), self.owner, domain, ends_at, self.params)
             }
-            Answer::TimedOut => Err(Cause::Timeout),
+            Response::TimedOut => Err(Cause::Timeout),
             // The broker may have taken the waiter out itself.
-            Answer::Busy if closing() => Err(Cause::Closed),
-            Answer::Busy => Err(Cause::Busy),
-            Answer::Unsent(permit) => {
+            Response::Busy if closing() => Err(Cause::Closed),
+            Response::Busy => Err(Cause::Busy),
+            Response::Unsent(permit) => {
                 self.permit = Some(permit);
                 self.handle = None;
-                if self.lifeline.0.now() < self.until {
+                if self.broker_ref.0.now() < self.until {
                     self.step = Step::Choose;
                     return None;
                 }
-                let why = self.lifeline.0.directory.route().error.clone();
+                let why = self.broker_ref.0.directory.route().error.clone();
                 Err(self.nobody(NoSession::Late(why)))
             }
-            Answer::Unanswered(unanswered) => Err(self.lose(unanswered)?),
-            Answer::Elsewhere => {
+            Response::Unanswered(unanswered) => Err(self.lose(unanswered)?),
+            Response::Elsewhere => {
                 self.lost.get_or_insert_with(|| Lost {
-                    unanswered: Unanswered { sent_at: self.began_at, why: Why::Moved, claim: Arc::default() },
+                    unanswered: Unanswered {
+                        sent_at: self.began_at,
+                        why: UnansweredReason::Moved,
+                        claim: Arc::default(),
+                    },
                     is_unknown: false,
                     is_settled: true,
                 });
                 Err(self.ask_again(false)?)
             }
-            Answer::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
+            Response::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
                 Err(if self.has_waited() { Cause::Timeout } else { Cause::Busy })
             }
-            Answer::Unknown => Err(self.ask_again(true)?),
+            Response::Unknown => Err(self.ask_again(true)?),
             // No answers of an acquire.
-            Answer::Moved(_)
-            | Answer::Renewed { .. }
-            | Answer::NotRenewed
-            | Answer::Released
-            | Answer::NotHeld
-            | Answer::Place { .. } => Err(self.unheard()),
+            Response::Moved(_)
+            | Response::Renewed { .. }
+            | Response::NotRenewed
+            | Response::Released
+            | Response::NotHeld
+            | Response::Place { .. } => Err(self.unheard()),
         })
     }
 
@@ -285,15 +289,17 @@ impl Acquire {
         let sent_at = before.as_ref().map_or(unanswered.sent_at, |lost| lost.unanswered.sent_at);
         let unanswered = Unanswered { sent_at, ..unanswered };
         let is_over = match &unanswered.why {
-            Why::Lost(why) => !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeGone),
-            Why::Overdue | Why::Moved => false,
+            UnansweredReason::Lost(why) => {
+                !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeGone)
+            }
+            UnansweredReason::Overdue | UnansweredReason::Moved => false,
         };
         if !is_over || !self.handle.as_deref().is_some_and(keeps_places) {
             return Some(self.indeterminate(unanswered));
         }
         let is_unknown = before.is_some_and(|lost| lost.is_unknown);
         self.lost = Some(Lost { unanswered, is_unknown, is_settled: false });
-        let shared = &self.lifeline.0;
+        let shared = &self.broker_ref.0;
         self.permit = Some(shared.quotas.admit_beyond(QuotaClass::Acquire));
         self.until = self.until.max(shared.now().saturating_add(IMMEDIATE_PATIENCE));
         self.wait(Duration::ZERO);
@@ -317,7 +323,7 @@ impl Acquire {
             return None;
         }
         self.lost = Some(Lost { is_unknown, ..lost });
-        self.permit = Some(self.lifeline.0.quotas.admit_beyond(QuotaClass::Acquire));
+        self.permit = Some(self.broker_ref.0.quotas.admit_beyond(QuotaClass::Acquire));
         self.wait(PAUSE);
         None
     }
@@ -325,8 +331,8 @@ impl Acquire {
     /// Whether it has waited for as long as it was to. A try that does not wait never has: that somebody else
     /// holds the key, only a server can say.
     fn has_waited(&self) -> bool {
-        let waited = self.lifeline.0.now().saturating_sub(self.began_at);
-        self.wish.wait_secs > 0 && waited >= u64::from(self.wish.wait_secs) * SECOND
+        let waited = self.broker_ref.0.now().saturating_sub(self.began_at);
+        self.params.wait_secs > 0 && waited >= u64::from(self.params.wait_secs) * SECOND
     }
 
     /// There is no session to ask.
@@ -341,20 +347,21 @@ impl Acquire {
 
     fn indeterminate(&self, Unanswered { sent_at, why, claim }: Unanswered) -> Cause {
         let asked = match &self.handle {
-            Some(handle) if matches!(why, Why::Overdue) => Some(Arc::clone(handle)),
+            Some(handle) if matches!(why, UnansweredReason::Overdue) => Some(Arc::clone(handle)),
             Some(_) | None => None,
         };
         let error = match (why, &self.handle) {
-            (Why::Lost(error), _) => Some(error),
-            (Why::Overdue | Why::Moved, Some(handle)) => {
+            (UnansweredReason::Lost(error), _) => Some(error),
+            (UnansweredReason::Overdue | UnansweredReason::Moved, Some(handle)) => {
                 Some(Arc::new(At { address: Arc::clone(&handle.address), what: ConnectionError::Overdue }))
             }
-            (Why::Overdue | Why::Moved, None) => None,
+            (UnansweredReason::Overdue | UnansweredReason::Moved, None) => None,
         };
-        let lifeline = Arc::downgrade(&self.lifeline);
+        let broker_ref = Arc::downgrade(&self.broker_ref);
         let key = Arc::clone(&self.key);
-        let (owner, wish, is_for_nobody) = (self.owner, self.wish, false);
-        let uncertain = Uncertain { lifeline, key, owner, wish, sent_at, claim, asked, is_for_nobody };
+        let (owner, params, is_disowned) = (self.owner, self.params, false);
+        let uncertain =
+            IndeterminateAcquire { broker_ref, key, owner, params, sent_at, claim, asked, is_disowned };
         Cause::Indeterminate { why: error, uncertain: Box::new(uncertain) }
     }
 
@@ -363,7 +370,7 @@ impl Acquire {
     fn unheard(&self) -> Cause {
         let address: Arc<str> =
             self.handle.as_ref().map_or_else(|| "".into(), |handle| Arc::clone(&handle.address));
-        let why = Why::Lost(Arc::new(At { address, what: ConnectionError::RuntimeGone }));
+        let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeGone }));
         self.indeterminate(Unanswered { sent_at: self.began_at, why, claim: Arc::default() })
     }
 
@@ -399,7 +406,7 @@ impl Acquire {
                     });
                 }
                 Step::Refused(_) | Step::Over => {
-                    return Poll::Ready(Err(Cause::Invalid(Invalid::OverBefore)));
+                    return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));
                 }
             }
         }
@@ -407,7 +414,7 @@ impl Acquire {
 }
 
 fn keeps_places(handle: &SessionHandle) -> bool {
-    handle.greeted.extensions.has(Extensions::PLACES)
+    handle.server_info.extensions.has(Extensions::PLACES)
 }
 
 impl Future for Acquire {
@@ -417,7 +424,7 @@ impl Future for Acquire {
         let this = &mut *self;
         if let Step::Refused(error) = &mut this.step {
             // It has no key to name.
-            return Poll::Ready(Err(error.take().unwrap_or_else(|| Invalid::OverBefore.into())));
+            return Poll::Ready(Err(error.take().unwrap_or_else(|| Invalid::AlreadyCompleted.into())));
         }
         let span = this.span.clone();
         let _inside = span.enter();
@@ -438,7 +445,7 @@ impl Drop for Acquire {
             && let Some(handle) = &self.handle
         {
             // The session may be over: then there is nothing to take back.
-            let _ = handle.send(Command::GiveUp { owner: self.owner, key: Arc::clone(&self.key) });
+            let _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
         }
     }
 }

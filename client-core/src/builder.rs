@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::address::Address;
-use crate::broker::{Directory, Lifeline, Shared, keep};
+use crate::broker::{BrokerRef, Directory, Shared, keep};
 use crate::client::TicketBroker;
 use crate::client_name;
 use crate::connection::Config;
@@ -237,7 +237,7 @@ impl Builder {
         let shared = Arc::new(Shared::new(runtime.clone(), config, directory, quotas));
         let releases = compensate(Arc::clone(&shared), jobs);
         runtime.spawn((environment.task)(Box::pin(keep(Arc::clone(&shared), addresses, releases))));
-        Ok(TicketBroker(Arc::new(Lifeline(shared))))
+        Ok(TicketBroker(Arc::new(BrokerRef(shared))))
     }
 }
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 use tracing::Instrument as _;
 
 use crate::acquire::Acquire;
-use crate::broker::{ConnectionStatus, Lifeline, NoSession, Phase, Shared};
+use crate::broker::{BrokerRef, ConnectionStatus, NoSession, Phase, Shared};
 use crate::clock::nanos;
 use crate::error::{Cause, TicketError};
-use crate::held::Lock;
+use crate::held_locks::Lock;
 use crate::input::check_key;
+use crate::multi_lock::AcquireAll;
 use crate::options::AcquireOptions;
 use crate::quota::QuotaClass;
 use crate::release::Explicit;
-use crate::together::AcquireAll;
 
 /// Acquires and releases locks, over connections that it keeps by itself.
 ///
@@ -44,7 +44,7 @@ use crate::together::AcquireAll;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct TicketBroker(pub(crate) Arc<Lifeline>);
+pub struct TicketBroker(pub(crate) Arc<BrokerRef>);
 
 impl TicketBroker {
     /// Waits in the queue of `key` for up to `wait` (at most 255 s; 0 is one

@@ -55,7 +55,7 @@ pub(crate) enum ConnectionError {
     #[error("the server broke the protocol")]
     Malformed(#[source] Malformed),
     #[error("the server answered a request that is not pending ({0})")]
-    Unbound(&'static str),
+    Unsolicited(&'static str),
     #[error("no byte came for 6 s while requests were pending")]
     Silent,
     #[error("another server leads, and this one left requests without an answer")]
@@ -67,7 +67,7 @@ pub(crate) enum ConnectionError {
     #[error("no answer came in time")]
     Overdue,
     #[error("it says that {0} leads")]
-    Elsewhere(Box<str>, #[source] NoWay),
+    Elsewhere(Box<str>, #[source] LeaderUnreachable),
     #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
     NoLeader,
     #[error("nobody names that server any more")]
@@ -80,7 +80,7 @@ pub(crate) enum ConnectionError {
 
 /// Why there is no session with the server that leads.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoWay {
+pub(crate) enum LeaderUnreachable {
     #[error("that one cannot be reached from here")]
     Failed(#[source] Arc<At<ConnectionError>>),
     #[error("that one says that it does not")]
@@ -158,7 +158,7 @@ impl ConnectionError {
             | Self::Closed
             | Self::Io(_)
             | Self::Malformed(_)
-            | Self::Unbound(_)
+            | Self::Unsolicited(_)
             | Self::Silent
             | Self::Gone
             | Self::Outdated

@@ -39,12 +39,12 @@ use futures_util::FutureExt as _;
 use tokio::task::AbortHandle;
 
 pub use self::batch::after_batch;
-use self::intake::{Intake, Ring};
+use self::intake::{Intake, WakePolicy};
 pub use self::locks::Locks;
 use crate::broker::{Phase, Shared};
 use crate::connection_error::chain;
 use crate::input::Invalid;
-pub use crate::input::TOGETHER;
+pub use crate::input::MULTI_LOCK_KEYS;
 pub use crate::threads::{block_on, without_signals};
 use crate::{Builder, Ticket, TicketBroker, TicketError};
 
@@ -133,7 +133,7 @@ impl Embedded {
         F: Future<Output: Send> + Send + 'static,
         D: FnOnce(Option<F::Output>) + Send + 'static,
     {
-        self.submit_by(future, done, Ring::Now)
+        self.submit_by(future, done, WakePolicy::Now)
     }
 
     /// As [`submit`](Embedded::submit), for whoever submits more in a moment and calls
@@ -162,7 +162,7 @@ impl Embedded {
         F: Future<Output: Send> + Send + 'static,
         D: FnOnce(Option<F::Output>) + Send + 'static,
     {
-        self.submit_by(future, done, Ring::Soon)
+        self.submit_by(future, done, WakePolicy::Soon)
     }
 
     /// Has the broker's thread begin what was [submitted](Embedded::submit_soon) for soon.
@@ -170,7 +170,7 @@ impl Embedded {
         self.thread.intake.wake();
     }
 
-    fn submit_by<F, D>(&self, future: F, done: D, ring: Ring) -> Submission
+    fn submit_by<F, D>(&self, future: F, done: D, ring: WakePolicy) -> Submission
     where
         F: Future<Output: Send> + Send + 'static,
         D: FnOnce(Option<F::Output>) + Send + 'static,
@@ -206,7 +206,7 @@ impl Embedded {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn run(&self, job: impl FnOnce(&Here) + Send + 'static) {
-        self.thread.intake.push(Box::new(job), Ring::Now);
+        self.thread.intake.push(Box::new(job), WakePolicy::Now);
     }
 
     /// Whether this is the broker's own thread, on which `done` is called and
@@ -300,7 +300,7 @@ impl Submission {
                 task.abort();
             }
         };
-        self.thread.intake.push(Box::new(abort), Ring::Now);
+        self.thread.intake.push(Box::new(abort), WakePolicy::Now);
     }
 }
 

@@ -6,11 +6,11 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::broker::Lifeline;
+use crate::broker::BrokerRef;
 use crate::connection::{Claim, SessionHandle};
 use crate::connection_error::{At, ConnectionError, chain};
 use crate::error_kind::ErrorKind;
-use crate::input::{Invalid, Wish, secs};
+use crate::input::{AcquireParams, Invalid, secs};
 use crate::tls::BadTls;
 
 /// Why a request did not end as asked.
@@ -44,19 +44,19 @@ struct Inner {
 
 /// All that is needed to ask how an acquire went.
 #[derive(Clone, Debug)]
-pub(crate) struct Uncertain {
+pub(crate) struct IndeterminateAcquire {
     /// An error that lies around keeps no connection open.
-    pub(crate) lifeline: Weak<Lifeline>,
+    pub(crate) broker_ref: Weak<BrokerRef>,
     pub(crate) key: Arc<str>,
     pub(crate) owner: u64,
-    pub(crate) wish: Wish,
+    pub(crate) params: AcquireParams,
     /// The moment before the first byte of the acquire was handed over.
     pub(crate) sent_at: u64,
     pub(crate) claim: Arc<Claim>,
     /// The session that still owes the answer of the acquire, and so cannot be asked.
     pub(crate) asked: Option<Arc<SessionHandle>>,
     /// It was wanted together with others, which were not acquired: its ticket is for nobody.
-    pub(crate) is_for_nobody: bool,
+    pub(crate) is_disowned: bool,
 }
 
 /// What happened, in detail.
@@ -75,7 +75,7 @@ pub(crate) enum Cause {
     Indeterminate {
         #[source]
         why: Option<Arc<At<ConnectionError>>>,
-        uncertain: Box<Uncertain>,
+        uncertain: Box<IndeterminateAcquire>,
     },
     #[error(
         "{}; it was released",
@@ -232,10 +232,10 @@ impl TicketError {
 
     /// Gives away what can be asked how it went, if that is unknown. The error can still be asked, but no
     /// ticket comes of it any more.
-    pub(crate) fn disown(&mut self) -> Option<Uncertain> {
+    pub(crate) fn disown(&mut self) -> Option<IndeterminateAcquire> {
         let Cause::Indeterminate { uncertain, .. } = &mut self.0.cause else { return None };
-        uncertain.is_for_nobody = true;
-        Some(Uncertain::clone(uncertain))
+        uncertain.is_disowned = true;
+        Some(IndeterminateAcquire::clone(uncertain))
     }
 
     predicates! {
@@ -267,7 +267,7 @@ impl TicketError {
     }
 
     /// What can be asked how it went, if that is unknown.
-    pub(crate) fn uncertain(&self) -> Option<&Uncertain> {
+    pub(crate) fn uncertain(&self) -> Option<&IndeterminateAcquire> {
         match &self.0.cause {
             Cause::Indeterminate { uncertain, .. } => Some(uncertain),
             Cause::Timeout

@@ -12,7 +12,7 @@ use crate::address::BadAddress;
 use crate::clock::nanos;
 use crate::error_kind::ErrorKind;
 use crate::options::AcquireOptions;
-use crate::session::COUNTED_PER_MILLE;
+use crate::session::USABLE_LEASE_PER_MILLE;
 
 /// Which rule an argument breaks.
 #[derive(Debug, thiserror::Error)]
@@ -43,35 +43,35 @@ pub(crate) enum Invalid {
     #[error("only an indeterminate acquire can be verified, and this one is {0}")]
     NotIndeterminate(ErrorKind),
     #[error("this acquire was verified before, and its ticket was handed out then")]
-    VerifiedBefore,
+    AlreadyVerified,
     #[error("this acquire has told its outcome before; begin another one")]
-    OverBefore,
+    AlreadyCompleted,
     #[error("this ticket is kept already, up to the end that was named first")]
-    KeptBefore,
+    AlreadyKept,
     #[error(
         "{} to {} locks can be asked for together, not {}{}",
-        TOGETHER.start(), TOGETHER.end(), if .0 > TOGETHER.end() { "as many as " } else { "" }, .0
+        MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(), if .0 > MULTI_LOCK_KEYS.end() { "as many as " } else { "" }, .0
     )]
     HowMany(usize),
     #[error("key {0} of those that were asked for together: {1}")]
-    Among(usize, InvalidKey),
+    KeyAt(usize, InvalidKey),
     #[error("{0:?} is asked for twice, and would wait for itself")]
-    Twice(Arc<str>),
+    DuplicateKey(Arc<str>),
 }
 
 /// How many locks can be acquired together.
-pub const TOGETHER: RangeInclusive<usize> = 2..=32;
+pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 2..=32;
 
 /// What an acquire asks for, in the units of the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct AcquireParams {
     pub(crate) wait_secs: u8,
     pub(crate) lease_secs: u8,
     /// In nanoseconds.
     pub(crate) min_remaining: u64,
 }
 
-impl Wish {
+impl AcquireParams {
     /// For an acquire that is refused.
     pub(crate) const NONE: Self = Self { wait_secs: 0, lease_secs: 0, min_remaining: 0 };
 
@@ -82,7 +82,7 @@ impl Wish {
         let lease_secs = check_lease(lease)?;
         let min_remaining = min_remaining.unwrap_or_default();
         // What is left of a fresh lease, had its grant come in no time at all.
-        let most = Duration::from_millis(u64::from(lease_secs) * COUNTED_PER_MILLE);
+        let most = Duration::from_millis(u64::from(lease_secs) * USABLE_LEASE_PER_MILLE);
         if min_remaining >= most {
             return Err(Invalid::MinRemaining { min_remaining, lease, most });
         }
@@ -114,13 +114,13 @@ pub(crate) fn secs(duration: &Duration) -> String {
 mod tests {
     use super::*;
 
-    fn wish(wait: f64, lease: f64) -> Result<(u8, u8), Invalid> {
+    fn params(wait: f64, lease: f64) -> Result<(u8, u8), Invalid> {
         let options = AcquireOptions {
             wait: Duration::from_secs_f64(wait),
             lease: Duration::from_secs_f64(lease),
             min_remaining: None,
         };
-        Wish::check(&options).map(|wish| (wish.wait_secs, wish.lease_secs))
+        AcquireParams::check(&options).map(|params| (params.wait_secs, params.lease_secs))
     }
 
     #[test]
@@ -132,22 +132,22 @@ mod tests {
             (255.0, 250.0, (255, 250)),
             (1.000_000_001, 1.000_000_001, (2, 2)),
         ] {
-            assert_eq!(wish(wait, lease).unwrap(), expected);
+            assert_eq!(params(wait, lease).unwrap(), expected);
         }
     }
 
     #[test]
     fn what_is_out_of_range_is_refused_and_never_clamped() {
         for lease in [0.0, 250.1, 251.0, 256.0, 1e9] {
-            assert!(matches!(wish(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
+            assert!(matches!(params(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
         }
         for wait in [255.1, 256.0, 1e9] {
-            assert!(matches!(wish(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
+            assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
         }
-        let told = wish(1.0, 250.000_000_1).unwrap_err().to_string();
+        let told = params(1.0, 250.000_000_1).unwrap_err().to_string();
         assert_eq!(told, "a lease of 250.0000001 s; it must be 1 s to 250 s");
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
-        assert!(matches!(Wish::check(&longest), Err(Invalid::Wait(_))));
+        assert!(matches!(AcquireParams::check(&longest), Err(Invalid::Wait(_))));
         // Half a percent of a lease is never counted on; the lease is that of the wire.
         let wanting = |min_remaining| AcquireOptions {
             lease: Duration::from_millis(1_500),
@@ -155,11 +155,14 @@ mod tests {
             ..AcquireOptions::default()
         };
         for too_much in [1_990, 1_995, 2_000, 2_001] {
-            let refused = Wish::check(&wanting(Duration::from_millis(too_much)));
+            let refused = AcquireParams::check(&wanting(Duration::from_millis(too_much)));
             assert!(matches!(refused, Err(Invalid::MinRemaining { .. })), "{refused:?}");
         }
         let most = Duration::from_millis(1_990) - Duration::from_nanos(1);
-        assert_eq!(Wish::check(&wanting(most)).map(|wish| wish.min_remaining).ok(), Some(1_989_999_999));
+        assert_eq!(
+            AcquireParams::check(&wanting(most)).map(|params| params.min_remaining).ok(),
+            Some(1_989_999_999)
+        );
     }
 
     #[test]

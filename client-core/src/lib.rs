@@ -51,7 +51,7 @@ mod clock;
 mod connection_error;
 mod environment;
 mod error_kind;
-mod held;
+mod held_locks;
 mod input;
 mod options;
 mod quota;
@@ -70,14 +70,14 @@ mod broker;
 mod acquire;
 mod error;
 mod placement;
-mod tries;
+mod retry;
 
 mod release;
 mod renewal;
 mod ticket;
 mod verify;
 
-mod together;
+mod multi_lock;
 
 mod client;
 mod client_name;
@@ -98,6 +98,7 @@ pub use builder::Builder;
 pub use client::TicketBroker;
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
+pub use multi_lock::{AcquireAll, Tickets};
 /// The older name of [`Secret`].
 #[doc(hidden)]
 pub use options::Secret as Token;
@@ -106,7 +107,6 @@ pub use placement::{Place, Placement};
 pub use renewal::Kept;
 pub use ticket::{Grant, Ticket};
 pub use ticketing_protocol::handshake::Domain;
-pub use together::{AcquireAll, Tickets};
 pub use verify::Verdict;
 
 // The Rust of the manual is compiled like every other example.

@@ -6,10 +6,10 @@ use ticketing_protocol::Extensions;
 
 use crate::broker::{NoSession, Phase, Route, Shared};
 use crate::clock::SECOND;
-use crate::connection::{Answer, Caller, Command, SessionHandle};
+use crate::connection::{Caller, Command, Response, SessionHandle};
 use crate::error::{Cause, TicketError};
 use crate::quota::QuotaClass;
-use crate::session::{Kind, Request, Why};
+use crate::session::{Kind, Request, UnansweredReason};
 
 /// For the whole of a question.
 const PLACE_TIMEOUT: u64 = 5 * SECOND;
@@ -74,7 +74,7 @@ impl Placement {
                 Some(handle) => handle,
                 None => self.any_session(until).await?,
             };
-            if !handle.greeted.extensions.has(Extensions::FIRST) {
+            if !handle.server_info.extensions.has(Extensions::FIRST) {
                 return Err(Cause::Unsupported);
             }
             let (caller, answer) = Caller::new(permit);
@@ -83,21 +83,23 @@ impl Placement {
             let error = match handle.send(Command::Submit(request, caller)) {
                 Err(_over) => None,
                 Ok(()) => match answer.await {
-                    Ok(Answer::Place { place, waiters }) => return Ok(Place { place, waiters }),
-                    Ok(Answer::Unanswered(unanswered)) => match unanswered.why {
-                        Why::Lost(error) => Some(error),
-                        Why::Overdue | Why::Moved => None,
+                    Ok(Response::Place { place, waiters }) => return Ok(Place { place, waiters }),
+                    Ok(Response::Unanswered(unanswered)) => match unanswered.why {
+                        UnansweredReason::Lost(error) => Some(error),
+                        UnansweredReason::Overdue | UnansweredReason::Moved => None,
                     },
                     // Not sent; and what is no answer of such a question.
-                    Ok(Answer::Unsent(_) | Answer::Granted { .. } | Answer::TimedOut | Answer::Busy)
-                    | Ok(
-                        Answer::Moved(_)
-                        | Answer::Renewed { .. }
-                        | Answer::NotRenewed
-                        | Answer::Released
-                        | Answer::NotHeld,
+                    Ok(
+                        Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy,
                     )
-                    | Ok(Answer::Elsewhere | Answer::Unknown)
+                    | Ok(
+                        Response::Moved(_)
+                        | Response::Renewed { .. }
+                        | Response::NotRenewed
+                        | Response::Released
+                        | Response::NotHeld,
+                    )
+                    | Ok(Response::Elsewhere | Response::Unknown)
                     | Err(_) => None,
                 },
             };

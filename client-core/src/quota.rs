@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc;
 
 use crate::clock::SECOND;
-use crate::held::Lock;
+use crate::held_locks::Lock;
 
 /// How many dropped tickets may wait for their release.
 const MAX_DROPPED: usize = 16_384;
@@ -122,7 +122,7 @@ impl Quotas {
     }
 
     /// Gives back the lock of a ticket that was dropped.
-    pub(crate) fn give_back(self: &Arc<Self>, lock: Lock) {
+    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock) {
         match self.admit(QuotaClass::Dropped) {
             Some(permit) => self.compensate(Compensation::New(Release::new(permit, lock))),
             None => tracing::warn!(
@@ -134,7 +134,7 @@ impl Quotas {
     }
 
     /// Gives back the locks of all tickets, however many there are: as many tickets were there before.
-    pub(crate) fn give_all_back(self: &Arc<Self>, locks: Vec<Lock>) {
+    pub(crate) fn release_all(self: &Arc<Self>, locks: Vec<Lock>) {
         for lock in locks {
             let permit = self.admit_beyond(QuotaClass::Dropped);
             self.compensate(Compensation::New(Release::new(permit, lock)));
@@ -157,7 +157,7 @@ impl Quotas {
 
 impl Permit {
     /// Gives back a lock that was granted to nobody: its release takes the place of the acquire.
-    pub(crate) fn give_back(mut self, lock: Lock) {
+    pub(crate) fn release_in_background(mut self, lock: Lock) {
         let quotas = Arc::clone(&self.quotas);
         quotas.count(QuotaClass::Late).fetch_add(1, Ordering::AcqRel);
         quotas.count(self.class).fetch_sub(1, Ordering::AcqRel);

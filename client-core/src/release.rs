@@ -13,11 +13,11 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
 use crate::broker::{Phase, Shared};
-use crate::connection::Answer;
+use crate::connection::Response;
 use crate::error::{Cause, TicketError};
-use crate::held::Lock;
+use crate::held_locks::Lock;
 use crate::quota::{Background, Compensation, Permit, Quotas, Release};
-use crate::tries::{Tries, Untold};
+use crate::retry::{NoResponse, Retry};
 
 /// How many releases that nobody waits for may be under way at a time.
 const COMPENSATIONS_AT_A_TIME: usize = 512;
@@ -27,14 +27,14 @@ pub(crate) struct ReleaseJob {
     quotas: Arc<Quotas>,
     key: Arc<str>,
     token: u64,
-    tries: Tries,
+    tries: Retry,
 }
 
 impl ReleaseJob {
     fn new(shared: &Arc<Shared>, release: Release) -> Self {
         let Release { lock, permit, until } = release;
         let (key, token) = (Arc::clone(&lock.key), lock.token);
-        let tries = Tries::release(shared, lock, permit, until);
+        let tries = Retry::release(shared, lock, permit, until);
         Self { quotas: Arc::clone(&shared.quotas), key, token, tries }
     }
 }
@@ -44,15 +44,15 @@ impl Future for ReleaseJob {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let cause = match ready!(Pin::new(&mut self.tries).poll(cx)) {
-            Ok(Answer::Released) => return Poll::Ready(Ok(())),
+            Ok(Response::Released) => return Poll::Ready(Ok(())),
             // An earlier try may have released it: its answer was lost, and nobody can know.
-            Ok(Answer::NotHeld) if self.tries.has_lost_an_answer() => Cause::ReleasedOrExpired,
-            Ok(Answer::NotHeld) => Cause::NotHeld,
+            Ok(Response::NotHeld) if self.tries.has_lost_a_response() => Cause::ReleasedOrExpired,
+            Ok(Response::NotHeld) => Cause::NotHeld,
             // The others are no answers of a release, and every server knows one.
-            Ok(_) | Err(Untold::Unsupported) => Cause::ReleaseUnconfirmed { why: None, sent: true },
-            Err(Untold::Closed) => Cause::Closed,
-            Err(Untold::Refused(error)) => Cause::Refused(error),
-            Err(Untold::Late { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
+            Ok(_) | Err(NoResponse::Unsupported) => Cause::ReleaseUnconfirmed { why: None, sent: true },
+            Err(NoResponse::Closed) => Cause::Closed,
+            Err(NoResponse::Refused(error)) => Cause::Refused(error),
+            Err(NoResponse::Late { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
         };
         Poll::Ready(Err(cause.about_release(&self.key, self.token)))
     }

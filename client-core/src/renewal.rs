@@ -11,11 +11,11 @@ use tokio::task::AbortHandle;
 
 use crate::broker::{Phase, Shared};
 use crate::clock::{SECOND, nanos};
-use crate::connection::{Answer, SessionHandle};
+use crate::connection::{Response, SessionHandle};
 use crate::error::{Cause, TicketError};
-use crate::held::Lock;
+use crate::held_locks::Lock;
 use crate::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
-use crate::tries::{Tries, Untold};
+use crate::retry::{NoResponse, Retry};
 
 /// By so much more than its holder counts on may a lease last: half a percent of the longest.
 const UNCOUNTED: Duration = Duration::from_millis(1250);
@@ -156,28 +156,28 @@ impl Lease {
     async fn ask(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         let until = self.shared.now().saturating_add(RELEASE_TIMEOUT);
         let lock = Lock { key: Arc::clone(&self.key), token: self.token };
-        match Tries::renewal(&self.shared, lock, lease_secs, permit, until).await {
-            Ok(Answer::Renewed { ends_at }) => {
+        match Retry::renewal(&self.shared, lock, lease_secs, permit, until).await {
+            Ok(Response::Renewed { ends_at }) => {
                 self.end.move_on(ends_at);
                 Ok(())
             }
             // The lease is as long as that already.
-            Ok(Answer::NotRenewed)
+            Ok(Response::NotRenewed)
                 if self.left() + UNCOUNTED >= Duration::from_secs(u64::from(lease_secs)) =>
             {
                 Ok(())
             }
-            Ok(Answer::NotRenewed) => Err(Cause::NotRenewed),
-            Ok(Answer::NotHeld) => {
+            Ok(Response::NotRenewed) => Err(Cause::NotRenewed),
+            Ok(Response::NotHeld) => {
                 self.end.end();
                 Err(Cause::NotHeld)
             }
             // The others are no answers of a renewal.
             Ok(_) => Err(Cause::RenewalUnconfirmed(None)),
-            Err(Untold::Closed) => Err(Cause::Closed),
-            Err(Untold::Refused(error)) => Err(Cause::Refused(error)),
-            Err(Untold::Unsupported) => Err(Cause::NoRenewals),
-            Err(Untold::Late { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
+            Err(NoResponse::Closed) => Err(Cause::Closed),
+            Err(NoResponse::Refused(error)) => Err(Cause::Refused(error)),
+            Err(NoResponse::Unsupported) => Err(Cause::NoRenewals),
+            Err(NoResponse::Late { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
         }
     }
 
@@ -187,7 +187,7 @@ impl Lease {
 
     /// Renews it for as long as this is polled. Returns when the lock is over.
     pub(crate) async fn hold(self, lease_secs: u8) {
-        let keeper = Keeper { lease: self, lease_secs, until: u64::MAX };
+        let keeper = Renewer { lease: self, lease_secs, until: u64::MAX };
         tokio::select! {
             biased;
             // The broker gives it back. Nothing pauses any more when that is done.
@@ -204,36 +204,36 @@ impl Lease {
 /// Without a connection nothing is clear, and the next one may be to another server.
 pub(crate) fn may_keep(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<(), Cause> {
     let needs_renewals = up_to > Duration::from_secs(u64::from(lease_secs));
-    let refuses = |handle: Arc<SessionHandle>| !handle.greeted.extensions.has(Extensions::RENEWALS);
+    let refuses = |handle: Arc<SessionHandle>| !handle.server_info.extensions.has(Extensions::RENEWALS);
     if needs_renewals && shared.pick().is_some_and(refuses) { Err(Cause::NoRenewals) } else { Ok(()) }
 }
 
-/// Begins to renew leases, for at most `up_to` from now, and until the [`Keeping`] is over. The first lock
+/// Begins to renew leases, for at most `up_to` from now, and until the [`AutoRenewal`] is over. The first lock
 /// that is lost ends it for all.
-pub(crate) fn keep(shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8, up_to: Duration) -> Keeping {
+pub(crate) fn keep(shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8, up_to: Duration) -> AutoRenewal {
     let (sender, state) = watch::channel(State::Held);
     let end = End(sender.clone());
     let until = shared.now().saturating_add(nanos(up_to));
     let ends = leases.iter().map(|lease| lease.end.clone()).collect();
     let kept = Kept { state, ends, now: shared.config.environment.now };
-    let keepers = leases.into_iter().map(move |lease| Keeper { lease, lease_secs, until }.keep());
+    let keepers = leases.into_iter().map(move |lease| Renewer { lease, lease_secs, until }.keep());
     let mut keepers = keepers.collect::<FuturesUnordered<_>>();
     let task = shared.spawn(async move {
         keepers.next().await;
         drop(end);
     });
-    Keeping { sender, kept, task }
+    AutoRenewal { sender, kept, task }
 }
 
 /// A ticket's side of the task that renews its lease.
 #[derive(Debug)]
-pub(crate) struct Keeping {
+pub(crate) struct AutoRenewal {
     sender: watch::Sender<State>,
     pub(crate) kept: Kept,
     task: AbortHandle,
 }
 
-impl Drop for Keeping {
+impl Drop for AutoRenewal {
     /// The ticket gives its lock back, or hands it on.
     fn drop(&mut self) {
         settle(&self.sender, State::GivenBack);
@@ -261,14 +261,14 @@ fn settle(sender: &watch::Sender<State>, end: State) {
     });
 }
 
-struct Keeper {
+struct Renewer {
     lease: Lease,
     lease_secs: u8,
     /// Nothing is renewed beyond this.
     until: u64,
 }
 
-impl Keeper {
+impl Renewer {
     /// Returns when the lock is lost, or will be in a moment.
     async fn keep(self) {
         tokio::select! {

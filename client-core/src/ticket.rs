@@ -8,14 +8,14 @@ use std::time::Duration;
 use ticketing_protocol::handshake::Domain;
 use tracing::Instrument as _;
 
-use crate::broker::Lifeline;
-use crate::connection::Hold;
+use crate::broker::BrokerRef;
+use crate::connection::GrantGuard;
 use crate::error::{Cause, TicketError};
-use crate::held::{Entry, Lock};
-use crate::input::{Invalid, Wish, check_lease};
+use crate::held_locks::{Entry, Lock};
+use crate::input::{AcquireParams, Invalid, check_lease};
 use crate::quota::QuotaClass;
 use crate::release::Explicit;
-use crate::renewal::{self, Keeping, Kept, Lease, LeaseEnd};
+use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseEnd};
 
 /// A lock that is held.
 ///
@@ -60,14 +60,14 @@ pub struct Ticket {
     /// Where the broker has noted the lock. `None`: this ticket no longer has it.
     entry: Option<Entry>,
     /// Outlives the release that a drop begins, as the broker's tasks must.
-    lifeline: Arc<Lifeline>,
+    broker_ref: Arc<BrokerRef>,
     owner: u64,
     domain: Option<Domain>,
     end: LeaseEnd,
     /// What the acquire asked for.
-    wish: Wish,
+    params: AcquireParams,
     /// Whoever renews the lease, if anybody does.
-    keeping: OnceLock<Keeping>,
+    keeping: OnceLock<AutoRenewal>,
 }
 
 /// A held lock as plain data; nothing releases it by itself.
@@ -92,26 +92,26 @@ impl Ticket {
     /// Accepts a grant, unless too little of its lease is left or the broker has
     /// ended; then it is given back.
     pub(crate) fn accept(
-        hold: Hold,
-        lifeline: Arc<Lifeline>,
+        hold: GrantGuard,
+        broker_ref: Arc<BrokerRef>,
         owner: u64,
         domain: Option<Domain>,
         ends_at: u64,
-        wish: Wish,
+        params: AcquireParams,
     ) -> Result<Self, Cause> {
-        enough(lifeline.0.left(ends_at), wish.min_remaining)?;
+        enough(broker_ref.0.left(ends_at), params.min_remaining)?;
         let Lock { key, token } = hold.lock();
-        let entry = lifeline.0.held.note(hold.lock()).ok_or(Cause::Closed)?;
+        let entry = broker_ref.0.held.note(hold.lock()).ok_or(Cause::Closed)?;
         hold.take();
         Ok(Self {
             key,
             token,
             entry: Some(entry),
-            lifeline,
+            broker_ref,
             owner,
             domain,
             end: LeaseEnd::new(ends_at),
-            wish,
+            params,
             keeping: OnceLock::new(),
         })
     }
@@ -120,15 +120,15 @@ impl Ticket {
     /// broker has given it back.
     fn take(&mut self) -> Option<Lock> {
         drop(self.keeping.take());
-        self.entry.take().and_then(|entry| self.lifeline.0.held.take(&entry))
+        self.entry.take().and_then(|entry| self.broker_ref.0.held.take(&entry))
     }
 
     /// As [`embed::check_lease`](crate::embed::check_lease).
     pub(crate) fn check_lease(&self) -> Result<(), TicketError> {
-        let checked = if self.lifeline.0.held.is_over() {
+        let checked = if self.broker_ref.0.held.is_over() {
             Err(Cause::Closed)
         } else {
-            enough(self.lifeline.0.left(self.end.at()), self.wish.min_remaining)
+            enough(self.broker_ref.0.left(self.end.at()), self.params.min_remaining)
         };
         checked.map_err(|cause| cause.about_acquire(&self.key, self.owner))
     }
@@ -164,7 +164,7 @@ impl Ticket {
     /// of two clocks, on a clock that goes on while the machine sleeps (Linux).
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.lifeline.0.held.is_over() { Duration::ZERO } else { self.lifeline.0.left(self.end.at()) }
+        if self.broker_ref.0.held.is_over() { Duration::ZERO } else { self.broker_ref.0.left(self.end.at()) }
     }
 
     /// Asks for a lease that lasts `lease` from now on (1 s to 250 s); the token stays.
@@ -212,23 +212,23 @@ impl Ticket {
     /// once, and the lock stays as it is. `InvalidInput` if the ticket is kept already, `Closed` after
     /// the end of its broker.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.lifeline.0.held.is_over() {
+        if self.broker_ref.0.held.is_over() {
             return Err(Cause::Closed.about_release(&self.key, self.token));
         }
-        let lease_secs = self.wish.lease_secs;
-        renewal::may_keep(&self.lifeline.0, lease_secs, up_to)
+        let lease_secs = self.params.lease_secs;
+        renewal::may_keep(&self.broker_ref.0, lease_secs, up_to)
             .map_err(|cause| cause.about_release(&self.key, self.token))?;
         let mut is_new = false;
         let keeping = self.keeping.get_or_init(|| {
             is_new = true;
-            renewal::keep(&self.lifeline.0, vec![self.lease()], lease_secs, up_to)
+            renewal::keep(&self.broker_ref.0, vec![self.lease()], lease_secs, up_to)
         });
-        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::KeptBefore.into()) }
+        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
     }
 
     /// Its lease, for whoever renews it.
     pub(crate) fn lease(&self) -> Lease {
-        let (shared, key) = (Arc::clone(&self.lifeline.0), Arc::clone(&self.key));
+        let (shared, key) = (Arc::clone(&self.broker_ref.0), Arc::clone(&self.key));
         Lease { shared, key, token: self.token, end: self.end.clone() }
     }
 
@@ -245,7 +245,7 @@ impl Ticket {
     /// itself; `Auth`, `Tls` and `WrongDomain`: the lock is left to its lease;
     /// `ClientCapacity`: the lock is given back in the background.
     pub async fn release(mut self) -> Result<(), TicketError> {
-        let shared = &self.lifeline.0;
+        let shared = &self.broker_ref.0;
         let Some(permit) = shared.quotas.admit(QuotaClass::Release) else {
             let full = Cause::ClientCapacity(shared.quotas.max_pending());
             return Err(full.about_release(&self.key, self.token));
@@ -254,14 +254,14 @@ impl Ticket {
             return Err(Cause::Closed.about_release(&self.key, self.token));
         };
         let span = tracing::debug_span!("release", key = &*self.key, token = self.token);
-        Explicit::new(&self.lifeline.0, permit, lock).instrument(span).await
+        Explicit::new(&self.broker_ref.0, permit, lock).instrument(span).await
     }
 
     /// Turns the ticket into plain data. Nothing releases it by itself then,
     /// not even the end of the broker, but the end of its lease.
     #[must_use]
     pub fn detach(mut self) -> Grant {
-        let remaining = self.take().map_or(Duration::ZERO, |_lock| self.lifeline.0.left(self.end.at()));
+        let remaining = self.take().map_or(Duration::ZERO, |_lock| self.broker_ref.0.left(self.end.at()));
         Grant {
             key: self.key().to_owned(),
             token: self.token,
@@ -275,7 +275,7 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         if let Some(lock) = self.take() {
-            self.lifeline.0.quotas.give_back(lock);
+            self.broker_ref.0.quotas.release_in_background(lock);
         }
     }
 }

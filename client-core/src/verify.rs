@@ -8,12 +8,12 @@ use tracing::Instrument as _;
 
 use crate::broker::{NoSession, Phase, Route};
 use crate::clock::nanos;
-use crate::connection::{Answer, Caller, Command};
+use crate::connection::{Caller, Command, Response};
 use crate::connection_error::{At, ConnectionError};
-use crate::error::{Cause, TicketError, Uncertain};
-use crate::input::{Invalid, Wish};
+use crate::error::{Cause, IndeterminateAcquire, TicketError};
+use crate::input::{AcquireParams, Invalid};
 use crate::quota::QuotaClass;
-use crate::session::{Kind, Request, Why};
+use crate::session::{Kind, Request, UnansweredReason};
 use crate::ticket::Ticket;
 
 /// Before the same question is asked again.
@@ -46,13 +46,13 @@ impl TicketError {
     }
 }
 
-impl Uncertain {
+impl IndeterminateAcquire {
     pub(crate) async fn verify(&self, timeout: Duration) -> Result<Verdict, TicketError> {
         let span = tracing::debug_span!("verify", key = &*self.key, owner = self.owner);
         match self.ask(timeout).instrument(span).await {
             // It is given back, by this or by whoever asked before.
-            Ok(_) | Err(Cause::InsufficientLease { .. } | Cause::Invalid(Invalid::VerifiedBefore))
-                if self.is_for_nobody =>
+            Ok(_) | Err(Cause::InsufficientLease { .. } | Cause::Invalid(Invalid::AlreadyVerified))
+                if self.is_disowned =>
             {
                 Ok(Verdict::NotAcquired)
             }
@@ -61,12 +61,12 @@ impl Uncertain {
     }
 
     pub(crate) async fn ask(&self, timeout: Duration) -> Result<Verdict, Cause> {
-        let lifeline = self.lifeline.upgrade().ok_or(Cause::Closed)?;
-        let shared = &lifeline.0;
+        let broker_ref = self.broker_ref.upgrade().ok_or(Cause::Closed)?;
+        let shared = &broker_ref.0;
         let until = shared.now().saturating_add(nanos(timeout));
         while shared.now() < until {
             let choose = |route: &Route| {
-                let handle = route.pick_but(shared.next_turn(route), self.asked.as_ref());
+                let handle = route.pick_except(shared.next_turn(route), self.asked.as_ref());
                 handle.filter(|_| route.leads).cloned()
             };
             let handle = match Arc::clone(shared).session(until, Phase::Open, choose).await {
@@ -75,40 +75,42 @@ impl Uncertain {
                 Err(NoSession::Refused(error)) => return Err(self.still_unknown(Some(error))),
                 Err(NoSession::Late(error)) => return Err(self.still_unknown(error)),
             };
-            if !handle.greeted.extensions.has(Extensions::FIRST) {
+            if !handle.server_info.extensions.has(Extensions::FIRST) {
                 return Err(Cause::Unsupported);
             }
             if self.claim.is_verified() {
-                return Err(Cause::Invalid(Invalid::VerifiedBefore));
+                return Err(Cause::Invalid(Invalid::AlreadyVerified));
             }
             let full = || Cause::ClientCapacity(shared.quotas.max_pending());
             let permit = shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
             let (caller, answer) = Caller::verifying(permit, Arc::clone(&self.claim));
-            let Wish { lease_secs, .. } = self.wish;
+            let AcquireParams { lease_secs, .. } = self.params;
             let kind = Kind::Verify { owner: self.owner, lease_secs, sent_at: self.sent_at };
             let request = Request { key: Arc::clone(&self.key), kind, until };
             if handle.send(Command::Submit(request, caller)).is_err() {
                 continue;
             }
             match answer.await {
-                Ok(Answer::Granted { hold, ends_at }) => {
-                    let domain = handle.greeted.domain;
-                    let lifeline = Arc::clone(&lifeline);
-                    let ticket = Ticket::accept(hold, lifeline, self.owner, domain, ends_at, self.wish)?;
+                Ok(Response::Granted { hold, ends_at }) => {
+                    let domain = handle.server_info.domain;
+                    let broker_ref = Arc::clone(&broker_ref);
+                    let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params)?;
                     return Ok(Verdict::Held(ticket));
                 }
-                Ok(Answer::Busy) if self.claim.is_verified() => {
-                    return Err(Cause::Invalid(Invalid::VerifiedBefore));
+                Ok(Response::Busy) if self.claim.is_verified() => {
+                    return Err(Cause::Invalid(Invalid::AlreadyVerified));
                 }
-                Ok(Answer::Busy) => return Ok(Verdict::NotAcquired),
-                Ok(Answer::Unanswered(unanswered)) if matches!(unanswered.why, Why::Overdue) => {
+                Ok(Response::Busy) => return Ok(Verdict::NotAcquired),
+                Ok(Response::Unanswered(unanswered))
+                    if matches!(unanswered.why, UnansweredReason::Overdue) =>
+                {
                     return Err(self.still_unknown(None));
                 }
                 // That session could not say. The others are no answers of a verify.
-                Ok(Answer::Unanswered(_) | Answer::Unsent(_))
-                | Ok(Answer::TimedOut | Answer::Place { .. } | Answer::Released | Answer::NotHeld)
-                | Ok(Answer::Moved(_) | Answer::Renewed { .. } | Answer::NotRenewed)
-                | Ok(Answer::Elsewhere | Answer::Unknown)
+                Ok(Response::Unanswered(_) | Response::Unsent(_))
+                | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
+                | Ok(Response::Moved(_) | Response::Renewed { .. } | Response::NotRenewed)
+                | Ok(Response::Elsewhere | Response::Unknown)
                 | Err(_) => shared.pause(PAUSE).await,
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ticketing_protocol::handshake::Domain;
 use tokio::sync::Notify;
 
-use crate::connection::{Greeted, SessionHandle};
+use crate::connection::{ServerInfo, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::session::{LeaderNotice, Leadership};
 
@@ -37,9 +37,9 @@ pub(super) struct Connection {
     /// Nobody configured it; a server named it.
     pub(super) is_hinted: bool,
     /// What the server said of itself, also when the session is over.
-    pub(super) greeted: Option<Greeted>,
+    pub(super) server_info: Option<ServerInfo>,
     /// The server does not belong to the others: nothing is asked of it, and it has no say.
-    pub(super) is_stranger: bool,
+    pub(super) is_foreign: bool,
     pub(super) handle: Option<Arc<SessionHandle>>,
     /// The server's last notice about who leads, and its place among the notices of
     /// all servers. It counts while the session is open.
@@ -57,8 +57,8 @@ impl Connection {
             id,
             address,
             is_hinted,
-            greeted: None,
-            is_stranger: false,
+            server_info: None,
+            is_foreign: false,
             handle: None,
             notice: None,
             told: Leadership::Undisputed,

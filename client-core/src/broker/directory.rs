@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ticketing_protocol::Extensions;
 use tokio::sync::{Notify, watch};
 
+use super::cluster_matcher::{ClusterMatcher, settle};
 use super::connection::{Connection, ConnectionStatus};
-use super::explanation::{explanation, refusal};
-use super::hints::{Hint, is_wanted, newcomer};
-use super::home::{Home, settle};
+use super::diagnosis::{explanation, refusal};
+use super::hints::{Hint, is_wanted, unknown_leader};
 use super::leader::{candidates, has_address, leadership, leads};
 use crate::connection::{Command, SessionHandle};
 use crate::connection_error::{At, ConnectionError, chain};
@@ -47,11 +47,11 @@ pub(crate) struct Route {
 impl Route {
     /// A session to ask.
     pub(crate) fn pick(&self, turn: usize) -> Option<&Arc<SessionHandle>> {
-        self.pick_but(turn, None)
+        self.pick_except(turn, None)
     }
 
     /// A session to ask, but not this one.
-    pub(crate) fn pick_but(
+    pub(crate) fn pick_except(
         &self,
         turn: usize,
         not: Option<&Arc<SessionHandle>>,
@@ -68,7 +68,7 @@ struct State {
     /// Those that were configured, in their order, then those that servers named.
     connections: Vec<Connection>,
     next_id: usize,
-    home: Home,
+    matcher: ClusterMatcher,
     only_configured: bool,
     /// Nobody dials them yet.
     hints: Vec<Hint>,
@@ -95,7 +95,7 @@ impl Directory {
             phase: Phase::Open,
             next_id: connections.len(),
             connections,
-            home: Home::default(),
+            matcher: ClusterMatcher::default(),
             only_configured,
             hints: Vec::new(),
             notices: 0,
@@ -127,7 +127,8 @@ impl Directory {
             return None;
         }
         let connection = state.connection(handle.connection)?;
-        let is_known = connection.greeted.replace(handle.greeted.clone()).as_ref() == Some(&handle.greeted);
+        let is_known =
+            connection.server_info.replace(handle.server_info.clone()).as_ref() == Some(&handle.server_info);
         connection.handle = Some(Arc::clone(handle));
         connection.error = None;
         let said_before = connection.notice.take().filter(|_| is_known);
@@ -195,7 +196,7 @@ impl Directory {
             // A session that is just ending needs no notice.
             let _ = match phase {
                 Phase::Open | Phase::Done => Ok(()),
-                Phase::Draining => handle.send(Command::WindDown),
+                Phase::Draining => handle.send(Command::Drain),
                 Phase::Stopping => handle.send(Command::Stop),
             };
         }
@@ -204,14 +205,15 @@ impl Directory {
     pub(crate) fn statuses(&self) -> Vec<ConnectionStatus> {
         let state = self.lock();
         let status = |connection: &Connection| {
-            let greeted = connection.handle.as_ref().map(|handle| &handle.greeted);
+            let server_info = connection.handle.as_ref().map(|handle| &handle.server_info);
             ConnectionStatus {
                 address: connection.address.as_ref().to_owned(),
-                open: greeted.is_some(),
-                domain: greeted.and_then(|greeted| greeted.domain),
-                node: greeted.and_then(|greeted| greeted.node),
+                open: server_info.is_some(),
+                domain: server_info.and_then(|server_info| server_info.domain),
+                node: server_info.and_then(|server_info| server_info.node),
                 leads: leads(&state.connections, connection),
-                extension: greeted.is_some_and(|greeted| greeted.extensions.has(Extensions::FIRST)),
+                extension: server_info
+                    .is_some_and(|server_info| server_info.extensions.has(Extensions::FIRST)),
                 last_error: connection.error.as_ref().map(|error| chain(error.as_ref())),
             }
         };
@@ -260,7 +262,7 @@ impl Directory {
     /// Lets everybody know what has changed: callers by the new route, then the sessions.
     /// One of them is not told, but given what it is to know.
     fn publish(&self, state: &mut State, but: Option<usize>) -> Option<Leadership> {
-        state.home = settle(&mut state.connections);
+        state.matcher = settle(&mut state.connections);
         while state.follow() {
             self.hinted.notify_one();
         }
@@ -269,12 +271,12 @@ impl Directory {
         let news = all.iter().map(|one| (leadership(all, one), is_wanted(all, one))).collect::<Vec<_>>();
         let mut own = None;
         for (connection, (leadership, is_wanted)) in state.connections.iter_mut().zip(news) {
-            let is_news = std::mem::replace(&mut connection.told, leadership) != leadership;
+            let is_unreported = std::mem::replace(&mut connection.told, leadership) != leadership;
             let Some(handle) = &connection.handle else { continue };
             // A session that is just ending needs no notice.
             if but == Some(connection.id) {
                 own = Some(leadership);
-            } else if is_news {
+            } else if is_unreported {
                 let _ = handle.send(Command::Leadership(leadership));
             }
             if !is_wanted {
@@ -300,7 +302,7 @@ impl State {
         if self.only_configured || self.phase > Phase::Open {
             return false;
         }
-        let Some((address, domain)) = newcomer(&self.connections) else { return false };
+        let Some((address, domain)) = unknown_leader(&self.connections) else { return false };
         let connection = self.next_id;
         self.next_id += 1;
         self.connections.push(Connection::new(connection, Arc::clone(&address.text), true));
@@ -312,26 +314,26 @@ impl State {
     fn heard(&mut self, connection: usize, notice: LeaderNotice) -> bool {
         self.notices += 1;
         let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = &notice;
-        let is_news = !named.is_empty() && self.leader.as_ref() != Some(named);
-        if is_news {
+        let is_unreported = !named.is_empty() && self.leader.as_ref() != Some(named);
+        if is_unreported {
             self.leader = Some(named.clone());
         }
         let at = self.notices;
         if let Some(connection) = self.connection(connection) {
             connection.notice = Some((notice, at));
         }
-        is_news
+        is_unreported
     }
 
     fn route(&self) -> Route {
         let Self { phase, connections, only_configured, .. } = self;
-        let (handles, leads) = match self.home {
-            Home::Settled => candidates(connections, self.leader.as_deref()),
-            Home::Unsettled | Home::Disputed(_) => (Vec::new(), false),
+        let (handles, leads) = match self.matcher {
+            ClusterMatcher::Settled => candidates(connections, self.leader.as_deref()),
+            ClusterMatcher::Unsettled | ClusterMatcher::Disputed(_) => (Vec::new(), false),
         };
-        let refusal = match &self.home {
-            Home::Disputed(why) => Some(Arc::clone(why)),
-            Home::Settled | Home::Unsettled => refusal(connections),
+        let refusal = match &self.matcher {
+            ClusterMatcher::Disputed(why) => Some(Arc::clone(why)),
+            ClusterMatcher::Settled | ClusterMatcher::Unsettled => refusal(connections),
         };
         let error = explanation(connections, *only_configured, self.error.as_ref());
         Route { phase: *phase, handles, leads, refusal, error }

@@ -22,8 +22,8 @@ use super::shared::Shared;
 use crate::connection::{Caller, Command, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::environment::ByteStream;
-use crate::session::{Fate, Reply as _, Session};
-use crate::threads::Together;
+use crate::session::{Outcome, Reply as _, Session};
+use crate::threads::WakeBatch;
 
 /// As much as one read takes.
 const READ_BYTES: usize = 32 * 1024;
@@ -92,8 +92,8 @@ impl<S: Socket> Driver<S> {
         shared: Arc<Shared>,
     ) -> Result<Option<Self>, ConnectionError> {
         let now = shared.now();
-        let mut session = Session::new(now, handle.greeted.extensions);
-        if handle.greeted.wants_acks {
+        let mut session = Session::new(now, handle.server_info.extensions);
+        if handle.server_info.wants_acks {
             session.acknowledge_notices();
         }
         session.read(now, first)?;
@@ -128,7 +128,7 @@ impl<S: Socket> Driver<S> {
             if self.waits_for_more(cx) {
                 return Ok(());
             }
-            self.session.on_time(now)?;
+            self.session.handle_timeout(now)?;
             progress |= self.write(cx, now)?;
             if self.retires && self.session.is_idle() {
                 return Err(ConnectionError::Retired);
@@ -165,7 +165,7 @@ impl<S: Socket> Driver<S> {
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(ConnectionError::Closed),
             Poll::Ready(Ok(())) => {}
         }
-        let answered = Together::begin();
+        let answered = WakeBatch::begin();
         let read = self.session.read(now, buffer.filled());
         drop(answered);
         if let Some(notice) = self.session.take_notice() {
@@ -179,19 +179,19 @@ impl<S: Socket> Driver<S> {
         if self.queue.poll_recv_many(cx, &mut self.batch, BATCH).is_pending() {
             return Ok(false);
         }
-        self.shared.rotation.end_turn();
+        self.shared.rotation.end_batch();
         let mut stop = false;
         for command in self.batch.drain(..) {
             match command {
                 Command::Submit(request, caller) => self.session.submit(now, request, caller),
-                Command::GiveUp { owner, key } => self.session.give_up(owner, &key),
+                Command::Abandon { owner, key } => self.session.abandon(owner, &key),
                 Command::Leadership(told) => {
                     // What the session has heard itself since then is newer.
                     let latest = self.shared.directory.told(&self.handle).unwrap_or(told);
                     self.session.learn(now, latest);
                 }
                 Command::Retire => self.retires = true,
-                Command::WindDown => self.session.wind_down(),
+                Command::Drain => self.session.drain(),
                 Command::Stop => stop = true,
             }
         }
@@ -214,7 +214,7 @@ impl<S: Socket> Driver<S> {
                 Poll::Ready(Ok(taken)) => self.session.wrote(taken),
                 Poll::Ready(Err(error)) => {
                     if S::FAILED_WRITE_MAY_LEAK {
-                        self.session.wrote_perhaps();
+                        self.session.maybe_wrote();
                     }
                     return Err(ConnectionError::Io(error));
                 }
@@ -261,7 +261,7 @@ impl<S> Driver<S> {
         self.queue.close();
         while let Ok(command) = self.queue.try_recv() {
             if let Command::Submit(request, mut caller) = command {
-                caller.tell(&request, Fate::Unsent);
+                caller.tell(&request, Outcome::Unsent);
             }
         }
         why

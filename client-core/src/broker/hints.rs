@@ -7,8 +7,8 @@
 
 use ticketing_protocol::handshake::Domain;
 
+use super::cluster_matcher::all_tried;
 use super::connection::Connection;
-use super::home::all_tried;
 use super::leader::{has_address, leads, votes};
 use crate::address::Address;
 
@@ -26,14 +26,14 @@ pub(crate) struct Hint {
 }
 
 /// Who is named and not known yet, if there is room for one more.
-pub(super) fn newcomer(connections: &[Connection]) -> Option<(Address, Domain)> {
+pub(super) fn unknown_leader(connections: &[Connection]) -> Option<(Address, Domain)> {
     let hinted = connections.iter().filter(|connection| connection.is_hinted).count();
     // It may be one of those that have not introduced themselves yet.
     if !all_tried(connections) || hinted >= MOST {
         return None;
     }
     votes(connections).find_map(|(who, named, _)| {
-        let domain = who.greeted.as_ref()?.domain?;
+        let domain = who.server_info.as_ref()?.domain?;
         let is_known = connections.iter().any(|connection| has_address(connection, named));
         let address = Address::parse(named).ok().filter(|_| !is_known)?;
         Some((address, domain))
@@ -66,7 +66,7 @@ mod tests {
 
     use super::super::directory::Directory;
     use super::*;
-    use crate::connection::{Command, Greeted, SessionHandle};
+    use crate::connection::{Command, ServerInfo, SessionHandle};
     use crate::connection_error::{At, ConnectionError};
     use crate::session::LeaderNotice;
 
@@ -76,8 +76,9 @@ mod tests {
 
     /// A session of a server that calls itself by the address under which it is dialled.
     fn open(directory: &Directory, connection: usize, address: &str, leader: &str) -> Open {
-        let greeted = Greeted { domain: Some(HERE), own_address: Some(address.into()), ..Greeted::default() };
-        let open = SessionHandle::new(connection, address.into(), greeted);
+        let server_info =
+            ServerInfo { domain: Some(HERE), own_address: Some(address.into()), ..ServerInfo::default() };
+        let open = SessionHandle::new(connection, address.into(), server_info);
         directory.opened(&open.0, Some(LeaderNotice::Leader(leader.into()))).unwrap();
         open
     }

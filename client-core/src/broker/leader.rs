@@ -16,7 +16,8 @@ use crate::session::{LeaderNotice, Leadership};
 
 /// The name by which notices about the leader call a connection.
 fn name(connection: &Connection) -> &str {
-    let introduced = connection.greeted.as_ref().and_then(|greeted| greeted.own_address.as_deref());
+    let introduced =
+        connection.server_info.as_ref().and_then(|server_info| server_info.own_address.as_deref());
     introduced.unwrap_or(&connection.address)
 }
 
@@ -26,7 +27,7 @@ pub(super) fn has_address(connection: &Connection, leader: &str) -> bool {
 }
 
 fn is_introduced(connection: &Connection) -> bool {
-    connection.greeted.as_ref().is_some_and(|greeted| greeted.own_address.is_some())
+    connection.server_info.as_ref().is_some_and(|server_info| server_info.own_address.is_some())
 }
 
 /// Whom the server of an open session names, and the place of that notice among all.
@@ -46,7 +47,7 @@ fn vote<'a>(connections: &'a [Connection], connection: &'a Connection) -> Option
                 || connections.iter().any(|other| has_address(other, named))
         }
     };
-    (says_who && !connection.is_stranger).then_some((named, *at))
+    (says_who && !connection.is_foreign).then_some((named, *at))
 }
 
 /// The votes of all open sessions: who votes, for whom, and when.
@@ -64,7 +65,7 @@ fn leader(connections: &[Connection]) -> Option<&str> {
 
 /// Whether the server of a session leads; `None`: nothing is known.
 pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Option<bool> {
-    if connection.is_stranger {
+    if connection.is_foreign {
         return Some(false);
     }
     let (named, _) = vote(connections, connection)?;
@@ -73,12 +74,12 @@ pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Opti
 
 /// Whether the server of an open session knows no leader, and will send a notice when it does. Until then
 /// it would reject an acquire with `Busy`, which the client must not retry.
-pub(super) fn awaits_election(connection: &Connection) -> bool {
+pub(super) fn is_awaiting_election(connection: &Connection) -> bool {
     let names_nobody = |(notice, _): &(LeaderNotice, u64)| {
         let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
         named.is_empty()
     };
-    connection.handle.as_ref().is_some_and(|handle| handle.greeted.wants_acks)
+    connection.handle.as_ref().is_some_and(|handle| handle.server_info.wants_acks)
         && connection.notice.as_ref().is_some_and(names_nobody)
 }
 
@@ -104,7 +105,7 @@ pub(super) fn candidates(
 ) -> (Vec<Arc<SessionHandle>>, bool) {
     let with = |wanted: Option<bool>, is_fit: &dyn Fn(&Connection) -> bool| {
         let fit = connections.iter().filter(|one| is_fit(one) && leads(connections, one) == wanted);
-        let fit = fit.filter(|one| !awaits_election(one));
+        let fit = fit.filter(|one| !is_awaiting_election(one));
         fit.filter_map(|connection| connection.handle.clone()).collect::<Vec<_>>()
     };
     let leading = with(Some(true), &|_| true);
@@ -119,7 +120,7 @@ pub(super) fn candidates(
 mod tests {
     use super::super::directory::Directory;
     use super::*;
-    use crate::connection::{Command, Greeted};
+    use crate::connection::{Command, ServerInfo};
     use tokio::sync::mpsc::UnboundedReceiver;
 
     type Open = (Arc<SessionHandle>, UnboundedReceiver<Command>);
@@ -135,8 +136,8 @@ mod tests {
         notice: Option<LeaderNotice>,
     ) -> (Open, Leadership) {
         let address = ["a:1", "b:1", "c:1"][connection];
-        let greeted = Greeted { own_address: own.map(Into::into), ..Greeted::default() };
-        let open = SessionHandle::new(connection, address.into(), greeted);
+        let server_info = ServerInfo { own_address: own.map(Into::into), ..ServerInfo::default() };
+        let open = SessionHandle::new(connection, address.into(), server_info);
         let leadership = directory.opened(&open.0, notice).unwrap();
         (open, leadership)
     }

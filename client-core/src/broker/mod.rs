@@ -13,7 +13,7 @@
 //! 4. An acquire that was sent is never sent again. It asks the new leader for its place
 //!    (`acquire.rs`), which that one has from the log. Whoever had none there yet hears `Busy` from
 //!    the old leader, and so does its caller. If the old leader says nothing for a while, its session
-//!    ends (`session/pulse.rs`). A release is sent again, to the new leader: its token makes that
+//!    ends (`session/keepalive.rs`). A release is sent again, to the new leader: its token makes that
 //!    harmless.
 //!
 //! A leader that dies says nothing: its connection ends, and its vote with it. The rest is the same.
@@ -22,21 +22,21 @@
 //! An acquire whose session has ended asks for its place in the same way. If the server that leads does not have
 //! it, the acquire is `Indeterminate`, and `verify.rs` clears it up, if the caller asks.
 
+mod cluster_matcher;
 mod connection;
+mod diagnosis;
 mod directory;
 mod driver;
-mod explanation;
 mod hints;
-mod home;
-mod keeper;
 mod leader;
 mod rotation;
 mod shared;
+mod shutdown;
 mod supervise;
 #[cfg(test)]
 mod tests;
 
 pub use connection::ConnectionStatus;
 pub(crate) use directory::{Directory, Phase, Route};
-pub(crate) use keeper::keep;
-pub(crate) use shared::{Lifeline, NoSession, Shared};
+pub(crate) use shared::{BrokerRef, NoSession, Shared};
+pub(crate) use shutdown::keep;

@@ -21,7 +21,7 @@ impl Rotation {
     }
 
     /// A session has taken its requests: what comes now is too late to leave with them.
-    pub(super) fn end_turn(&self) {
+    pub(super) fn end_batch(&self) {
         let rounded = |count: usize| count.checked_next_multiple_of(MOST);
         // At the end of all numbers one turn is a whole one.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rounded);
@@ -38,10 +38,10 @@ mod tests {
         let turns = |requests| (0..requests).map(|_| rotation.next(true)).collect::<Vec<_>>();
         assert_eq!(turns(3), [0; 3]);
         // A turn without a request is not skipped, or one of two sessions would never be asked.
-        rotation.end_turn();
-        rotation.end_turn();
+        rotation.end_batch();
+        rotation.end_batch();
         assert_eq!(turns(1), [1]);
-        rotation.end_turn();
+        rotation.end_batch();
         assert_eq!(turns(2 * MOST), [[2; MOST], [3; MOST]].concat());
         assert_eq!([rotation.next(false), rotation.next(false)], [4, 5]);
     }

@@ -13,14 +13,14 @@ use super::directory::{Directory, Phase, Route};
 use super::rotation::Rotation;
 use crate::connection::{Config, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
-use crate::held::Held;
+use crate::held_locks::HeldLocks;
 use crate::quota::Quotas;
 
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: Directory,
     pub(crate) config: Config,
-    pub(crate) held: Held,
+    pub(crate) held: HeldLocks,
     /// For timers, whatever executor polls a caller's future.
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
@@ -45,7 +45,7 @@ impl Shared {
             next_owner: AtomicU64::new(config.first_owner),
             directory,
             config,
-            held: Held::default(),
+            held: HeldLocks::default(),
             runtime,
             quotas: Arc::new(quotas),
             rotation: Rotation::default(),
@@ -147,9 +147,9 @@ impl Shared {
 
 /// What keeps the tasks alive: each broker value, ticket and acquire holds it.
 #[derive(Debug)]
-pub(crate) struct Lifeline(pub(crate) Arc<Shared>);
+pub(crate) struct BrokerRef(pub(crate) Arc<Shared>);
 
-impl Drop for Lifeline {
+impl Drop for BrokerRef {
     fn drop(&mut self) {
         // Compensations that are queued still go out.
         self.0.directory.advance(Phase::Draining);

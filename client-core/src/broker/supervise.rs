@@ -11,7 +11,7 @@ use super::directory::Phase;
 use super::driver::{Driver, Socket};
 use super::shared::Shared;
 use crate::address::Address;
-use crate::connection::{Command, Greeted, SessionHandle, Stream, connect};
+use crate::connection::{Command, ServerInfo, SessionHandle, Stream, connect};
 use crate::connection_error::{At, ConnectionError, Stage, chain};
 use crate::quota::QuotaClass;
 
@@ -103,8 +103,8 @@ pub(super) async fn supervise(
         let began = Instant::now();
         let ended = match attempt {
             Err(what) => Err(what),
-            Ok((stream, greeted, first)) => {
-                let (handle, queue) = SessionHandle::new(connection, Arc::clone(&address.text), greeted);
+            Ok((stream, server_info, first)) => {
+                let (handle, queue) = SessionHandle::new(connection, Arc::clone(&address.text), server_info);
                 match stream {
                     Stream::Plain(socket) => serve(socket, &first, handle, queue, &shared).await,
                     Stream::Tls(socket) => serve(*socket, &first, handle, queue, &shared).await,
@@ -157,7 +157,7 @@ async fn open(
     connection: usize,
     address: &Address,
     domain: Option<Domain>,
-) -> Result<(Stream, Greeted, Vec<u8>), ConnectionError> {
+) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
     let (stage, reached) = watch::channel(Stage::Connection);
     let mut attempt = std::pin::pin!(connect(&shared.config, address, domain, &stage));
     if let Ok(outcome) = timeout(QUICK, &mut attempt).await {
@@ -178,7 +178,7 @@ async fn serve<S: Socket>(
 ) -> Result<Option<Arc<At<ConnectionError>>>, ConnectionError> {
     let opened = Driver::open(socket, first, Arc::clone(&handle), queue, Arc::clone(shared))?;
     let Some(mut driver) = opened else { return Ok(None) };
-    tracing::debug!(address = %handle.address, greeting = ?handle.greeted, "session open");
+    tracing::debug!(address = %handle.address, greeting = ?handle.server_info, "session open");
     let why = (&mut driver).await;
     // The polite end of the stream, when everything that matters is over.
     let _ = timeout(GOODBYE, driver.shut_down()).await;

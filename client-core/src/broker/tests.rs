@@ -14,12 +14,12 @@ use tokio::sync::{mpsc, oneshot};
 use super::driver::{Driver, Socket};
 use super::{Directory, Shared};
 use crate::clock::SECOND;
-use crate::connection::{Answer, Caller, Command, Config, Greeted, SessionHandle};
+use crate::connection::{Caller, Command, Config, Response, ServerInfo, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::environment::{ByteStream, Environment};
 use crate::options::Secret;
 use crate::quota::{QuotaClass, Quotas};
-use crate::session::{Fate, Kind, LeaderNotice, Reply as _, Request, Why};
+use crate::session::{Kind, LeaderNotice, Outcome, Reply as _, Request, UnansweredReason};
 
 /// Takes `room` bytes, then fails or blocks. Never has anything to read.
 #[derive(Debug)]
@@ -91,11 +91,11 @@ fn shared_with(addresses: &[&str]) -> Arc<Shared> {
 }
 
 fn session() -> (Arc<SessionHandle>, mpsc::UnboundedReceiver<Command>) {
-    let greeted = Greeted { extensions: Extensions::FIRST, ..Greeted::default() };
-    SessionHandle::new(0, "here:1".into(), greeted)
+    let server_info = ServerInfo { extensions: Extensions::FIRST, ..ServerInfo::default() };
+    SessionHandle::new(0, "here:1".into(), server_info)
 }
 
-fn acquire(shared: &Arc<Shared>, handle: &SessionHandle, owner: u64) -> oneshot::Receiver<Answer> {
+fn acquire(shared: &Arc<Shared>, handle: &SessionHandle, owner: u64) -> oneshot::Receiver<Response> {
     let (caller, answer) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
     let kind = Kind::Acquire { owner, wait_secs: u8::MAX, lease_secs: 10 };
     let request = Request { key: "seat:12".into(), kind, until: shared.now() + 30 * SECOND };
@@ -103,19 +103,19 @@ fn acquire(shared: &Arc<Shared>, handle: &SessionHandle, owner: u64) -> oneshot:
     answer
 }
 
-fn is_unsent(answer: &Answer) -> bool {
-    matches!(answer, Answer::Unsent(_))
+fn is_unsent(answer: &Response) -> bool {
+    matches!(answer, Response::Unsent(_))
 }
 
-fn is_lost(answer: &Answer) -> bool {
-    matches!(answer, Answer::Unanswered(unanswered) if matches!(unanswered.why, Why::Lost(_)))
+fn is_lost(answer: &Response) -> bool {
+    matches!(answer, Response::Unanswered(unanswered) if matches!(unanswered.why, UnansweredReason::Lost(_)))
 }
 
 /// The length of an acquire of "seat:12".
 const FRAME: usize = 1 + 10 + 7 + 1;
 
 /// Cuts a connection with two acquires after `cut` bytes, taken `step` by `step`.
-async fn cut_after<const LEAKY: bool>(cut: usize, step: usize) -> (Answer, Answer, usize) {
+async fn cut_after<const LEAKY: bool>(cut: usize, step: usize) -> (Response, Response, usize) {
     let shared = shared();
     let (handle, queue) = session();
     let taken = Arc::default();
@@ -222,19 +222,19 @@ async fn an_end_is_told_when_its_place_is_free() {
     let kind = Kind::Acquire { owner: 1, wait_secs: 1, lease_secs: 1 };
     let request = Request { key: "k".into(), kind, until: u64::MAX };
     let error = Arc::new(At { address: "here:1".into(), what: ConnectionError::RuntimeGone });
-    let unanswered = |why| Fate::Unanswered { sent_at: 0, why };
+    let unanswered = |why| Outcome::Unanswered { sent_at: 0, why };
     let ends = [
-        (Fate::TimedOut, 0),
-        (Fate::Busy, 0),
-        (Fate::Released, 0),
-        (Fate::NotHeld, 0),
-        (Fate::Place { place: 1, waiters: 1 }, 0),
-        (unanswered(Why::Lost(error)), 0),
-        (unanswered(Why::Overdue), 1),
+        (Outcome::TimedOut, 0),
+        (Outcome::Busy, 0),
+        (Outcome::Released, 0),
+        (Outcome::NotHeld, 0),
+        (Outcome::Place { place: 1, waiters: 1 }, 0),
+        (unanswered(UnansweredReason::Lost(error)), 0),
+        (unanswered(UnansweredReason::Overdue), 1),
     ];
-    for (fate, pending) in ends {
+    for (outcome, pending) in ends {
         let (mut caller, mut answer) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
-        caller.tell(&request, fate);
+        caller.tell(&request, outcome);
         let answer = answer.try_recv().unwrap();
         assert_eq!(shared.quotas.pending(QuotaClass::Acquire), pending, "{answer:?}");
     }
@@ -258,8 +258,8 @@ async fn dropped_tickets_have_a_bound_of_their_own() {
 async fn what_a_session_has_heard_itself_is_not_undone_by_older_news() {
     let shared = shared_with(&["here:1", "there:1"]);
     let open = |connection: usize, address: &str| {
-        let greeted = Greeted { own_address: Some(address.into()), ..Greeted::default() };
-        SessionHandle::new(connection, address.into(), greeted)
+        let server_info = ServerInfo { own_address: Some(address.into()), ..ServerInfo::default() };
+        SessionHandle::new(connection, address.into(), server_info)
     };
     let ((here, queue), (there, _news)) = (open(0, "here:1"), open(1, "there:1"));
     let (socket, mut server) = duplex(1024);

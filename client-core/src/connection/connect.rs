@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::client::TlsStream;
 
-use super::handshake::{Greeted, handshake};
+use super::handshake::{ServerInfo, handshake};
 use super::unvectored::Unvectored;
 use crate::address::Address;
 use crate::connection_error::{ConnectionError, Stage};
@@ -60,7 +60,7 @@ pub(crate) async fn connect(
     address: &Address,
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
-) -> Result<(Stream, Greeted, Vec<u8>), ConnectionError> {
+) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     let introduction = Introduction {
         name: Some(&config.client_name),
@@ -69,22 +69,22 @@ pub(crate) async fn connect(
     let opening = async {
         if let Some(connect) = config.environment.connect {
             let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
-            let (greeted, rest) =
+            let (server_info, rest) =
                 handshake(&mut stream, (&config.secret, introduction), expected, stage).await?;
-            return Ok((Stream::Simulated(stream), greeted, rest));
+            return Ok((Stream::Simulated(stream), server_info, rest));
         }
         let tcp = dial(address, deadline).await?;
         let Some(tls) = &config.tls else {
             let mut tcp = tcp;
-            let (greeted, rest) =
+            let (server_info, rest) =
                 handshake(&mut tcp, (&config.secret, introduction), expected, stage).await?;
-            return Ok((Stream::Plain(tcp), greeted, rest));
+            return Ok((Stream::Plain(tcp), server_info, rest));
         };
         stage.send_replace(Stage::Tls);
         let mut stream = Box::new(tls.connect(&address.host, Unvectored(tcp)).await.map_err(tls_error)?);
-        let (greeted, rest) =
+        let (server_info, rest) =
             handshake(&mut *stream, (&config.secret, introduction), expected, stage).await?;
-        Ok((Stream::Tls(stream), greeted, rest))
+        Ok((Stream::Tls(stream), server_info, rest))
     };
     match timeout_at(deadline, opening).await {
         Ok(outcome) => outcome,

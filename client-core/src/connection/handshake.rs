@@ -18,7 +18,7 @@ use crate::options::Secret;
 
 /// What a server said of itself in its greeting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Greeted {
+pub(crate) struct ServerInfo {
     pub(crate) domain: Option<Domain>,
     pub(crate) node: Option<u64>,
     /// Tells a server that serves alone from every other one.
@@ -42,7 +42,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     (secret, introduction): (&Secret, Introduction<'_>),
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
-) -> Result<(Greeted, Vec<u8>), ConnectionError> {
+) -> Result<(ServerInfo, Vec<u8>), ConnectionError> {
     let mut bytes = Vec::new();
     stage.send_replace(Stage::Greeting);
     let end = read_line(socket, &mut bytes, MAX_GREETING_BYTES, Stage::Greeting).await?;
@@ -51,7 +51,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         return Err(reason);
     }
     let greeting = Greeting::parse(line).map_err(ConnectionError::Handshake)?;
-    let greeted = Greeted {
+    let server_info = ServerInfo {
         domain: greeting.domain,
         node: greeting.node,
         own_address: greeting.own_address.map(Into::into),
@@ -60,16 +60,16 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         wants_acks: wants_acks(line),
     };
     if let Some(expected) = expected
-        && greeted.domain != Some(expected)
+        && server_info.domain != Some(expected)
     {
-        return Err(ConnectionError::WrongDomain { expected, found: greeted.domain.into() });
+        return Err(ConnectionError::WrongDomain { expected, found: server_info.domain.into() });
     }
     let mut response = Vec::new();
     let introduction = introduction.wanted_by(line);
     encode_response_wanting(
         secret.as_bytes(),
         greeting.nonce,
-        greeted.extensions,
+        server_info.extensions,
         introduction,
         &mut response,
     );
@@ -81,7 +81,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     // Silence says that there will be no first frame. But a server that
     // announces itself sends one, or after its pause for refusals an error;
     // to go on before that would hand requests to a server about to refuse us.
-    let patience = if greeted == Greeted::default() { Duration::ZERO } else { REFUSAL_DELAY };
+    let patience = if server_info == ServerInfo::default() { Duration::ZERO } else { REFUSAL_DELAY };
     match timeout(FIRST_FRAME_TIMEOUT + patience, first_frame(socket, &mut bytes)).await {
         Ok(Err(ConnectionError::AuthFailed(_))) => {
             return Err(ConnectionError::AuthFailed(invisible(secret.as_bytes())));
@@ -89,7 +89,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         Ok(outcome) => outcome?,
         Err(_silence) => {}
     }
-    Ok((greeted, bytes))
+    Ok((server_info, bytes))
 }
 
 /// Waits until a frame has begun. An error frame is read whole and told as such.

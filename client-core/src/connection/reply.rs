@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tokio::sync::oneshot;
 
-use crate::held::Lock;
+use crate::held_locks::Lock;
 use crate::quota::Permit;
-use crate::session::{Fate, Kind, Reply, Request, Why};
+use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
 
 /// How a request ended, as its caller is told.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// The lock, until `ends_at`. Whoever drops this unread releases it.
     Granted {
-        hold: Hold,
+        hold: GrantGuard,
         ends_at: u64,
     },
     TimedOut,
@@ -44,14 +44,14 @@ pub(crate) enum Answer {
 }
 
 /// A grant that nobody has taken yet: dropped, it is given back.
-pub(crate) struct Hold {
+pub(crate) struct GrantGuard {
     key: Arc<str>,
     token: u64,
     /// Of the acquire. `None`: somebody has taken the grant.
     permit: Option<Permit>,
 }
 
-impl Hold {
+impl GrantGuard {
     pub(crate) const fn new(permit: Permit, key: Arc<str>, token: u64) -> Self {
         Self { key, token, permit: Some(permit) }
     }
@@ -66,15 +66,15 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for GrantGuard {
     fn drop(&mut self) {
         if let Some(permit) = self.permit.take() {
-            permit.give_back(self.lock());
+            permit.release_in_background(self.lock());
         }
     }
 }
 
-impl fmt::Debug for Hold {
+impl fmt::Debug for GrantGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Hold").field("key", &self.key).field("token", &self.token).finish_non_exhaustive()
     }
@@ -84,7 +84,7 @@ impl fmt::Debug for Hold {
 #[derive(Debug)]
 pub(crate) struct Unanswered {
     pub(crate) sent_at: u64,
-    pub(crate) why: Why,
+    pub(crate) why: UnansweredReason,
     /// For an acquire: who may take its grant, should there be one.
     pub(crate) claim: Arc<Claim>,
 }
@@ -112,20 +112,20 @@ impl Claim {
 /// Whoever waits for an answer.
 #[derive(Debug)]
 pub(crate) struct Caller {
-    answer: Option<oneshot::Sender<Answer>>,
+    answer: Option<oneshot::Sender<Response>>,
     /// Held as long as the session keeps the request, records included.
     permit: Option<Permit>,
     claim: Option<Arc<Claim>>,
 }
 
 impl Caller {
-    pub(crate) fn new(permit: Permit) -> (Self, oneshot::Receiver<Answer>) {
+    pub(crate) fn new(permit: Permit) -> (Self, oneshot::Receiver<Response>) {
         let (sender, receiver) = oneshot::channel();
         (Self { answer: Some(sender), permit: Some(permit), claim: None }, receiver)
     }
 
     /// For the verify of an acquire that went unanswered.
-    pub(crate) fn verifying(permit: Permit, claim: Arc<Claim>) -> (Self, oneshot::Receiver<Answer>) {
+    pub(crate) fn verifying(permit: Permit, claim: Arc<Claim>) -> (Self, oneshot::Receiver<Response>) {
         let (mut caller, receiver) = Self::new(permit);
         caller.claim = Some(claim);
         (caller, receiver)
@@ -137,7 +137,7 @@ impl Caller {
     }
 
     /// An answer that nobody takes is dropped, and a grant in it is released by that.
-    fn send(&mut self, answer: Answer) {
+    fn send(&mut self, answer: Response) {
         if let Some(sender) = self.answer.take() {
             drop(sender.send(answer));
         }
@@ -145,7 +145,7 @@ impl Caller {
 
     /// Nothing is left of the request. Whoever hears of it may send another one at once, so
     /// its place is free before.
-    fn end(&mut self, answer: Answer) {
+    fn end(&mut self, answer: Response) {
         self.permit = None;
         self.send(answer);
     }
@@ -155,44 +155,44 @@ impl Caller {
             let verify = matches!(request.kind, Kind::Verify { .. }) && self.answer.is_some();
             if !claim.take(if verify { VERIFIED } else { RELEASED }) {
                 // Somebody else has taken it: for this caller there is none.
-                return self.end(Answer::Busy);
+                return self.end(Response::Busy);
             }
         }
         if let Some(permit) = self.permit.take() {
-            let hold = Hold::new(permit, Arc::clone(&request.key), token);
-            self.send(Answer::Granted { hold, ends_at });
+            let hold = GrantGuard::new(permit, Arc::clone(&request.key), token);
+            self.send(Response::Granted { hold, ends_at });
         }
     }
 }
 
 impl Reply for Caller {
-    fn tell(&mut self, request: &Request, fate: Fate) {
-        match fate {
-            Fate::Granted { token, ends_at } => self.granted(request, token, ends_at),
-            Fate::TimedOut => self.end(Answer::TimedOut),
-            Fate::Busy => self.end(Answer::Busy),
-            Fate::Place { place, waiters } => self.end(Answer::Place { place, waiters }),
-            Fate::Renewed { ends_at } => self.end(Answer::Renewed { ends_at }),
-            Fate::NotRenewed => self.end(Answer::NotRenewed),
-            Fate::Released => self.end(Answer::Released),
-            Fate::NotHeld => self.end(Answer::NotHeld),
-            Fate::Elsewhere => self.end(Answer::Elsewhere),
-            Fate::Unknown => self.end(Answer::Unknown),
-            Fate::Unsent => {
+    fn tell(&mut self, request: &Request, outcome: Outcome) {
+        match outcome {
+            Outcome::Granted { token, ends_at } => self.granted(request, token, ends_at),
+            Outcome::TimedOut => self.end(Response::TimedOut),
+            Outcome::Busy => self.end(Response::Busy),
+            Outcome::Place { place, waiters } => self.end(Response::Place { place, waiters }),
+            Outcome::Renewed { ends_at } => self.end(Response::Renewed { ends_at }),
+            Outcome::NotRenewed => self.end(Response::NotRenewed),
+            Outcome::Released => self.end(Response::Released),
+            Outcome::NotHeld => self.end(Response::NotHeld),
+            Outcome::Elsewhere => self.end(Response::Elsewhere),
+            Outcome::Unknown => self.end(Response::Unknown),
+            Outcome::Unsent => {
                 if let Some(permit) = self.permit.take() {
-                    self.send(Answer::Unsent(permit));
+                    self.send(Response::Unsent(permit));
                 }
             }
-            Fate::Unanswered { why: Why::Moved, .. }
+            Outcome::Unanswered { why: UnansweredReason::Moved, .. }
                 if matches!(request.kind, Kind::Release { .. } | Kind::Renew { .. })
                     && let Some(permit) = self.permit.take() =>
             {
-                self.send(Answer::Moved(permit));
+                self.send(Response::Moved(permit));
             }
-            Fate::Unanswered { sent_at, why } => {
+            Outcome::Unanswered { sent_at, why } => {
                 let claim = Arc::clone(self.claim.get_or_insert_default());
-                let recorded = !matches!(why, Why::Lost(_));
-                let answer = Answer::Unanswered(Unanswered { sent_at, why, claim });
+                let recorded = !matches!(why, UnansweredReason::Lost(_));
+                let answer = Response::Unanswered(Unanswered { sent_at, why, claim });
                 // A late answer may still come, and takes a place until then.
                 if recorded { self.send(answer) } else { self.end(answer) }
             }

@@ -15,7 +15,7 @@ const MANY: usize = 32;
 
 /// When the thread hears of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ring {
+pub(super) enum WakePolicy {
     Now,
     /// Once somebody [wakes](Intake::wake) it, there are [`MANY`], or it looks by itself.
     Soon,
@@ -43,12 +43,12 @@ impl<J> Intake<J> {
     }
 
     /// Drops the job if the thread has ended.
-    pub(super) fn push(&self, job: J, ring: Ring) {
+    pub(super) fn push(&self, job: J, ring: WakePolicy) {
         let (late, is_quiet) = match &mut *self.lock() {
             Some(jobs) => {
                 jobs.list.push(job);
-                jobs.has_soon |= ring == Ring::Soon;
-                (None, ring == Ring::Soon && jobs.is_watched && jobs.list.len() % MANY != 0)
+                jobs.has_soon |= ring == WakePolicy::Soon;
+                (None, ring == WakePolicy::Soon && jobs.is_watched && jobs.list.len() % MANY != 0)
             }
             None => (Some(job), true),
         };

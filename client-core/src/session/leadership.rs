@@ -35,18 +35,18 @@ const OWN_ANSWER: u64 = 100 * MILLISECOND;
 /// usual. So whoever has no answer goes elsewhere as soon as there was an `M` for each,
 /// and in any case after a moment.
 #[derive(Debug, Default)]
-pub(super) struct TurnedAway {
+pub(super) struct Redirects {
     /// `M`s that are not those of an acquire.
     pub(super) count: usize,
-    pub(super) is_news: bool,
+    pub(super) is_unreported: bool,
     /// When the moment is over.
     until: Option<u64>,
 }
 
-impl TurnedAway {
+impl Redirects {
     /// Whether there was an `M` that may concern a request.
     pub(super) fn began(&mut self, now: u64) -> bool {
-        if std::mem::take(&mut self.is_news) {
+        if std::mem::take(&mut self.is_unreported) {
             self.until.get_or_insert(now + OWN_ANSWER);
         }
         self.until.is_some()

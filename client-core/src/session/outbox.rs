@@ -95,7 +95,7 @@ impl Outbox {
     }
 
     /// Notes that the socket took the next `bytes`. The entries of which a byte
-    /// is now gone are given out by [`Outbox::pop_gone`].
+    /// is now gone are given out by [`Outbox::pop_written`].
     pub(super) fn took(&mut self, bytes: usize) {
         self.taken = (self.taken + bytes).min(self.chunk.len());
         if self.taken == self.chunk.len() {
@@ -114,7 +114,7 @@ impl Outbox {
         self.starts.clear();
     }
 
-    pub(super) fn pop_gone(&mut self) -> Option<Entry> {
+    pub(super) fn pop_written(&mut self) -> Option<Entry> {
         self.gone = self.gone.checked_sub(1)?;
         self.queue.pop_front()
     }
@@ -143,7 +143,7 @@ mod tests {
         };
         assert_eq!(outbox.fill(usize::MAX, frame), b"\nrequest");
         outbox.took(1);
-        assert!(matches!(outbox.pop_gone(), Some(Entry::KeepAlive)) && outbox.pop_gone().is_none());
+        assert!(matches!(outbox.pop_written(), Some(Entry::KeepAlive)) && outbox.pop_written().is_none());
         assert_eq!(outbox.fill(usize::MAX, |_, _| {}), b"", "the request is gone");
         assert!(outbox.is_empty());
     }

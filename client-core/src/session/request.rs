@@ -8,7 +8,7 @@ use crate::clock::{MILLISECOND, SECOND};
 use crate::connection_error::{At, ConnectionError};
 
 /// How much of a lease its holder counts on; the rest is for the drift of two clocks.
-pub(crate) const COUNTED_PER_MILLE: u64 = 995;
+pub(crate) const USABLE_LEASE_PER_MILLE: u64 = 995;
 
 /// A request. `until` is always the caller's own deadline.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub(crate) enum Kind {
 
 /// What an answer is bound by, besides the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Bond {
+pub(crate) enum CorrelationKey {
     /// An acquire, or an attach or a verify, which never meet their acquire on one connection.
     Owner(u64),
     /// A question for a place.
@@ -81,13 +81,13 @@ pub(crate) enum Bond {
 }
 
 impl Request {
-    pub(crate) const fn bond(&self) -> Bond {
+    pub(crate) const fn correlation_key(&self) -> CorrelationKey {
         match self.kind {
             Kind::Acquire { owner, .. } | Kind::Attach { owner, .. } | Kind::Verify { owner, .. } => {
-                Bond::Owner(owner)
+                CorrelationKey::Owner(owner)
             }
-            Kind::Place { owner } => Bond::Place(owner),
-            Kind::Renew { token, .. } | Kind::Release { token } => Bond::Token(token),
+            Kind::Place { owner } => CorrelationKey::Place(owner),
+            Kind::Renew { token, .. } | Kind::Release { token } => CorrelationKey::Token(token),
         }
     }
 
@@ -132,13 +132,13 @@ impl Request {
             Kind::Renew { .. } | Kind::Place { .. } | Kind::Release { .. } => (sent_at, 0),
         };
         let ms = if ends_ms == 0 { lease_secs as u64 * 1000 } else { ends_ms as u64 };
-        since.saturating_add(ms * (MILLISECOND / 1000 * COUNTED_PER_MILLE))
+        since.saturating_add(ms * (MILLISECOND / 1000 * USABLE_LEASE_PER_MILLE))
     }
 }
 
 /// How a request ended on this session.
 #[derive(Clone, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum Outcome {
     /// Granted; the holder may act until `ends_at`.
     Granted {
         /// The fencing token.
@@ -179,13 +179,13 @@ pub(crate) enum Fate {
         /// The moment just before its first byte was handed over.
         sent_at: u64,
         /// Why there is no answer.
-        why: Why,
+        why: UnansweredReason,
     },
 }
 
 /// Why no answer came.
 #[derive(Clone, Debug)]
-pub(crate) enum Why {
+pub(crate) enum UnansweredReason {
     /// In time; the session lives on and still expects it.
     Overdue,
     /// The node does not lead: it cannot serve this. The session lives on.
@@ -197,6 +197,6 @@ pub(crate) enum Why {
 /// Whoever is to be told how a request ended.
 pub(crate) trait Reply {
     /// Called once; and once more with the late answer, if the first call said
-    /// [`Fate::Unanswered`] while the session lived on.
-    fn tell(&mut self, request: &Request, fate: Fate);
+    /// [`Outcome::Unanswered`] while the session lived on.
+    fn tell(&mut self, request: &Request, outcome: Outcome);
 }

@@ -109,18 +109,18 @@ impl Wake for Waiter {
 }
 
 thread_local! {
-    /// Who is to be woken by this thread at the end of its [`Together`].
+    /// Who is to be woken by this thread at the end of its [`WakeBatch`].
     static GATHERED: RefCell<Option<Vec<Parker>>> = const { RefCell::new(None) };
 }
 
 /// While it lives, this thread wakes nobody who waits in [`block_on`]; its end wakes them
 /// all, and lets them go first. For code that never waits itself.
-pub(crate) struct Together {
+pub(crate) struct WakeBatch {
     /// Bound to its thread.
     _here: PhantomData<*const ()>,
 }
 
-impl Together {
+impl WakeBatch {
     pub(crate) fn begin() -> Self {
         // A thread that is about to end wakes each at once.
         let _ = GATHERED.try_with(|gathered| gathered.replace(Some(Vec::new())));
@@ -128,7 +128,7 @@ impl Together {
     }
 }
 
-impl Drop for Together {
+impl Drop for WakeBatch {
     fn drop(&mut self) {
         let parkers = GATHERED.try_with(RefCell::take).ok().flatten().unwrap_or_default();
         if !parkers.is_empty() {
@@ -146,7 +146,7 @@ mod tests {
 
     use tokio::sync::oneshot;
 
-    use super::{Together, block_on};
+    use super::{WakeBatch, block_on};
 
     /// Longer than any machine needs for anything here.
     const LONG: Duration = Duration::from_secs(60);
@@ -165,7 +165,7 @@ mod tests {
                 sender
             })
             .collect();
-        let together = Together::begin();
+        let together = WakeBatch::begin();
         for (value, sender) in (0..THREADS).zip(senders) {
             sender.send(value).unwrap();
         }
@@ -180,7 +180,7 @@ mod tests {
         let (questions, asked) = mpsc::channel::<oneshot::Sender<u32>>();
         let answering = thread::spawn(move || {
             for (turn, question) in (0..).zip(asked) {
-                let _together = (turn % 3 == 0).then(Together::begin);
+                let _together = (turn % 3 == 0).then(WakeBatch::begin);
                 question.send(turn).unwrap();
             }
         });

@@ -1,13 +1,13 @@
 //! The session under a clock that the test moves, with sockets that take as
 //! many bytes as the test says.
 
-mod answers;
-mod cuts;
-mod fates;
-mod life;
-mod places;
+mod disconnects;
+mod keepalive;
+mod outcomes;
 mod random;
+mod reattach;
 mod renewals;
+mod responses;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ const START: u64 = 1_000_000 * SECOND;
 const KEY: &str = "seat:12";
 
 /// Every fate that was told, in order, with the number of the request.
-type Told = Rc<RefCell<Vec<(u64, Fate)>>>;
+type Told = Rc<RefCell<Vec<(u64, Outcome)>>>;
 
 #[derive(Debug)]
 struct Recorder {
@@ -34,8 +34,8 @@ struct Recorder {
 }
 
 impl Reply for Recorder {
-    fn tell(&mut self, _: &Request, fate: Fate) {
-        self.told.borrow_mut().push((self.id, fate));
+    fn tell(&mut self, _: &Request, outcome: Outcome) {
+        self.told.borrow_mut().push((self.id, outcome));
     }
 }
 
@@ -118,7 +118,7 @@ impl Rig {
 
     fn pass(&mut self, nanos: u64) -> Result<(), ConnectionError> {
         self.now += nanos;
-        self.session.on_time(self.now)
+        self.session.handle_timeout(self.now)
     }
 
     fn end(&mut self) {
@@ -129,29 +129,29 @@ impl Rig {
     /// What was told since the last call.
     fn told(&mut self) -> Vec<String> {
         let told = std::mem::take(&mut *self.told.borrow_mut());
-        told.iter().map(|(id, fate)| format!("{id} {}", self.show_fate(fate))).collect()
+        told.iter().map(|(id, outcome)| format!("{id} {}", self.show_fate(outcome))).collect()
     }
 
     /// Times are shown in milliseconds since the start.
-    fn show_fate(&self, fate: &Fate) -> String {
+    fn show_fate(&self, outcome: &Outcome) -> String {
         let ms = |at: u64| (at - START) / MILLISECOND;
-        match fate {
-            Fate::Granted { token, ends_at } => format!("granted {token} ends {}", ms(*ends_at)),
-            Fate::TimedOut => "timed out".to_owned(),
-            Fate::Busy => "busy".to_owned(),
-            Fate::Place { place, waiters } => format!("place {place}/{waiters}"),
-            Fate::Renewed { ends_at } => format!("renewed ends {}", ms(*ends_at)),
-            Fate::NotRenewed => "not renewed".to_owned(),
-            Fate::Released => "released".to_owned(),
-            Fate::NotHeld => "not held".to_owned(),
-            Fate::Elsewhere => "elsewhere".to_owned(),
-            Fate::Unknown => "unknown".to_owned(),
-            Fate::Unsent => "unsent".to_owned(),
-            Fate::Unanswered { sent_at, why } => {
+        match outcome {
+            Outcome::Granted { token, ends_at } => format!("granted {token} ends {}", ms(*ends_at)),
+            Outcome::TimedOut => "timed out".to_owned(),
+            Outcome::Busy => "busy".to_owned(),
+            Outcome::Place { place, waiters } => format!("place {place}/{waiters}"),
+            Outcome::Renewed { ends_at } => format!("renewed ends {}", ms(*ends_at)),
+            Outcome::NotRenewed => "not renewed".to_owned(),
+            Outcome::Released => "released".to_owned(),
+            Outcome::NotHeld => "not held".to_owned(),
+            Outcome::Elsewhere => "elsewhere".to_owned(),
+            Outcome::Unknown => "unknown".to_owned(),
+            Outcome::Unsent => "unsent".to_owned(),
+            Outcome::Unanswered { sent_at, why } => {
                 let why = match why {
-                    Why::Overdue => "overdue",
-                    Why::Moved => "moved",
-                    Why::Lost(_) => "lost",
+                    UnansweredReason::Overdue => "overdue",
+                    UnansweredReason::Moved => "moved",
+                    UnansweredReason::Lost(_) => "lost",
                 };
                 format!("{why} sent {}", ms(*sent_at))
             }

@@ -13,9 +13,9 @@ enum Step {
     Attach { wait: u64 },
     Renew,
     Release,
-    GiveUp(prop::sample::Index),
+    Abandon(prop::sample::Index),
     Write(usize),
-    Answer(prop::sample::Index, u8),
+    Response(prop::sample::Index, u8),
     Pass { ms: u64 },
     GiveBack,
 }
@@ -26,9 +26,9 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..4_u64).prop_map(|wait| Step::Attach { wait }),
         2 => Just(Step::Release),
         1 => Just(Step::Renew),
-        2 => any::<prop::sample::Index>().prop_map(Step::GiveUp),
+        2 => any::<prop::sample::Index>().prop_map(Step::Abandon),
         6 => (0..60_usize).prop_map(Step::Write),
-        6 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(which, how)| Step::Answer(which, how)),
+        6 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(which, how)| Step::Response(which, how)),
         2 => (0..2500_u64).prop_map(|ms| Step::Pass { ms }),
         1 => (9000..12_000_u64).prop_map(|ms| Step::Pass { ms }),
         1 => Just(Step::GiveBack),
@@ -87,9 +87,9 @@ proptest! {
                     began.insert(id, false);
                     rig.release(id, id);
                 }
-                Step::GiveUp(which) if !owners.is_empty() => {
+                Step::Abandon(which) if !owners.is_empty() => {
                     let owner = *which.get(&owners);
-                    rig.session.give_up(owner, KEY);
+                    rig.session.abandon(owner, KEY);
                     given_up.push(owner);
                 }
                 Step::Write(most) => {
@@ -129,7 +129,7 @@ proptest! {
                         }
                     }).unwrap();
                 }
-                Step::Answer(which, how) if !open.is_empty() => {
+                Step::Response(which, how) if !open.is_empty() => {
                     let message = match open.swap_remove(which.index(open.len())) {
                         Open::Attach(owner) if how % 5 == 3 => ServerMessage::Elsewhere { owner, key: key() },
                         Open::Attach(owner) if how % 5 == 4 => ServerMessage::Unknown { owner, key: key() },
@@ -158,16 +158,16 @@ proptest! {
                     rig.session.learn(rig.now, Leadership::Elsewhere);
                     rig.session.learn(rig.now, Leadership::Undisputed);
                 }
-                Step::Attach { .. } | Step::Renew | Step::GiveUp(_) | Step::Answer(..) => {}
+                Step::Attach { .. } | Step::Renew | Step::Abandon(_) | Step::Response(..) => {}
             }
         }
         rig.end();
 
         // No request was ever written twice.
         prop_assert!(read.values().all(|&times| times == 1), "{read:?}");
-        let mut fates = BTreeMap::<u64, Vec<Fate>>::new();
-        for (id, fate) in rig.told.borrow_mut().drain(..) {
-            fates.entry(id).or_default().push(fate);
+        let mut fates = BTreeMap::<u64, Vec<Outcome>>::new();
+        for (id, outcome) in rig.told.borrow_mut().drain(..) {
+            fates.entry(id).or_default().push(outcome);
         }
         for &id in began.keys() {
             let told = fates.remove(&id).unwrap_or_default();
@@ -175,11 +175,11 @@ proptest! {
             match told.as_slice() {
                 // Only a caller that has gone hears nothing.
                 [] => prop_assert!(given_up.contains(&id), "{id} was told nothing"),
-                [Fate::Unsent] => prop_assert!(!was_read, "{id} was sent"),
-                [Fate::Unanswered { .. }] => {}
+                [Outcome::Unsent] => prop_assert!(!was_read, "{id} was sent"),
+                [Outcome::Unanswered { .. }] => {}
                 // The late answer to a record.
-                [Fate::Unanswered { why: Why::Overdue, .. }, late] => {
-                    let answer = !matches!(late, Fate::Unsent | Fate::Unanswered { .. });
+                [Outcome::Unanswered { why: UnansweredReason::Overdue, .. }, late] => {
+                    let answer = !matches!(late, Outcome::Unsent | Outcome::Unanswered { .. });
                     prop_assert!(was_read && answer, "{id} was told {late:?} late");
                 }
                 [answer] => prop_assert!(was_read, "{id} has {answer:?} out of nothing"),
@@ -187,7 +187,7 @@ proptest! {
             }
         }
         prop_assert!(fates.is_empty());
-        let book = &rig.session.book;
-        prop_assert_eq!((book.owed, book.timers.len(), book.ledger.indices().len()), (0, 0, 0));
+        let state = &rig.session.state;
+        prop_assert_eq!((state.owed, state.timers.len(), state.requests.indices().len()), (0, 0, 0));
     }
 }

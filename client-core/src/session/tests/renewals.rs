@@ -54,7 +54,7 @@ fn a_late_answer_promises_no_more_than_it_was_meant_for() {
     rig.hear(renewed(7, 10_000)).unwrap();
     assert_eq!(rig.told(), ["1 overdue sent 0", "2 renewed ends 9950"]);
     rig.hear(renewed(7, 10_000)).unwrap();
-    assert!(matches!(rig.hear(renewed(7, 10_000)), Err(ConnectionError::Unbound("K"))));
+    assert!(matches!(rig.hear(renewed(7, 10_000)), Err(ConnectionError::Unsolicited("K"))));
 }
 
 #[test]

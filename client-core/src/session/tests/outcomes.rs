@@ -90,7 +90,7 @@ fn an_acquire_without_an_answer_is_lost_five_seconds_after_its_wait() {
         // Its record keeps the late answer bound: the core must release that grant.
         rig.hear(granted_until(1, 7, 1000)).unwrap();
         assert_eq!(rig.told(), ["1 granted 7 ends 995"]);
-        assert!(matches!(rig.hear(granted_until(1, 7, 1000)), Err(ConnectionError::Unbound(_))));
+        assert!(matches!(rig.hear(granted_until(1, 7, 1000)), Err(ConnectionError::Unsolicited(_))));
     }
 }
 
@@ -173,7 +173,7 @@ fn given_up_before_the_first_byte_nothing_is_sent() {
     // Encoded, offered, and not taken.
     assert!(!rig.session.transmit(rig.now).is_empty());
     rig.session.write_blocked(rig.now);
-    rig.session.give_up(1, KEY);
+    rig.session.abandon(1, KEY);
     assert_eq!(rig.write_all(), ["A 2 wait 30 lease 10"]);
     rig.end();
     assert_eq!(rig.told(), ["2 lost sent 0"]);
@@ -185,12 +185,12 @@ fn given_up_after_the_first_byte_the_waiter_leaves_the_queue() {
         let mut rig = Rig::new(true);
         rig.acquire(1, 30);
         rig.write(taken);
-        rig.session.give_up(1, KEY);
+        rig.session.abandon(1, KEY);
         let last = rig.write_all().pop();
         assert_eq!(last.as_deref(), Some("C 1"), "{taken} bytes taken");
         assert_eq!(rig.told(), [""; 0]);
         rig.hear(busy(1)).unwrap();
-        assert!(matches!(rig.hear(busy(1)), Err(ConnectionError::Unbound(_))));
+        assert!(matches!(rig.hear(busy(1)), Err(ConnectionError::Unsolicited(_))));
     }
 }
 
@@ -200,7 +200,7 @@ fn given_up_without_the_extension_the_record_waits_for_the_grant() {
     rig.acquire(1, 30);
     rig.acquire(2, 30);
     rig.write_all();
-    rig.session.give_up(1, KEY);
+    rig.session.abandon(1, KEY);
     assert_eq!(rig.write_all(), [""; 0]);
     // It has no deadline any more, and the other one is not disturbed.
     rig.hear(granted(2, 8)).unwrap();
@@ -213,11 +213,11 @@ fn given_up_without_the_extension_the_record_waits_for_the_grant() {
 fn giving_up_what_is_not_there_is_harmless() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
-    rig.session.give_up(2, KEY);
-    rig.session.give_up(1, "another");
+    rig.session.abandon(2, KEY);
+    rig.session.abandon(1, "another");
     rig.write_all();
     rig.hear(granted_until(1, 7, 1000)).unwrap();
-    rig.session.give_up(1, KEY);
+    rig.session.abandon(1, KEY);
     assert_eq!(rig.write_all(), [""; 0]);
     assert_eq!(rig.told(), ["1 granted 7 ends 995"]);
 }
@@ -228,8 +228,8 @@ fn many_that_were_given_up_unsent_leave_nothing_behind() {
     rig.session.write_blocked(rig.now);
     for owner in 0..10_000 {
         rig.acquire(owner, 30);
-        rig.session.give_up(owner, KEY);
-        assert!(rig.session.book.outbox.entries().count() <= 200);
+        rig.session.abandon(owner, KEY);
+        assert!(rig.session.state.outbox.entries().count() <= 200);
     }
     rig.acquire(10_000, 30);
     assert_eq!(rig.write_all(), ["A 10000 wait 30 lease 10"]);
@@ -245,7 +245,7 @@ fn closing_ends_what_waits_and_lets_releases_through() {
     rig.acquire(3, 30);
     rig.release(4, 44);
     rig.verify(5, 77, START);
-    rig.session.wind_down();
+    rig.session.drain();
     assert_eq!(rig.told(), ["3 unsent", "5 unsent"]);
     assert_eq!(rig.write_all(), ["R 44", "C 1"]);
     rig.hear(busy(1)).unwrap();

@@ -56,7 +56,7 @@ pub(crate) async fn keep(
             Some(_) = tasks.join_next() => {}
         }
     }
-    shared.quotas.give_all_back(shared.held.take_all());
+    shared.quotas.release_all(shared.held.take_all());
     drain(&shared).await;
     shared.directory.advance(Phase::Stopping);
     while tasks.join_next().await.is_some() {}

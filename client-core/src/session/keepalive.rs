@@ -37,20 +37,20 @@ const FIRST_SIGN: u64 = 100 * MILLISECOND;
 const STUCK: u64 = 5 * SECOND;
 
 #[derive(Debug)]
-pub(super) struct Pulse {
-    heard_at: u64,
-    wrote_at: u64,
+pub(super) struct Keepalive {
+    last_read_at: u64,
+    last_write_at: u64,
     /// Since when requests are pending.
     pending_since: Option<u64>,
     /// Whether a keep-alive was sent while requests were pending.
-    has_signed: bool,
+    keepalive_sent: bool,
     /// Since when the socket takes nothing though there is something to write.
     blocked_since: Option<u64>,
     /// Whether the server sends keep-alives: it has sent one, or keeps places, as only servers do that send them. Of
     /// another one, silence says nothing.
     keeps_alive: bool,
     /// Since when the other end is tried out.
-    tried_since: Option<u64>,
+    probe_started_at: Option<u64>,
     leadership: Leadership,
     /// Since when that is so.
     leadership_since: u64,
@@ -58,16 +58,16 @@ pub(super) struct Pulse {
     patience: u64,
 }
 
-impl Pulse {
+impl Keepalive {
     pub(super) const fn new(now: u64, has_places: bool) -> Self {
         Self {
-            heard_at: now,
-            wrote_at: now,
+            last_read_at: now,
+            last_write_at: now,
             pending_since: None,
-            has_signed: false,
+            keepalive_sent: false,
             blocked_since: None,
             keeps_alive: has_places,
-            tried_since: None,
+            probe_started_at: None,
             leadership: Leadership::Undisputed,
             leadership_since: now,
             patience: if has_places { DEPOSED_WITH_PLACES } else { DEPOSED },
@@ -75,13 +75,13 @@ impl Pulse {
     }
 
     pub(super) const fn heard(&mut self, now: u64, keep_alive: bool) {
-        self.heard_at = now;
-        self.tried_since = None;
+        self.last_read_at = now;
+        self.probe_started_at = None;
         self.keeps_alive |= keep_alive;
     }
 
     pub(super) const fn wrote(&mut self, now: u64) {
-        self.wrote_at = now;
+        self.last_write_at = now;
         self.blocked_since = None;
     }
 
@@ -112,29 +112,29 @@ impl Pulse {
 
     /// Whether nothing was heard for so long that the other end may be gone.
     pub(super) const fn is_quiet(&self, now: u64) -> bool {
-        now.saturating_sub(self.heard_at) > QUIET
+        now.saturating_sub(self.last_read_at) > QUIET
     }
 
     /// From now on a sign of life is waited for; tells whether it was not before.
-    pub(super) const fn try_out(&mut self, now: u64) -> bool {
-        let begins = self.tried_since.is_none();
+    pub(super) const fn probe(&mut self, now: u64) -> bool {
+        let begins = self.probe_started_at.is_none();
         if begins {
-            self.tried_since = Some(now);
+            self.probe_started_at = Some(now);
         }
         begins
     }
 
     /// Nothing was asked after all.
-    pub(super) const fn give_up_trial(&mut self) {
-        self.tried_since = None;
+    pub(super) const fn abort_probe(&mut self) {
+        self.probe_started_at = None;
     }
 
     /// Whether a keep-alive is to be sent now, and perhaps `behind` other frames: the first one does
     /// not wait for a moment without any.
     pub(super) fn sign(&mut self, now: u64, behind: bool) -> bool {
-        let is_first = self.pending_since.is_some() && !self.has_signed;
+        let is_first = self.pending_since.is_some() && !self.keepalive_sent;
         let due = self.blocked_since.is_none() && self.due_at() <= now && (is_first || !behind);
-        self.has_signed |= due && is_first;
+        self.keepalive_sent |= due && is_first;
         due
     }
 
@@ -144,7 +144,7 @@ impl Pulse {
         if self.blocked_since.is_some_and(|since| now.saturating_sub(since) >= STUCK) {
             return Err(ConnectionError::Stuck);
         }
-        if self.tried_since.is_some_and(|since| now.saturating_sub(since) >= TRIAL) {
+        if self.probe_started_at.is_some_and(|since| now.saturating_sub(since) >= TRIAL) {
             return Err(ConnectionError::Gone);
         }
         if self.silent_at().is_some_and(|at| at <= now) {
@@ -161,7 +161,7 @@ impl Pulse {
         let blocked = self.blocked_since.map_or(u64::MAX, |since| since + STUCK);
         let due = if self.blocked_since.is_none() { self.due_at() } else { u64::MAX };
         let given_up = [self.silent_at(), self.outdated_at()].into_iter().flatten().min();
-        let tried = self.tried_since.map_or(u64::MAX, |since| since + TRIAL);
+        let tried = self.probe_started_at.map_or(u64::MAX, |since| since + TRIAL);
         due.min(blocked).min(tried).min(given_up.unwrap_or(u64::MAX))
     }
 
@@ -170,8 +170,8 @@ impl Pulse {
             if pending { PENDING_KEEP_ALIVE } else { IDLE_KEEP_ALIVE }
         }
         match self.pending_since {
-            Some(since) if !self.has_signed => since.saturating_add(FIRST_SIGN),
-            pending => self.wrote_at.saturating_add(nanos(pause(pending.is_some()))),
+            Some(since) if !self.keepalive_sent => since.saturating_add(FIRST_SIGN),
+            pending => self.last_write_at.saturating_add(nanos(pause(pending.is_some()))),
         }
     }
 
@@ -179,7 +179,7 @@ impl Pulse {
     /// something to answer.
     fn silent_at(&self) -> Option<u64> {
         let since = self.pending_since.filter(|_| self.keeps_alive)?;
-        Some(since.max(self.heard_at).saturating_add(SILENCE))
+        Some(since.max(self.last_read_at).saturating_add(SILENCE))
     }
 
     /// When nobody waits for this server any longer, because another one leads.
@@ -187,7 +187,7 @@ impl Pulse {
         let since = self.pending_since?.max(self.leadership_since);
         match self.leadership {
             Leadership::Undisputed => None,
-            Leadership::Disputed => Some(since.max(self.heard_at).saturating_add(DISPUTED)),
+            Leadership::Disputed => Some(since.max(self.last_read_at).saturating_add(DISPUTED)),
             Leadership::Elsewhere => Some(since.saturating_add(self.patience)),
         }
     }

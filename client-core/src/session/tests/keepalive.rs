@@ -7,7 +7,7 @@ fn keep_alives(rig: &mut Rig, secs: u64) -> Vec<u64> {
     let mut at = Vec::new();
     for step in 1..=secs * 10 {
         rig.now += 100 * MILLISECOND;
-        rig.session.on_time(rig.now).unwrap();
+        rig.session.handle_timeout(rig.now).unwrap();
         let bytes = rig.session.transmit(rig.now).to_vec();
         if !bytes.is_empty() {
             assert_eq!(bytes, b"\n");
@@ -44,7 +44,7 @@ fn records_count_as_pending_since_the_server_still_has_them() {
     let mut rig = Rig::new(false);
     rig.acquire(1, 30);
     rig.write_all();
-    rig.session.give_up(1, KEY);
+    rig.session.abandon(1, KEY);
     assert_eq!(keep_alives(&mut rig, 5), [100, 2100, 4100]);
 }
 
@@ -174,7 +174,7 @@ fn left_after(leadership: Leadership, sent_ms: u64, hears: impl Fn(u64) -> bool)
         if hears(ms) {
             rig.session.read(rig.now, b"\n").unwrap();
         }
-        if let Err(error) = rig.session.on_time(rig.now) {
+        if let Err(error) = rig.session.handle_timeout(rig.now) {
             assert!(matches!(error, ConnectionError::Outdated | ConnectionError::Silent), "{error}");
             rig.end();
             assert_eq!(rig.told(), [format!("1 lost sent {sent_ms}")]);
@@ -316,7 +316,7 @@ fn a_socket_with_nothing_to_take_is_not_stuck() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.session.write_blocked(rig.now);
-    rig.session.give_up(1, KEY);
+    rig.session.abandon(1, KEY);
     assert!(rig.session.transmit(rig.now).is_empty());
     rig.session.write_idle();
     rig.pass(10 * SEC).unwrap();

@@ -12,17 +12,17 @@ use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 
 use crate::broker::{NoSession, Phase, Shared};
-use crate::connection::{Answer, Caller, Command, SessionHandle, Unanswered};
+use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
-use crate::held::Lock;
+use crate::held_locks::Lock;
 use crate::quota::{Permit, QuotaClass};
-use crate::session::{Kind, Request, Why};
+use crate::session::{Kind, Request, UnansweredReason};
 
 /// Before a node that said that it does not lead may be asked again.
 const MOVED_PAUSE: Duration = Duration::from_millis(100);
 
 /// A future of the first answer.
-pub(crate) struct Tries {
+pub(crate) struct Retry {
     shared: Arc<Shared>,
     key: Arc<str>,
     kind: Kind,
@@ -30,17 +30,17 @@ pub(crate) struct Tries {
     permit: Option<Permit>,
     step: Step,
     /// Why the last try that was sent has no answer.
-    lost: Option<Why>,
+    lost: Option<UnansweredReason>,
 }
 
 enum Step {
     Choose,
     Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
-    Sent(oneshot::Receiver<Answer>),
+    Sent(oneshot::Receiver<Response>),
 }
 
 /// Why no server has answered.
-pub(crate) enum Untold {
+pub(crate) enum NoResponse {
     /// The broker is closed. Nothing was sent.
     Closed,
     /// No server accepts this client. Nothing was sent.
@@ -55,7 +55,7 @@ pub(crate) enum Untold {
     },
 }
 
-impl Tries {
+impl Retry {
     /// Renews the lease of a lock.
     pub(crate) fn renewal(
         shared: &Arc<Shared>,
@@ -80,7 +80,7 @@ impl Tries {
     }
 
     /// Whether an earlier try was sent, and its answer lost.
-    pub(crate) const fn has_lost_an_answer(&self) -> bool {
+    pub(crate) const fn has_lost_a_response(&self) -> bool {
         self.lost.is_some()
     }
 
@@ -110,10 +110,10 @@ impl Tries {
     }
 
     /// Sends the request, or waits for a session.
-    fn submit(&mut self, handle: Option<Arc<SessionHandle>>) -> Result<(), Untold> {
+    fn submit(&mut self, handle: Option<Arc<SessionHandle>>) -> Result<(), NoResponse> {
         if let Some(handle) = handle {
-            if !handle.greeted.extensions.has(self.terms().1) {
-                return Err(Untold::Unsupported);
+            if !handle.server_info.extensions.has(self.terms().1) {
+                return Err(NoResponse::Unsupported);
             }
             // It is here: every way back to this place brings it.
             let permit = self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_beyond(self.class()));
@@ -142,11 +142,11 @@ impl Tries {
     }
 
     /// A try was sent and has no answer.
-    fn unanswered(&mut self, why: Why) -> Result<(), Untold> {
+    fn unanswered(&mut self, why: UnansweredReason) -> Result<(), NoResponse> {
         let pause = match &why {
-            Why::Overdue => None,
-            Why::Moved => Some(MOVED_PAUSE),
-            Why::Lost(_) => Some(Duration::ZERO),
+            UnansweredReason::Overdue => None,
+            UnansweredReason::Moved => Some(MOVED_PAUSE),
+            UnansweredReason::Lost(_) => Some(Duration::ZERO),
         };
         self.lost = Some(why);
         let Some(pause) = pause.filter(|_| self.shared.now() < self.until) else {
@@ -165,28 +165,28 @@ impl Tries {
         Ok(())
     }
 
-    fn no_session(&mut self, no_session: NoSession) -> Untold {
+    fn no_session(&mut self, no_session: NoSession) -> NoResponse {
         match no_session {
-            NoSession::Closed if self.lost.is_none() => Untold::Closed,
-            NoSession::Refused(error) if self.lost.is_none() => Untold::Refused(error),
+            NoSession::Closed if self.lost.is_none() => NoResponse::Closed,
+            NoSession::Refused(error) if self.lost.is_none() => NoResponse::Refused(error),
             NoSession::Closed => self.late(None),
             NoSession::Refused(error) => self.late(Some(error)),
             NoSession::Late(error) => self.late(error),
         }
     }
 
-    fn late(&mut self, error: Option<Arc<At<ConnectionError>>>) -> Untold {
+    fn late(&mut self, error: Option<Arc<At<ConnectionError>>>) -> NoResponse {
         let sent = self.lost.is_some();
         let why = match self.lost.take() {
-            Some(Why::Lost(error)) => Some(error),
-            Some(Why::Overdue | Why::Moved) | None => error,
+            Some(UnansweredReason::Lost(error)) => Some(error),
+            Some(UnansweredReason::Overdue | UnansweredReason::Moved) | None => error,
         };
-        Untold::Late { why, sent }
+        NoResponse::Late { why, sent }
     }
 }
 
-impl Future for Tries {
-    type Output = Result<Answer, Untold>;
+impl Future for Retry {
+    type Output = Result<Response, NoResponse>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
@@ -200,7 +200,7 @@ impl Future for Tries {
                     Err(no_session) => return Poll::Ready(Err(self.no_session(no_session))),
                 },
                 Step::Sent(answer) => match ready!(Pin::new(answer).poll(cx)) {
-                    Ok(Answer::Unsent(permit)) => {
+                    Ok(Response::Unsent(permit)) => {
                         self.permit = Some(permit);
                         self.step = Step::Choose;
                         if self.shared.now() >= self.until {
@@ -208,14 +208,14 @@ impl Future for Tries {
                             return Poll::Ready(Err(self.late(error)));
                         }
                     }
-                    Ok(Answer::Moved(permit)) => {
+                    Ok(Response::Moved(permit)) => {
                         self.permit = Some(permit);
-                        self.unanswered(Why::Moved)?;
+                        self.unanswered(UnansweredReason::Moved)?;
                     }
-                    Ok(Answer::Unanswered(Unanswered { why, .. })) => self.unanswered(why)?,
+                    Ok(Response::Unanswered(Unanswered { why, .. })) => self.unanswered(why)?,
                     Ok(answer) => return Poll::Ready(Ok(answer)),
                     // The runtime took the task away unheard.
-                    Err(_) => return Poll::Ready(Err(Untold::Late { why: None, sent: true })),
+                    Err(_) => return Poll::Ready(Err(NoResponse::Late { why: None, sent: true })),
                 },
             }
         }

@@ -2,11 +2,11 @@
 
 use ticketing_protocol::{ServerFrame, ServerMessage};
 
-use super::book::Book;
-use super::leadership::{LeaderNotice, TurnedAway};
-use super::ledger::{Cut, Sent, State};
+use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
-use super::request::{Bond, Fate, Kind, Reply, Request, Why};
+use super::pending::{Cutoff, Sent, State};
+use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
+use super::state::SessionState;
 use crate::connection_error::ConnectionError;
 
 const fn is_attach(kind: Kind) -> bool {
@@ -21,7 +21,7 @@ const fn is_renewal(kind: Kind) -> bool {
     matches!(kind, Kind::Renew { .. })
 }
 
-impl<R: Reply> Book<R> {
+impl<R: Reply> SessionState<R> {
     /// # Errors
     /// The reason to give the session up.
     pub(super) fn answer(&mut self, message: ServerMessage<'_>) -> Result<(), ConnectionError> {
@@ -29,10 +29,14 @@ impl<R: Reply> Book<R> {
         let frame = match message {
             ServerMessage::Frame(frame) => frame,
             ServerMessage::Elsewhere { owner, key } => {
-                return self.settle(Bond::Owner(owner), key.as_str(), "W", waits, |_, _| Fate::Elsewhere);
+                return self.settle(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
+                    Outcome::Elsewhere
+                });
             }
             ServerMessage::Unknown { owner, key } => {
-                return self.settle(Bond::Owner(owner), key.as_str(), "U", is_attach, |_, _| Fate::Unknown);
+                return self.settle(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
+                    Outcome::Unknown
+                });
             }
             ServerMessage::Renewed { token, ends_ms, key } => {
                 return self.renewed(token, ends_ms, key.as_str());
@@ -44,35 +48,41 @@ impl<R: Reply> Book<R> {
                 self.granted(token, owner, ends_ms, key.as_str())
             }
             ServerFrame::TimedOut { owner, key } => {
-                self.settle(Bond::Owner(owner), key.as_str(), "T", waits, |_, _| Fate::TimedOut)
+                self.settle(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| Outcome::TimedOut)
             }
             ServerFrame::Busy { owner, key } => {
                 self.after_busy = true;
                 self.settle(
-                    Bond::Owner(owner),
+                    CorrelationKey::Owner(owner),
                     key.as_str(),
                     "B",
                     |_| true,
                     |_, sent| {
                         // The waiter that we took out ourselves has waited its time.
-                        if sent.cut == Cut::Done { Fate::TimedOut } else { Fate::Busy }
+                        if sent.cut == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
                     },
                 )
             }
             ServerFrame::Released { token, key } => {
                 let releases = |kind| matches!(kind, Kind::Release { .. });
-                self.settle(Bond::Token(token), key.as_str(), "R", releases, |_, _| Fate::Released)
+                self.settle(CorrelationKey::Token(token), key.as_str(), "R", releases, |_, _| {
+                    Outcome::Released
+                })
             }
-            ServerFrame::NotHeld { token, key } => {
-                self.settle(Bond::Token(token), key.as_str(), "N", |_| true, |_, _| Fate::NotHeld)
-            }
+            ServerFrame::NotHeld { token, key } => self.settle(
+                CorrelationKey::Token(token),
+                key.as_str(),
+                "N",
+                |_| true,
+                |_, _| Outcome::NotHeld,
+            ),
             ServerFrame::Place { owner, place, waiters, key } => {
-                let fate = Fate::Place { place, waiters };
-                self.settle(Bond::Place(owner), key.as_str(), "P", |_| true, |_, _| fate)
+                let outcome = Outcome::Place { place, waiters };
+                self.settle(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
             }
             ServerFrame::Moved { address } => {
-                self.turned_away.count += usize::from(!after_busy);
-                self.turned_away.is_news = true;
+                self.redirects.count += usize::from(!after_busy);
+                self.redirects.is_unreported = true;
                 self.notice = Some(LeaderNotice::Moved(address.into()));
                 Ok(())
             }
@@ -89,11 +99,11 @@ impl<R: Reply> Book<R> {
 
     fn granted(&mut self, token: u64, owner: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
         self.settle(
-            Bond::Owner(owner),
+            CorrelationKey::Owner(owner),
             key,
             "a grant",
             |_| true,
-            |request, sent| Fate::Granted { token, ends_at: request.ends_at(sent.at, ends_ms) },
+            |request, sent| Outcome::Granted { token, ends_at: request.ends_at(sent.at, ends_ms) },
         )
     }
 
@@ -101,14 +111,14 @@ impl<R: Reply> Book<R> {
     /// which one it is for. So an answer may be for the first that is open, and counts from there; whoever
     /// waits is told.
     fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
-        let first = self.ledger.first_renewal(token, key);
-        let awaited = self.ledger.bound(Bond::Token(token), key, is_renewal);
+        let first = self.requests.first_renewal(token, key);
+        let awaited = self.requests.bound(CorrelationKey::Token(token), key, is_renewal);
         let (Some((first, since)), Some(awaited)) = (first, awaited) else {
-            return Err(ConnectionError::Unbound("K"));
+            return Err(ConnectionError::Unsolicited("K"));
         };
-        if let Some(slot) = self.ledger.get_mut(awaited) {
+        if let Some(slot) = self.requests.get_mut(awaited) {
             let ends_at = slot.request.ends_at(since.at, ends_ms);
-            slot.tell(if ends_ms == 0 { Fate::NotRenewed } else { Fate::Renewed { ends_at } });
+            slot.tell(if ends_ms == 0 { Outcome::NotRenewed } else { Outcome::Renewed { ends_at } });
             // The one that is left stands for the other from here on.
             if first != awaited
                 && let State::Sent(sent) = &mut slot.state
@@ -117,7 +127,7 @@ impl<R: Reply> Book<R> {
                 self.owed += usize::from(!sent.owed && since.owed);
                 sent.owed = since.owed;
             }
-            self.let_go(awaited);
+            self.discard(awaited);
         }
         drop(self.take(first));
         Ok(())
@@ -126,29 +136,29 @@ impl<R: Reply> Book<R> {
     /// Ends the request that an answer is bound to.
     fn settle(
         &mut self,
-        bond: Bond,
+        correlation_key: CorrelationKey,
         key: &str,
         answer: &'static str,
         fits: impl Fn(Kind) -> bool,
-        fate: impl FnOnce(&Request, Sent) -> Fate,
+        outcome: impl FnOnce(&Request, Sent) -> Outcome,
     ) -> Result<(), ConnectionError> {
-        let slot = self.ledger.bound(bond, key, fits).and_then(|index| self.take(index));
+        let slot = self.requests.bound(correlation_key, key, fits).and_then(|index| self.take(index));
         let Some((mut slot, sent)) = slot.and_then(|slot| slot.sent().map(|sent| (slot, sent))) else {
-            return Err(ConnectionError::Unbound(answer));
+            return Err(ConnectionError::Unsolicited(answer));
         };
-        let fate = fate(&slot.request, sent);
-        slot.tell(fate);
+        let outcome = outcome(&slot.request, sent);
+        slot.tell(outcome);
         Ok(())
     }
 
     /// Lets the renewals, releases and verifies go that this server will not answer: another
     /// one must be asked. All can be asked twice; their records keep late answers bound.
-    pub(super) fn send_elsewhere(&mut self, now: u64) {
-        if !self.turned_away.began(now) {
+    pub(super) fn redirect_unsent(&mut self, now: u64) {
+        if !self.redirects.began(now) {
             return;
         }
         let is_owed = |&index: &usize| {
-            self.ledger.get(index).is_some_and(|slot| {
+            self.requests.get(index).is_some_and(|slot| {
                 let asks_leader = matches!(
                     slot.request.kind,
                     Kind::Renew { .. } | Kind::Release { .. } | Kind::Verify { .. }
@@ -156,20 +166,20 @@ impl<R: Reply> Book<R> {
                 asks_leader && slot.sent().is_some_and(|sent| sent.owed)
             })
         };
-        let owed = self.ledger.indices().into_iter().filter(is_owed).collect::<Vec<_>>();
-        if self.turned_away.count < owed.len() && !self.turned_away.is_due(now) {
+        let owed = self.requests.indices().into_iter().filter(is_owed).collect::<Vec<_>>();
+        if self.redirects.count < owed.len() && !self.redirects.is_due(now) {
             return;
         }
-        self.turned_away = TurnedAway::default();
+        self.redirects = Redirects::default();
         for index in owed {
-            let Some(slot) = self.ledger.get_mut(index) else { continue };
+            let Some(slot) = self.requests.get_mut(index) else { continue };
             let State::Sent(sent) = &mut slot.state else { continue };
-            let fate = Fate::Unanswered { sent_at: sent.at, why: Why::Moved };
+            let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Moved };
             sent.owed = false;
             self.owed -= 1;
             if sent.awaited {
-                slot.tell(fate);
-                self.let_go(index);
+                slot.tell(outcome);
+                self.discard(index);
             } else if !slot.has_caller() {
                 drop(self.take(index));
             }

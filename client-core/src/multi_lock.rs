@@ -17,12 +17,12 @@ use ticketing_protocol::Key;
 use ticketing_protocol::handshake::Domain;
 
 use crate::acquire::Acquire;
-use crate::broker::Lifeline;
+use crate::broker::BrokerRef;
 use crate::clock::SECOND;
 use crate::error::{Cause, TicketError};
-use crate::input::{Invalid, TOGETHER, Wish, check_lease};
+use crate::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_lease};
 use crate::options::AcquireOptions;
-use crate::renewal::{self, Keeping, Kept};
+use crate::renewal::{self, AutoRenewal, Kept};
 use crate::ticket::{Grant, Ticket};
 
 /// How long the background tries to find out what became of an acquire whose answer was lost.
@@ -66,23 +66,23 @@ type Steps = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>> + Send>>;
 #[must_use = "tickets that are dropped are released at once"]
 pub struct Tickets {
     /// Whoever renews the leases, if anybody does. Dropped before the tickets are.
-    keeping: OnceLock<Keeping>,
+    keeping: OnceLock<AutoRenewal>,
     /// In the order in which they were taken.
     tickets: Vec<Ticket>,
-    lifeline: Arc<Lifeline>,
+    broker_ref: Arc<BrokerRef>,
     lease_secs: u8,
 }
 
 impl AcquireAll {
     pub(crate) fn new<K: AsRef<str>>(
-        lifeline: Arc<Lifeline>,
+        broker_ref: Arc<BrokerRef>,
         keys: impl IntoIterator<Item = K>,
         options: AcquireOptions,
     ) -> Self {
-        let checked = in_order(keys).and_then(|keys| Ok((keys, Wish::check(&options)?)));
+        let checked = in_order(keys).and_then(|keys| Ok((keys, AcquireParams::check(&options)?)));
         Self(Some(Box::pin(async move {
-            let (keys, wish) = checked?;
-            acquire(lifeline, keys, options, wish).await
+            let (keys, params) = checked?;
+            acquire(broker_ref, keys, options, params).await
         })))
     }
 }
@@ -91,7 +91,7 @@ impl Future for AcquireAll {
     type Output = Result<Tickets, TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(steps) = &mut self.0 else { return Poll::Ready(Err(Invalid::OverBefore.into())) };
+        let Some(steps) = &mut self.0 else { return Poll::Ready(Err(Invalid::AlreadyCompleted.into())) };
         let outcome = ready!(steps.as_mut().poll(cx));
         self.0 = None;
         Poll::Ready(outcome)
@@ -107,41 +107,41 @@ impl fmt::Debug for AcquireAll {
 /// The keys in the order in which everybody takes them.
 fn in_order<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<Vec<Arc<str>>, Invalid> {
     // Whoever names too many may name any number of them.
-    let keys: Vec<K> = keys.into_iter().take(TOGETHER.end() + 1).collect();
-    if !TOGETHER.contains(&keys.len()) {
+    let keys: Vec<K> = keys.into_iter().take(MULTI_LOCK_KEYS.end() + 1).collect();
+    if !MULTI_LOCK_KEYS.contains(&keys.len()) {
         return Err(Invalid::HowMany(keys.len()));
     }
     for (number, key) in keys.iter().enumerate() {
-        Key::new(key.as_ref()).map_err(|invalid| Invalid::Among(number + 1, invalid))?;
+        Key::new(key.as_ref()).map_err(|invalid| Invalid::KeyAt(number + 1, invalid))?;
     }
     let mut keys: Vec<Arc<str>> = keys.iter().map(|key| key.as_ref().into()).collect();
     // Texts compare by their bytes.
     keys.sort_unstable();
     let twice = keys.iter().zip(keys.iter().skip(1)).find(|(one, next)| one == next);
     match twice {
-        Some((key, _)) => Err(Invalid::Twice(Arc::clone(key))),
+        Some((key, _)) => Err(Invalid::DuplicateKey(Arc::clone(key))),
         None => Ok(keys),
     }
 }
 
 /// Takes one after the other. Whatever ends it drops the tickets, and so gives the locks back.
 async fn acquire(
-    lifeline: Arc<Lifeline>,
+    broker_ref: Arc<BrokerRef>,
     keys: Vec<Arc<str>>,
     options: AcquireOptions,
-    wish: Wish,
+    params: AcquireParams,
 ) -> Result<Tickets, TicketError> {
-    let lease_secs = wish.lease_secs;
+    let lease_secs = params.lease_secs;
     let too_late = |ticket: &Ticket| {
         let wanted = options.min_remaining.unwrap_or_default();
         let cause = Cause::InsufficientLease { left: Duration::ZERO, wanted };
         cause.about_acquire(&ticket.key().into(), ticket.owner())
     };
-    let until = lifeline.0.now().saturating_add(u64::from(wish.wait_secs) * SECOND);
+    let until = broker_ref.0.now().saturating_add(u64::from(params.wait_secs) * SECOND);
     let mut tickets = Vec::with_capacity(keys.len());
     for key in keys {
-        let options = AcquireOptions { wait: lifeline.0.left(until), ..options };
-        let next = Acquire::new(Arc::clone(&lifeline), &key, &options);
+        let options = AcquireOptions { wait: broker_ref.0.left(until), ..options };
+        let next = Acquire::new(Arc::clone(&broker_ref), &key, &options);
         let outcome = tokio::select! {
             biased;
             outcome = next => outcome,
@@ -150,7 +150,7 @@ async fn acquire(
         match outcome {
             Ok(ticket) => tickets.push(ticket),
             Err(mut error) => {
-                clear_up(&lifeline, &mut error);
+                clear_up(&broker_ref, &mut error);
                 return Err(error);
             }
         }
@@ -165,7 +165,7 @@ async fn acquire(
             }
         }
     }
-    let tickets = Tickets { keeping: OnceLock::new(), tickets, lifeline, lease_secs };
+    let tickets = Tickets { keeping: OnceLock::new(), tickets, broker_ref, lease_secs };
     tickets.each().iter().try_for_each(Ticket::check_lease)?;
     Ok(tickets)
 }
@@ -183,11 +183,11 @@ async fn first_over(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
 }
 
 /// Where it is unknown whether the failed one is held: finds out, and gives it back.
-fn clear_up(lifeline: &Arc<Lifeline>, error: &mut TicketError) {
+fn clear_up(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
     let Some(uncertain) = error.disown() else { return };
     // The broker goes on for so long, whoever drops it.
-    let broker = Arc::clone(lifeline);
-    lifeline.0.spawn(async move {
+    let broker = Arc::clone(broker_ref);
+    broker_ref.0.spawn(async move {
         match uncertain.verify(CLEAR_UP).await {
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "a lock is left to its lease, if it was granted at all"),
@@ -265,17 +265,17 @@ impl Tickets {
     /// # Errors
     /// As there.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.lifeline.0.held.is_over() {
+        if self.broker_ref.0.held.is_over() {
             return Err(Cause::Closed.into());
         }
-        renewal::may_keep(&self.lifeline.0, self.lease_secs, up_to)?;
+        renewal::may_keep(&self.broker_ref.0, self.lease_secs, up_to)?;
         let mut is_new = false;
         let keeping = self.keeping.get_or_init(|| {
             is_new = true;
             let leases = self.tickets.iter().map(Ticket::lease).collect();
-            renewal::keep(&self.lifeline.0, leases, self.lease_secs, up_to)
+            renewal::keep(&self.broker_ref.0, leases, self.lease_secs, up_to)
         });
-        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::KeptBefore.into()) }
+        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
     }
 
     /// Gives all locks back, at the same time, and says which of them were not held any more.

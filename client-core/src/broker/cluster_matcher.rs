@@ -13,7 +13,7 @@ use crate::connection_error::{At, ConnectionError};
 
 /// What the greetings of all servers say.
 #[derive(Clone, Debug, Default)]
-pub(super) enum Home {
+pub(super) enum ClusterMatcher {
     /// The servers to ask are known, or there is nothing to tell them by.
     #[default]
     Settled,
@@ -27,13 +27,13 @@ pub(super) enum Home {
 type Identity = (Domain, Option<u32>);
 
 fn identity(connection: &Connection) -> Option<Identity> {
-    let greeted = connection.greeted.as_ref()?;
-    Some((greeted.domain?, greeted.run))
+    let server_info = connection.server_info.as_ref()?;
+    Some((server_info.domain?, server_info.run))
 }
 
 /// Whether all servers that were configured have answered, or keep us waiting.
 pub(super) fn all_tried(connections: &[Connection]) -> bool {
-    let answered = |one: &Connection| one.greeted.is_some() || one.error.is_some();
+    let answered = |one: &Connection| one.server_info.is_some() || one.error.is_some();
     let mut configured = connections.iter().filter(|connection| !connection.is_hinted);
     // There are two connections to the only address of a list.
     configured.all(|one| {
@@ -42,7 +42,7 @@ pub(super) fn all_tried(connections: &[Connection]) -> bool {
 }
 
 /// Counts the votes, and notes who is a stranger.
-pub(super) fn settle(connections: &mut [Connection]) -> Home {
+pub(super) fn settle(connections: &mut [Connection]) -> ClusterMatcher {
     // Open sessions come first. What the others said when they were there breaks a tie.
     let votes = |of: Identity| {
         let same = || connections.iter().filter(|connection| identity(connection) == Some(of));
@@ -58,7 +58,7 @@ pub(super) fn settle(connections: &mut [Connection]) -> Home {
 
     for connection in connections.iter_mut() {
         let belongs = identity(connection).is_none_or(|one| best.is_none_or(|best| one == best));
-        connection.is_stranger = !belongs || rival.is_some() && identity(connection).is_some();
+        connection.is_foreign = !belongs || rival.is_some() && identity(connection).is_some();
     }
     let configured = || connections.iter().filter(|connection| !connection.is_hinted);
     let all_tried = all_tried(connections);
@@ -68,17 +68,17 @@ pub(super) fn settle(connections: &mut [Connection]) -> Home {
         one.error.as_ref().is_some_and(|error| matches!(error.what, ConnectionError::NotActive))
     };
     if is_alone && configured().any(waits) {
-        return Home::Unsettled;
+        return ClusterMatcher::Unsettled;
     }
     if let Some(rival) = rival.filter(|_| all_tried) {
         let other = connections.iter().find(|one| best.is_some() && identity(one) == best);
         let address = other.map_or_else(|| Arc::clone(&rival), |other| Arc::clone(&other.address));
-        return Home::Disputed(Arc::new(At { address, what: ConnectionError::Strangers(rival) }));
+        return ClusterMatcher::Disputed(Arc::new(At { address, what: ConnectionError::Strangers(rival) }));
     }
     if best.is_none() || known * 2 > configured().count() || all_tried {
-        Home::Settled
+        ClusterMatcher::Settled
     } else {
-        Home::Unsettled
+        ClusterMatcher::Unsettled
     }
 }
 
@@ -86,7 +86,7 @@ pub(super) fn settle(connections: &mut [Connection]) -> Home {
 mod tests {
     use super::super::directory::Directory;
     use super::*;
-    use crate::connection::{Greeted, SessionHandle};
+    use crate::connection::{ServerInfo, SessionHandle};
     use crate::error_kind::ErrorKind;
     use crate::session::LeaderNotice;
 
@@ -105,8 +105,8 @@ mod tests {
     fn open(directory: &Directory, number: usize, (domain, run): Identity, leader: usize) {
         let address = Arc::<str>::from(format!("s{number}:1"));
         let own_address = Some((*address).into());
-        let greeted = Greeted { domain: Some(domain), run, own_address, ..Greeted::default() };
-        let (handle, _) = SessionHandle::new(number, address, greeted);
+        let server_info = ServerInfo { domain: Some(domain), run, own_address, ..ServerInfo::default() };
+        let (handle, _) = SessionHandle::new(number, address, server_info);
         directory.opened(&handle, Some(LeaderNotice::Leader(format!("s{leader}:1").into()))).unwrap();
     }
 

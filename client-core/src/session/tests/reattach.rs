@@ -34,7 +34,7 @@ fn an_attach_leaves_the_queue_when_its_caller_has_waited_long_enough() {
     rig.pass(2 * SEC).unwrap();
     assert!(rig.write_all().contains(&"C 1".to_owned()));
     rig.hear(busy(1)).unwrap();
-    rig.session.give_up(2, KEY);
+    rig.session.abandon(2, KEY);
     assert_eq!((rig.write_all(), rig.told()), (vec!["C 2".to_owned()], vec!["1 timed out".to_owned()]));
 }
 
@@ -62,6 +62,6 @@ fn only_an_attach_is_told_that_it_is_unknown() {
         let mut rig = Rig::speaking(Extensions::PLACES);
         rig.acquire(1, 30);
         rig.write_all();
-        assert!(matches!(rig.hear(answer), Err(ConnectionError::Unbound(_))), "{answer:?}");
+        assert!(matches!(rig.hear(answer), Err(ConnectionError::Unsolicited(_))), "{answer:?}");
     }
 }

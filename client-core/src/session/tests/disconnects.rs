@@ -75,7 +75,7 @@ fn a_failed_write_that_may_have_leaked_loses_all_that_was_offered() {
     submit(&mut rig);
     rig.write(3);
     assert!(!rig.session.transmit(rig.now).is_empty());
-    rig.session.wrote_perhaps();
+    rig.session.maybe_wrote();
     // What came later was not offered.
     rig.acquire(6, 30);
     rig.end();

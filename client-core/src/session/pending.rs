@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use slab::Slab;
 use ticketing_timers::TimerId;
 
-use super::request::{Bond, Fate, Kind, Reply, Request};
+use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 
 /// One request that is not over.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(super) struct Sent {
     /// Whether the server is to say something about it. It has said all that it
     /// will about a release or a verify once it said that it does not lead.
     pub(super) owed: bool,
-    pub(super) cut: Cut,
+    pub(super) cut: Cutoff,
     /// Whether a cancel was queued behind it.
     pub(super) cancelled: bool,
 }
@@ -50,7 +50,7 @@ pub(super) struct Sent {
 /// Whether the core itself takes an acquire out of the server's queue, because
 /// the wait on the wire, in whole seconds, is longer than what the caller has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum Cutoff {
     No,
     /// At the caller's deadline.
     Due,
@@ -79,24 +79,24 @@ impl<R> Slot<R> {
 }
 
 impl<R: Reply> Slot<R> {
-    pub(super) fn tell(&mut self, fate: Fate) {
+    pub(super) fn tell(&mut self, outcome: Outcome) {
         if let Some(reply) = &mut self.reply {
-            reply.tell(&self.request, fate);
+            reply.tell(&self.request, outcome);
         }
     }
 }
 
 /// The table of all of them.
 #[derive(Debug)]
-pub(super) struct Ledger<R> {
+pub(super) struct PendingRequests<R> {
     slots: Slab<Slot<R>>,
     /// The first request of each bond. Owners are unique; a token can be
     /// renewed and released by several callers at once.
-    heads: HashMap<Bond, usize>,
+    heads: HashMap<CorrelationKey, usize>,
     serial: u64,
 }
 
-impl<R> Ledger<R> {
+impl<R> PendingRequests<R> {
     pub(super) fn new() -> Self {
         Self { slots: Slab::new(), heads: HashMap::new(), serial: 0 }
     }
@@ -112,7 +112,7 @@ impl<R> Ledger<R> {
     /// Whether an answer could not be told from that of a request that is here:
     /// the owner of an acquire is unique, and attach and verify have the answers of their acquire.
     pub(super) fn clashes(&self, request: &Request) -> bool {
-        let Some(&head) = self.heads.get(&request.bond()) else { return false };
+        let Some(&head) = self.heads.get(&request.correlation_key()) else { return false };
         match request.kind {
             Kind::Acquire { .. } | Kind::Attach { .. } => true,
             Kind::Verify { .. } => {
@@ -128,14 +128,14 @@ impl<R> Ledger<R> {
 
     /// Takes in a request that is not sent yet; returns its index and serial.
     pub(super) fn insert(&mut self, request: Request, reply: Option<R>) -> (usize, u64) {
-        let bond = request.bond();
+        let correlation_key = request.correlation_key();
         self.serial += 1;
         let serial = self.serial;
         let slot = Slot { request, reply, state: State::Queued, timer: None, serial, next: None };
         let index = self.slots.insert(slot);
-        match self.heads.get(&bond).copied() {
+        match self.heads.get(&correlation_key).copied() {
             None => {
-                self.heads.insert(bond, index);
+                self.heads.insert(correlation_key, index);
             }
             Some(head) => {
                 let last = self.chain(head).last().unwrap_or(head);
@@ -153,8 +153,13 @@ impl<R> Ledger<R> {
     /// Awaited ones come first because whatever the server says about a lock
     /// is as true for them: a release that was asked for again may see the
     /// answer of the first try.
-    pub(super) fn bound(&self, bond: Bond, key: &str, fits: impl Fn(Kind) -> bool) -> Option<usize> {
-        let head = self.heads.get(&bond).copied()?;
+    pub(super) fn bound(
+        &self,
+        correlation_key: CorrelationKey,
+        key: &str,
+        fits: impl Fn(Kind) -> bool,
+    ) -> Option<usize> {
+        let head = self.heads.get(&correlation_key).copied()?;
         let mut record = None;
         for index in self.chain(head) {
             let slot = self.slots.get(index)?;
@@ -173,7 +178,7 @@ impl<R> Ledger<R> {
 
     /// The renewal that was sent first of all that are open for a token, and when.
     pub(super) fn first_renewal(&self, token: u64, key: &str) -> Option<(usize, Sent)> {
-        let head = self.heads.get(&Bond::Token(token)).copied()?;
+        let head = self.heads.get(&CorrelationKey::Token(token)).copied()?;
         self.chain(head).find_map(|index| {
             let slot = self.slots.get(index)?;
             let is_meant = matches!(slot.request.kind, Kind::Renew { .. }) && *slot.request.key == *key;
@@ -182,8 +187,8 @@ impl<R> Ledger<R> {
     }
 
     /// The first request with this bond and key of which nothing was sent.
-    pub(super) fn queued(&self, bond: Bond, key: &str) -> Option<usize> {
-        let head = self.heads.get(&bond).copied()?;
+    pub(super) fn queued(&self, correlation_key: CorrelationKey, key: &str) -> Option<usize> {
+        let head = self.heads.get(&correlation_key).copied()?;
         self.chain(head).find(|&index| {
             self.slots.get(index).is_some_and(|slot| slot.sent().is_none() && *slot.request.key == *key)
         })
@@ -192,17 +197,17 @@ impl<R> Ledger<R> {
     /// Takes a request out.
     pub(super) fn remove(&mut self, index: usize) -> Option<Slot<R>> {
         let slot = self.slots.try_remove(index)?;
-        let bond = slot.request.bond();
-        let head = self.heads.get(&bond).copied()?;
+        let correlation_key = slot.request.correlation_key();
+        let head = self.heads.get(&correlation_key).copied()?;
         if head != index {
             let before = self.chain(head).find(|&other| self.next(other) == Some(index));
             if let Some(before) = before.and_then(|before| self.slots.get_mut(before)) {
                 before.next = slot.next;
             }
         } else if let Some(next) = slot.next {
-            self.heads.insert(bond, next);
+            self.heads.insert(correlation_key, next);
         } else {
-            self.heads.remove(&bond);
+            self.heads.remove(&correlation_key);
         }
         Some(slot)
     }

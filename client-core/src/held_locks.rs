@@ -23,7 +23,7 @@ thread_local! {
 
 /// The locks of one broker.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldLocks {
     over: AtomicBool,
     shards: [Shard; SHARDS],
 }
@@ -60,7 +60,7 @@ impl Default for Locks {
     }
 }
 
-impl Held {
+impl HeldLocks {
     /// Notes a lock; `None` if the broker has given its locks back, so that it takes no more.
     pub(crate) fn note(&self, lock: Lock) -> Option<Entry> {
         let shard = SHARD.with(|shard| *shard);
@@ -123,7 +123,7 @@ mod tests {
     fn a_lock_has_one_who_releases_it() {
         const EACH: u64 = 2000;
         for _ in 0..20 {
-            let held = Held::default();
+            let held = HeldLocks::default();
             let (noted, mut taken) = (AtomicUsize::new(0), Vec::new());
             thread::scope(|scope| {
                 let threads: Vec<_> = (0..4)

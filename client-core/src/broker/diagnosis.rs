@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::connection::Connection;
-use super::leader::{awaits_election, has_address, leads, votes};
-use crate::connection_error::{At, ConnectionError, NoWay};
+use super::leader::{has_address, is_awaiting_election, leads, votes};
+use crate::connection_error::{At, ConnectionError, LeaderUnreachable};
 use crate::error_kind::ErrorKind;
 
 /// Every configured address fails for an error of configuration: that of the first one.
@@ -24,7 +24,8 @@ pub(super) fn explanation(
     let mend = || connections.iter().find(|connection| configuration(connection).is_some());
     let mend = || mend().and_then(|connection| connection.error.clone());
     let election = || {
-        let address = Arc::clone(&connections.iter().find(|connection| awaits_election(connection))?.address);
+        let address =
+            Arc::clone(&connections.iter().find(|connection| is_awaiting_election(connection))?.address);
         Some(Arc::new(At { address, what: ConnectionError::NoLeader }))
     };
     elsewhere(connections, only_configured).or_else(election).or_else(mend).or_else(|| last.cloned())
@@ -38,13 +39,13 @@ fn elsewhere(connections: &[Connection], only_configured: bool) -> Option<Arc<At
     let (who, leader, _) = votes(connections).max_by_key(|&(_, _, at)| at)?;
     let mut called = connections.iter().filter(|connection| has_address(connection, leader)).peekable();
     let no_way = if called.peek().is_none() && only_configured {
-        NoWay::NotConfigured
+        LeaderUnreachable::NotConfigured
     } else if called.clone().any(|connection| connection.handle.is_some()) {
-        NoWay::Denied
+        LeaderUnreachable::Denied
     } else if let Some(why) = called.find_map(|connection| connection.error.clone()) {
-        NoWay::Failed(why)
+        LeaderUnreachable::Failed(why)
     } else {
-        NoWay::NotYet
+        LeaderUnreachable::NotYet
     };
     let address = Arc::clone(&who.address);
     Some(Arc::new(At { address, what: ConnectionError::Elsewhere(leader.into(), no_way) }))

@@ -22,7 +22,7 @@ fn an_answer_that_is_bound_to_nothing_is_fatal() {
         rig.acquire(1, 30);
         rig.release(4, 44);
         rig.write_all();
-        assert!(matches!(rig.hear(frame), Err(ConnectionError::Unbound(_))), "{frame:?}");
+        assert!(matches!(rig.hear(frame), Err(ConnectionError::Unsolicited(_))), "{frame:?}");
         rig.end();
         assert_eq!(rig.told(), ["1 lost sent 0", "4 lost sent 0"], "{frame:?}");
     }
@@ -32,7 +32,7 @@ fn an_answer_that_is_bound_to_nothing_is_fatal() {
 fn an_answer_to_what_was_not_sent_is_fatal() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
-    assert!(matches!(rig.hear(granted_until(1, 7, 1)), Err(ConnectionError::Unbound(_))));
+    assert!(matches!(rig.hear(granted_until(1, 7, 1)), Err(ConnectionError::Unsolicited(_))));
     rig.end();
     assert_eq!(rig.told(), ["1 unsent"]);
 }
@@ -95,7 +95,7 @@ fn releases_of_one_lock_are_answered_in_their_order() {
         rig.hear(not_held(9)).unwrap();
     }
     assert_eq!(rig.told(), ["1 released", "2 not held", "3 not held", "4 not held"]);
-    assert!(matches!(rig.hear(not_held(9)), Err(ConnectionError::Unbound(_))));
+    assert!(matches!(rig.hear(not_held(9)), Err(ConnectionError::Unsolicited(_))));
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn a_verify_is_not_answered_by_a_wait_that_ran_out() {
     let mut rig = Rig::new(true);
     rig.verify(1, 77, START);
     rig.write_all();
-    assert!(matches!(rig.hear(timed_out(77)), Err(ConnectionError::Unbound(_))));
+    assert!(matches!(rig.hear(timed_out(77)), Err(ConnectionError::Unsolicited(_))));
 }
 
 #[test]
