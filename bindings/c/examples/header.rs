@@ -1,4 +1,4 @@
-//! Prints ticketing.h as it is made of the source.
+//! Generates ticketing.h from the source and prints it.
 
 #![allow(clippy::print_stdout, reason = "that is its purpose")]
 
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Comments as C has had them from the start, and short ones on one line.
+/// Converts comments to C89 style and collapses short ones to one line.
 fn tidy(header: &str) -> String {
     let mut tidied = String::new();
     let mut lines = header.lines();

@@ -1,22 +1,22 @@
 /*
- * ticketing.h: the Ticketing client for C and C++, FIFO distributed locks with fencing tokens.
+ * ticketing.h: C and C++ client for Ticketing, FIFO distributed locks with fencing tokens.
  *
- * Handles are numbers in structs. They are looked up, never followed, and never used twice: a
- * handle that was freed, or is over, or was never given out is TICKETING_STALE_HANDLE in every
- * function, and zero is TICKETING_NULL_ARGUMENT (the functions that free ignore zero).
+ * Handles: a handle is an integer ID in a struct. IDs are looked up, never dereferenced, and never
+ * reused. Every function returns TICKETING_STALE_HANDLE for a handle that was freed, has completed
+ * or was never issued, and TICKETING_NULL_ARGUMENT for zero (the free functions ignore zero).
  *
- * Every function may be called on every thread, at the same time, with the same handles. What
- * returns int returns TICKETING_OK (0) or another TICKETING_ status. Each thread has its last
- * failure: ticketing_last_message and ticketing_last_error.
+ * Threads: all functions are thread-safe, including concurrent calls with the same handle.
  *
- * Pointers: NULL is refused with TICKETING_NULL_ARGUMENT where something must be there. What else is
- * passed must point to as many readable (or, for results, writable) bytes as its length or its
- * size field says, and a text without a length must end with a NUL. Keys come with their length
- * and need no NUL. Results are zero until there is one. Nothing is kept of what was passed when a
- * function returns, but user_data.
+ * Errors: functions that return int return TICKETING_OK (0) or another TICKETING_ status. The last
+ * error is thread-local; see ticketing_last_message and ticketing_last_error.
  *
- * Times are seconds, as double: NaN, infinite and negative ones are TICKETING_INVALID_INPUT.
+ * Pointers: a required pointer that is NULL yields TICKETING_NULL_ARGUMENT. Any other pointer must
+ * be valid for reads (writes, for outputs) of as many bytes as its length or size field says. A
+ * string without a length must be NUL-terminated; keys have a length and need no NUL. Outputs are
+ * zero unless the call produces a result. Only user_data is retained after a function returns.
  *
- * fork: a child has neither the connections nor the thread of a broker. Handles of the parent are
- * TICKETING_FORKED there; the child opens a broker of its own.
+ * Durations: seconds, as double. NaN, infinite and negative values yield TICKETING_INVALID_INPUT.
+ *
+ * fork: a client's connections and I/O thread do not survive a fork. In the child, inherited
+ * handles yield TICKETING_FORKED; open a new client there.
  */

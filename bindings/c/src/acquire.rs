@@ -12,14 +12,15 @@ use crate::raw::{Out, key as read_key, seconds};
 use crate::registry::{BrokerHandle, CallHandle, TicketHandle, here};
 use crate::ticket::keep;
 
-/// Waits in the queue of a key and gets its lock. options may be NULL, for the defaults. The
-/// ticket is to be given to ticketing_release, ticketing_ticket_detach or ticketing_ticket_free.
+/// Acquires a lock, blocking in the key's FIFO queue. options may be NULL for the defaults. Pass
+/// the ticket to ticketing_release, ticketing_ticket_detach or ticketing_ticket_free.
 ///
-/// The lock is not re-entrant: its holder queues like anybody else. TICKETING_TIMEOUT,
-/// TICKETING_BUSY and TICKETING_NOT_CONNECTED: certainly not acquired.
-/// TICKETING_INDETERMINATE: it was sent, and the outcome is unknown; it is never sent again by
-/// itself, the critical section is off limits, and ticketing_uncertain_keep and
-/// ticketing_verify clear it up.
+/// Locks are not reentrant: the holder queues like any other client.
+///
+/// TICKETING_TIMEOUT, TICKETING_BUSY, TICKETING_NOT_CONNECTED: the lock was not acquired.
+/// TICKETING_INDETERMINATE: the request was sent and its outcome is unknown. It is never retried
+/// automatically. Do not enter the critical section; resolve the outcome with
+/// ticketing_uncertain_keep and ticketing_verify.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire(
     broker: BrokerHandle,
@@ -40,8 +41,7 @@ pub unsafe extern "C" fn ticketing_acquire(
     })
 }
 
-/// One immediate try that never enters the queue; TICKETING_TIMEOUT if the lock is held. Otherwise
-/// as ticketing_acquire.
+/// Like ticketing_acquire, but never queues. Returns TICKETING_TIMEOUT if the lock is held.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_try_acquire(
     broker: BrokerHandle,
@@ -62,9 +62,9 @@ pub unsafe extern "C" fn ticketing_try_acquire(
     })
 }
 
-/// Starts an acquire and returns at once; done is called with its outcome. Acquires of one key
-/// that are started one after the other queue in that order. call may be NULL, if it will
-/// neither be cancelled nor asked for its place. The key and the options are copied.
+/// Starts an acquire without blocking; done receives the outcome. Acquires of the same key queue in
+/// the order they were started. call may be NULL unless it is needed for ticketing_cancel or
+/// ticketing_place. The key and options are copied.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire_start(
     broker: BrokerHandle,

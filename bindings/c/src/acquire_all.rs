@@ -12,18 +12,19 @@ use crate::raw::{Out, keys as read_keys};
 use crate::registry::{BrokerHandle, CallHandle, TicketHandle, here};
 use crate::ticket::keep;
 
-/// Gets the locks of key_count keys, 2 to 32, or none of them, and one ticket for all. key_lens has
-/// the length of each key; NULL: each ends with a NUL. options may be NULL; its wait is one for all.
+/// Acquires key_count locks (2 to 32), all or none, under one ticket. key_lens holds the key
+/// lengths, or is NULL if the keys are NUL-terminated. options may be NULL; its wait applies to the
+/// whole call.
 ///
-/// They are taken one after the other, in the order of their bytes, so that calls which name the same
-/// keys cannot wait for each other. The leases of the first are renewed meanwhile. If one cannot be
-/// had, the others are given back, and ticketing_last_error names it.
+/// Keys are acquired sequentially in byte order, so calls with overlapping keys cannot deadlock.
+/// Earlier leases are renewed while later keys are pending. If one acquire fails, the other locks
+/// are released and ticketing_last_error reports the failed key.
 ///
-/// The ticket is renewed, kept, checked, released and freed as that of one lock.
-/// ticketing_ticket_info_all tells the token of each.
+/// Renew, auto-renew, check, release and free the ticket like a single-lock ticket.
+/// ticketing_ticket_info_all returns each lock's token.
 ///
-/// TICKETING_INDETERMINATE: none is yours. What was granted in spite of that is given back in the
-/// background.
+/// TICKETING_INDETERMINATE: treat none of the locks as held. Any that were granted are released in
+/// the background.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire_all(
     broker: BrokerHandle,
@@ -46,8 +47,9 @@ pub unsafe extern "C" fn ticketing_acquire_all(
     })
 }
 
-/// Starts such an acquire and returns at once; done is called with its outcome. call may be NULL, if
-/// it will not be cancelled; it has no place in one queue. The keys and the options are copied.
+/// Starts ticketing_acquire_all without blocking; done receives the outcome. call may be NULL
+/// unless it is needed for ticketing_cancel; ticketing_place does not apply. The keys and options
+/// are copied.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire_all_start(
     broker: BrokerHandle,

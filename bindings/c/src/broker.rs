@@ -16,23 +16,23 @@ use crate::raw::{Out, seconds};
 use crate::registry::{BrokerHandle, here};
 use crate::status::TICKETING_BUFFER_TOO_SMALL;
 
-/// The version of the interface that this library has; see TICKETING_ABI_VERSION.
+/// Returns the library's ABI version. See TICKETING_ABI_VERSION.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_abi_version() -> c_uint {
     TICKETING_ABI_VERSION
 }
 
-/// The version of this library, such as "1.2.3".
+/// Returns the library version, such as "1.2.3".
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_version() -> *const c_char {
     concat!(env!("CARGO_PKG_VERSION"), "\0").as_ptr().cast()
 }
 
-/// Opens a broker. Returns at once and connects in the background; a server that is not there
-/// yet is found when it comes. To be freed with ticketing_broker_free.
+/// Creates a client. Returns immediately and connects in the background, retrying servers that are
+/// not yet reachable. Free it with ticketing_broker_free.
 ///
-/// TICKETING_INVALID_INPUT for settings that make no sense, TICKETING_TLS for certificates or
-/// names that cannot be used.
+/// TICKETING_INVALID_INPUT: invalid options.
+/// TICKETING_TLS: unusable certificates or server name.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_broker_open(
     options: *const BrokerOptions,
@@ -49,16 +49,16 @@ pub unsafe extern "C" fn ticketing_broker_open(
     })
 }
 
-/// Ends a broker in order: no acquire begins any more, those that wait end (TICKETING_CLOSED, or
-/// TICKETING_INDETERMINATE where that cannot be known), every lock that a ticket still holds is
-/// given back, each call that was started calls back. Returns when all that is done, within 5 s,
-/// or 2 s where no server answers, and the time that callbacks take. The handle stays; closing
-/// twice does no harm.
+/// Closes the client gracefully. New acquires are rejected, pending acquires fail with
+/// TICKETING_CLOSED (or TICKETING_INDETERMINATE if their outcome is unknown), locks held by tickets
+/// are released, and every pending callback is invoked. Blocks until this completes: at most 5 s,
+/// or 2 s if no server responds, plus the time spent in callbacks. The handle stays valid, and
+/// closing is idempotent.
 ///
-/// Those tickets are over: nothing remains of them, and their release is TICKETING_CLOSED. What
-/// ticketing_ticket_detach returned stays locked.
+/// Afterwards, the client's tickets have no lease remaining and releasing them returns
+/// TICKETING_CLOSED. Locks detached with ticketing_ticket_detach stay held.
 ///
-/// In a callback it only begins that and returns at once.
+/// When called from a callback, starts the shutdown and returns immediately.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_broker_close(broker: BrokerHandle) -> c_int {
     guarded(|| {
@@ -68,8 +68,9 @@ pub extern "C" fn ticketing_broker_close(broker: BrokerHandle) -> c_int {
     })
 }
 
-/// Closes a broker as ticketing_broker_close does, and frees its handle. Safe while other threads
-/// wait in calls of it: those end with TICKETING_CLOSED or TICKETING_INDETERMINATE. Zero is ignored.
+/// Closes the client like ticketing_broker_close and frees its handle. Safe while other threads are
+/// blocked on the client: their calls return TICKETING_CLOSED or TICKETING_INDETERMINATE. A zero
+/// handle is ignored.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_broker_free(broker: BrokerHandle) -> c_int {
     guarded(|| {
@@ -93,10 +94,12 @@ fn close(embedded: &Embedded) {
     }
 }
 
-/// Waits until a session is open that can be asked for locks, for up to timeout seconds.
+/// Blocks for up to timeout seconds until a connection is ready to serve acquires.
 ///
-/// TICKETING_AUTH, TICKETING_TLS or TICKETING_WRONG_DOMAIN as soon as every connection fails for
-/// that reason; TICKETING_NOT_CONNECTED when the time is over; TICKETING_CLOSED.
+/// TICKETING_AUTH, TICKETING_TLS, TICKETING_WRONG_DOMAIN: returned as soon as every connection has
+/// failed for that reason.
+/// TICKETING_NOT_CONNECTED: the timeout elapsed.
+/// TICKETING_CLOSED: the client is closed.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_wait_ready(broker: BrokerHandle, timeout: f64) -> c_int {
     guarded(|| {
@@ -106,13 +109,13 @@ pub extern "C" fn ticketing_wait_ready(broker: BrokerHandle, timeout: f64) -> c_
     })
 }
 
-/// Writes how the connections stand, as a JSON array in the order of the addresses, with a NUL at
-/// its end. Each element has "address", "open", "domain" (32 hex digits or null), "node" (a
-/// decimal text or null), "leads" (true, false or null), "extension" and "last_error" (a text
-/// or null).
+/// Writes the connection status as a NUL-terminated JSON array, in address order. Each element has
+/// "address", "open", "domain" (32 hex digits or null), "node" (decimal string or null), "leads"
+/// (true, false or null), "extension" and "last_error" (string or null).
 ///
-/// *length becomes its bytes without the NUL. If the buffer has no room for all of it, nothing is
-/// written and TICKETING_BUFFER_TOO_SMALL is returned; a size of 0, with a buffer of NULL, asks.
+/// Sets *length to the length in bytes, excluding the NUL. If the buffer is too small, writes
+/// nothing to it and returns TICKETING_BUFFER_TOO_SMALL. To query the length, pass a NULL buffer
+/// and a size of 0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_connections(
     broker: BrokerHandle,
@@ -128,7 +131,7 @@ pub unsafe extern "C" fn ticketing_connections(
         let text = serde_json::Value::from(list).to_string();
         length.set(text.len());
         if text.len() >= size {
-            let message = format!("the buffer has {size} bytes, and {} are needed", text.len() + 1);
+            let message = format!("buffer too small: {size} bytes, need {}", text.len() + 1);
             return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
         }
         if buffer.is_null() {

@@ -17,18 +17,17 @@ use crate::raw::Out;
 use crate::registry::{Call, CallHandle, TicketHandle, here};
 use crate::status::{TICKETING_CANCELLED, TICKETING_CLOSED, TICKETING_OK};
 
-/// Called when a call that was started is over: exactly once if starting it returned
-/// TICKETING_OK, and never if it did not. Also at a close or a cancel.
+/// Completion callback. Invoked exactly once if the call was started with TICKETING_OK, even after
+/// a close or cancel, and never otherwise.
 ///
-/// It runs on the broker's own thread, on which all its connections wait meanwhile, so it should
-/// be short, and nothing in it may wait for a broker: such functions return
-/// TICKETING_WOULD_DEADLOCK there. Starting, cancelling, freeing and asking a ticket are fine.
-/// It may run before the function that started the call has returned. It must not throw: an
-/// exception of C++ that leaves it ends the process.
+/// It runs on the client's I/O thread and stalls all of the client's connections, so keep it short.
+/// Functions that block on any client return TICKETING_WOULD_DEADLOCK here; starting, cancelling,
+/// freeing and querying a ticket are allowed. It may run before the function that started the call
+/// returns. It must not throw: an escaping C++ exception aborts the process.
 ///
-/// status says how the call ended; ticketing_last_message and ticketing_last_error tell more
-/// if it is not TICKETING_OK. ticket is the lock if the call was to get one and status is
-/// TICKETING_OK, and zero otherwise; it is the callback's to keep.
+/// status is the outcome. Unless it is TICKETING_OK, ticketing_last_message and
+/// ticketing_last_error have the details. ticket is the lock if the call acquired one, and zero
+/// otherwise. The callback takes ownership of it.
 #[allow(unsafe_code, reason = "a promise of the caller")]
 pub type Done =
     Option<unsafe extern "C-unwind" fn(user_data: *mut c_void, status: c_int, ticket: TicketHandle)>;
@@ -154,14 +153,15 @@ where
 }
 
 fn closed() -> Failure {
-    Failure::new(TICKETING_CLOSED, "the broker is closed")
+    Failure::new(TICKETING_CLOSED, "client is closed")
 }
 
-/// Cancels a call that was started. Its callback comes all the same: with TICKETING_CANCELLED, or
-/// with its outcome if it was over before. A cancelled acquire that was not sent never is, a
-/// waiter leaves its queue, and a late grant is given back. A cancelled release goes on, and a
-/// cancelled renewal may be made all the same. TICKETING_STALE_HANDLE if the call is over, which
-/// does no harm.
+/// Cancels an asynchronous call. Its callback is still invoked, with TICKETING_CANCELLED or, if the
+/// call completed first, with its outcome.
+///
+/// An unsent acquire is dropped, a waiter leaves its queue, and a late grant is released. A
+/// cancelled release continues, and a cancelled renewal may still take effect. Returns
+/// TICKETING_STALE_HANDLE, which is harmless, if the call has already completed.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_cancel(call: CallHandle) -> c_int {
@@ -171,9 +171,9 @@ pub extern "C" fn ticketing_cancel(call: CallHandle) -> c_int {
     })
 }
 
-/// Asks where an acquire that was started stands in the queue of its key. *place becomes 1 at the
-/// head of the queue, and 0 if it is not in the queue, because it was not sent yet or is over;
-/// *waiters becomes how many wait. Waits for the server's answer, up to 5 s.
+/// Queries the queue position of an asynchronous acquire, blocking for up to 5 s. Sets *place to
+/// the position (1 is the head; 0 means not queued, because the acquire is unsent or complete) and
+/// *waiters to the queue length.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported, with pointers of the caller")]
 pub unsafe extern "C" fn ticketing_place(call: CallHandle, place: *mut u32, waiters: *mut u32) -> c_int {
@@ -182,7 +182,7 @@ pub unsafe extern "C" fn ticketing_place(call: CallHandle, place: *mut u32, wait
         let (place, waiters) = unsafe { (Out::new(place, "place")?, Out::new(waiters, "waiters")?) };
         let call = find(call)?;
         let Some(placement) = &call.placement else {
-            return Err(Failure::invalid("only an acquire has a place in a queue"));
+            return Err(Failure::invalid("only a single-key acquire has a queue position"));
         };
         let seen = wait(placement.place())??;
         place.set(seen.place);

@@ -39,7 +39,7 @@ impl Failure {
     pub(crate) fn panicked() -> Self {
         Self::new(
             TICKETING_PANIC,
-            "the ticketing library panicked in this call, which is a mistake in it; if it was an acquire, its outcome is unknown",
+            "the ticketing library panicked (this is a bug); if the call was an acquire, its outcome is unknown",
         )
     }
 

@@ -53,7 +53,7 @@ pub(crate) fn calling_back(callback: impl FnOnce()) {
 /// In a callback, on which every connection of its broker waits.
 pub(crate) fn may_wait() -> Result<(), Failure> {
     if is_called_back() {
-        let message = "a callback may not wait for a broker; start a call there, or wait elsewhere";
+        let message = "cannot block in a callback; use a *_start function, or block on another thread";
         return Err(Failure::new(TICKETING_WOULD_DEADLOCK, message));
     }
     Ok(())

@@ -13,42 +13,42 @@ use crate::registry::{UncertainHandle, here};
 use crate::sized::{Growing, write};
 use crate::status::{self, TICKETING_OK};
 
-/// What is known about the last failure of a thread.
+/// Details of a thread's last error.
 #[repr(C)]
 pub struct ErrorInfo {
     /// sizeof(ticketing_error).
     pub size: usize,
-    /// What the function returned, or the callback was given; 0 before any failure.
+    /// The status returned or passed to the callback; 0 if no call has failed.
     pub status: c_int,
-    /// For TICKETING_RELEASE_UNCONFIRMED: whether the release may have ended the lock all the
-    /// same, since it was sent and its answer was lost.
+    /// For TICKETING_RELEASE_UNCONFIRMED: nonzero if the release may have taken effect, because it
+    /// was sent and the response was lost.
     pub may_have_released: c_int,
-    /// Whether there is an owner.
+    /// Nonzero if owner is set.
     pub has_owner: c_int,
-    /// Whether there is a token.
+    /// Nonzero if token is set.
     pub has_token: c_int,
-    /// The owner number of the acquire.
+    /// The acquire's owner ID.
     pub owner: u64,
-    /// The fencing token that a renewal or a release named.
+    /// The fencing token of the failed renewal or release.
     pub token: u64,
-    /// The key, or NULL. Lives until the next failure of this thread.
+    /// The key, or NULL. Valid until the next error on this thread.
     pub key: *const c_char,
-    /// What happened, with its causes; never NULL. Lives until the next failure of this thread.
+    /// The message, with its causes. Never NULL; valid until the next error on this thread.
     pub message: *const c_char,
-    /// How many more failures the call has told of, each about another lock; see
-    /// ticketing_last_other.
+    /// Number of further errors from the same call, one per lock. See ticketing_last_other.
     pub others: usize,
 }
 
-/// What went wrong in the last call of this thread that failed, with its causes; in a callback
-/// with a status: what that is about. Never NULL; lives until the next failure of this thread.
+/// Returns the message, with its causes, of the last error on this thread. In a callback, it
+/// describes the error status passed in. Never NULL; valid until the next error on this thread.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_last_message() -> *const c_char {
     last(|last| last.texts.first().map(|texts| texts.message.as_ptr())).unwrap_or(c"".as_ptr())
 }
 
-/// The same with its details. Set error->size to sizeof(ticketing_error) before.
+/// Fills *error with the details of the last error on this thread. Set error->size to
+/// sizeof(ticketing_error) first.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub unsafe extern "C" fn ticketing_last_error(error: *mut ErrorInfo) -> c_int {
@@ -59,16 +59,16 @@ pub unsafe extern "C" fn ticketing_last_error(error: *mut ErrorInfo) -> c_int {
     })
 }
 
-/// What the last call of this thread that failed has told about one more lock, if it was about
-/// several: a release, or a renewal. index is less than the others of ticketing_last_error; else it
-/// is TICKETING_INVALID_INPUT.
+/// Fills *error with one of the further errors from the last failed multi-lock release or renewal
+/// on this thread. Returns TICKETING_INVALID_INPUT unless index is less than the others field from
+/// ticketing_last_error.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub unsafe extern "C" fn ticketing_last_other(index: usize, error: *mut ErrorInfo) -> c_int {
     guarded(|| {
         let info = last(|last| ErrorInfo::of(last, index.checked_add(1)?));
-        let info =
-            info.ok_or_else(|| Failure::invalid(format!("the last failure has no other number {index}")))?;
+        let info = info
+            .ok_or_else(|| Failure::invalid(format!("the last error has no other error at index {index}")))?;
         // SAFETY: NULL, or room for as many bytes as its size says.
         unsafe { write(error, info, "error") }
     })
@@ -125,8 +125,8 @@ impl Default for ErrorInfo {
     }
 }
 
-/// Keeps the acquire that the last failure of this thread, a TICKETING_INDETERMINATE, is
-/// about, so that it can be verified. To be freed with ticketing_uncertain_free.
+/// Captures the acquire behind this thread's last error, which must be TICKETING_INDETERMINATE, for
+/// ticketing_verify. Free the handle with ticketing_uncertain_free.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub unsafe extern "C" fn ticketing_uncertain_keep(uncertain: *mut UncertainHandle) -> c_int {
@@ -135,9 +135,7 @@ pub unsafe extern "C" fn ticketing_uncertain_keep(uncertain: *mut UncertainHandl
         let out = unsafe { Out::new(uncertain, "uncertain") }?;
         let about = last(|last| last.about.clone()).filter(|about| about.error.is_indeterminate());
         let about = about.ok_or_else(|| {
-            Failure::invalid(
-                "the last failure of this thread is not about an acquire whose outcome is unknown",
-            )
+            Failure::invalid("the last error on this thread is not an indeterminate acquire")
         })?;
         out.set(UncertainHandle { id: here().uncertain.insert(about) });
         Ok(())

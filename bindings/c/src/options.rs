@@ -12,71 +12,71 @@ use crate::failure::Failure;
 use crate::raw::{bytes, seconds, text};
 use crate::sized::{self, Growing};
 
-/// The version of this interface. It changes when programs must be compiled again.
+/// The ABI version. It changes when programs must be recompiled.
 pub const TICKETING_ABI_VERSION: c_uint = 1;
 
 /// More was never a list of servers.
 const MAX_ADDRESSES: usize = 1024;
 
-/// How to reach the servers. Begin with TICKETING_BROKER_OPTIONS_INIT.
+/// Client options. Initialize with TICKETING_BROKER_OPTIONS_INIT.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct BrokerOptions {
     /// sizeof(ticketing_broker_options).
     pub size: usize,
-    /// TICKETING_ABI_VERSION; a library of another one refuses it.
+    /// TICKETING_ABI_VERSION. The library rejects a version other than its own.
     pub abi_version: c_uint,
-    /// Whether to speak TLS. 0: plain TCP.
+    /// Nonzero to use TLS; 0 for plain TCP.
     pub tls: c_int,
-    /// The servers, each as "host:port" with a NUL at its end, or several in one text with commas
-    /// between them; without a port it is 5225. Name all nodes of a cluster.
+    /// Server addresses. Each NUL-terminated string holds one "host:port" or a comma-separated
+    /// list. The default port is 5225. List every node of a cluster.
     pub addresses: *const *const c_char,
-    /// How many addresses there are.
+    /// Number of elements in addresses.
     pub address_count: usize,
-    /// The older name of secret. Set one of the two.
+    /// Legacy alias of secret. Set only one of the two.
     pub token: *const u8,
-    /// The older name of secret_len.
+    /// Legacy alias of secret_len.
     pub token_len: usize,
-    /// With TLS: a PEM file of the certificates to trust. NULL: the system's.
+    /// TLS: path of a PEM file of trusted certificates. NULL: the system trust store.
     pub ca_file: *const c_char,
-    /// The same as bytes; both may be given.
+    /// TLS: trusted certificates as PEM data. May be combined with ca_file.
     pub ca_pem: *const u8,
-    /// How many bytes it has.
+    /// Length of ca_pem in bytes.
     pub ca_pem_len: usize,
-    /// With TLS: the name that the certificate must have. NULL: the host of each address.
+    /// TLS: the name to verify the certificate against. NULL: the host of each address.
     pub server_name: *const c_char,
-    /// Turns every check of the certificate off: anyone on the path can then hand out locks.
+    /// Disables certificate verification. Anyone on the network path can then grant locks.
     pub dangerously_accept_any_certificate: c_int,
-    /// Whether expect_domain is set.
+    /// Nonzero if expect_domain is set.
     pub has_expect_domain: c_int,
-    /// The one fencing domain whose servers are talked to.
+    /// Use only servers in this fencing domain.
     pub expect_domain: [u8; 16],
-    /// How many acquires, and how many releases, may be pending at once. 0: 16,384.
+    /// Maximum number of pending acquires and, separately, of pending releases. 0: 16,384.
     pub max_pending: usize,
-    /// Whether to dial these addresses alone. 0: a leader that a server names is dialled too.
+    /// Nonzero to connect only to addresses. 0: also connect to a leader that a server reports.
     pub only_configured: c_int,
-    /// What operators see beside the locks that this broker holds; the first 48 bytes count. NULL:
-    /// program and host, such as "payroll@db3". Empty: no name.
+    /// Name that operators see on this client's locks, truncated to 48 bytes. NULL: program and
+    /// host, such as "payroll@db3". Empty: no name.
     pub client_name: *const c_char,
-    /// The secret shared with the servers. NULL: none.
+    /// The client secret shared with the servers. NULL: none.
     pub secret: *const u8,
-    /// How many bytes it has.
+    /// Length of secret in bytes.
     pub secret_len: usize,
 }
 
-/// What an acquire asks for. Begin with TICKETING_ACQUIRE_OPTIONS_INIT. Times are in seconds;
-/// fractions are rounded up to whole seconds, and nothing is clamped.
+/// Acquire options. Initialize with TICKETING_ACQUIRE_OPTIONS_INIT. Durations are in seconds;
+/// fractions are rounded up to whole seconds, and values are never clamped.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct AcquireOptions {
     /// sizeof(ticketing_acquire_options).
     pub size: usize,
-    /// How long to wait in the queue, up to 255 s. 0: one immediate try. Default: 30.
+    /// Maximum time in the queue, up to 255 s. 0: try once without queueing. Default: 30.
     pub wait: f64,
-    /// After how long the server takes the lock back by itself, 1 s to 250 s. Default: 60.
+    /// Lease duration (TTL), 1 s to 250 s. The server releases the lock on expiry. Default: 60.
     pub lease: f64,
-    /// The least time that must be left of the lease at the grant; with less, the lock is
-    /// released and TICKETING_INSUFFICIENT_LEASE is returned. Default: 0, any time at all.
+    /// Minimum lease remaining when the grant arrives. With less, the lock is released and the call
+    /// returns TICKETING_INSUFFICIENT_LEASE. Default: 0, which accepts any unexpired lease.
     pub min_remaining: f64,
 }
 
@@ -122,8 +122,8 @@ impl BrokerOptions {
         let given = unsafe { sized::read(from, "options") }?;
         if given.abi_version != TICKETING_ABI_VERSION {
             return Err(Failure::invalid(format!(
-                "the program was compiled for version {} of the interface, and this library has version {TICKETING_ABI_VERSION}; \
-                 compile it again with the header of this library",
+                "ABI version mismatch: the program uses {}, the library {TICKETING_ABI_VERSION}; \
+                 recompile with this library's header",
                 given.abi_version
             )));
         }
@@ -164,7 +164,7 @@ impl BrokerOptions {
             (_, 0) => Ok(&[]),
             (true, _) => Err(Failure::null("addresses")),
             (false, count) if count > MAX_ADDRESSES => {
-                Err(Failure::invalid(format!("{count} addresses; at most {MAX_ADDRESSES} are read")))
+                Err(Failure::invalid(format!("too many addresses: {count}, maximum {MAX_ADDRESSES}")))
             }
             // SAFETY: as the caller says.
             (false, count) => Ok(unsafe { slice::from_raw_parts(self.addresses, count) }),
@@ -189,7 +189,7 @@ impl BrokerOptions {
             // Who names a certificate must not talk in the clear by mistake.
             let set = ca_file.is_some() || server_name.is_some() || options.ca_pem.is_some() || any;
             return if set {
-                Err(Failure::invalid("settings of TLS are given, but tls is 0; set it to 1"))
+                Err(Failure::invalid("TLS options are set but tls is 0; set it to 1"))
             } else {
                 Ok(None)
             };

@@ -44,7 +44,7 @@ pub(crate) unsafe fn bytes<'a>(from: *const u8, len: usize, name: &str) -> Resul
         (_, 0) => Ok(&[]),
         (true, _) => Err(Failure::null(name)),
         (false, len) if len > MAX_BYTES => {
-            Err(Failure::invalid(format!("{name} has {len} bytes; at most {MAX_BYTES} are read")))
+            Err(Failure::invalid(format!("{name} is too long: {len} bytes, maximum {MAX_BYTES}")))
         }
         // SAFETY: not NULL, and the caller says that it has so many bytes.
         (false, len) => Ok(unsafe { slice::from_raw_parts(from, len) }),
@@ -98,7 +98,7 @@ pub(crate) unsafe fn keys<'a>(
             // SAFETY: as many bytes as are said.
             Some(len) => unsafe { key(from, len) },
             // SAFETY: a text with its NUL.
-            None => unsafe { text(from, "it") }.and_then(|key| key.ok_or_else(|| Failure::null("it"))),
+            None => unsafe { text(from, "key") }.and_then(|key| key.ok_or_else(|| Failure::null("key"))),
         };
         key.map_err(|failure| Failure { message: format!("keys[{index}]: {}", failure.message), ..failure })
     };

@@ -14,28 +14,28 @@ use ticketing::{Kept, Placement};
 use crate::failure::{About, Failure};
 use crate::status::{TICKETING_FORKED, TICKETING_STALE_HANDLE};
 
-/// A client: its connections, and the thread that serves them.
+/// A client, with its connections and I/O thread.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 pub struct BrokerHandle {
-    /// 0 is no broker.
+    /// 0 is the null handle.
     pub id: u64,
 }
 
-/// A lock that is held, or several that ticketing_acquire_all has acquired.
+/// A held lock, or the set of locks from ticketing_acquire_all.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 pub struct TicketHandle {
-    /// 0 is no ticket.
+    /// 0 is the null handle.
     pub id: u64,
 }
 
-/// A call that was started and will call back. It is over when that has begun, and is not to be
-/// freed.
+/// A pending asynchronous call. The handle becomes stale when its callback starts, and needs no
+/// freeing.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 pub struct CallHandle {
-    /// 0 is no call.
+    /// 0 is the null handle.
     pub id: u64,
 }
 
@@ -43,7 +43,7 @@ pub struct CallHandle {
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 pub struct UncertainHandle {
-    /// 0 is none.
+    /// 0 is the null handle.
     pub id: u64,
 }
 
@@ -143,10 +143,10 @@ impl Process {
             Failure::null(what)
         } else if number < self.first {
             let message =
-                format!("{what} {number} belongs to the parent of this process; open a new broker here");
+                format!("{what} {number} belongs to the parent process; open a new broker after fork");
             Failure::new(TICKETING_FORKED, message)
         } else {
-            let message = format!("there is no {what} {number}: it was freed, is over, or never was");
+            let message = format!("stale {what} handle {number}: freed, completed or never issued");
             Failure::new(TICKETING_STALE_HANDLE, message)
         }
     }

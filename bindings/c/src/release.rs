@@ -13,16 +13,15 @@ use crate::raw::key as read_key;
 use crate::registry::{BrokerHandle, CallHandle, Held, TicketHandle, here};
 use crate::ticket::take;
 
-/// Gives a lock back and says whether it was still held. The handle is freed whatever comes of
-/// it, unless it is TICKETING_WOULD_DEADLOCK. Tried for up to 5 s, over every connection that
-/// can serve.
+/// Releases a lock and reports whether it was still held. Retries for up to 5 s on any usable
+/// connection. Frees the handle on every outcome except TICKETING_WOULD_DEADLOCK.
 ///
-/// TICKETING_NOT_HELD: the lease had run out, and somebody else may have had the lock since.
-/// TICKETING_RELEASE_UNCONFIRMED: no answer came within 5 s, or a try lost its answer and the next
-/// one heard that the lock is not held any more; see may_have_released in ticketing_error.
+/// TICKETING_NOT_HELD: the lease had expired, and another client may have held the lock since.
+/// TICKETING_RELEASE_UNCONFIRMED: no response within 5 s, or a response was lost and the retry
+/// found the lock not held. See may_have_released in ticketing_error.
 ///
-/// All locks of ticketing_acquire_all are given back at the same time. If that fails for some, the
-/// status is about one of them, and ticketing_last_other tells of the rest.
+/// The locks of a ticketing_acquire_all ticket are released concurrently. If several fail, the
+/// status describes one of them and ticketing_last_other reports the rest.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_release(ticket: TicketHandle) -> c_int {
     guarded(|| {
@@ -32,8 +31,8 @@ pub extern "C" fn ticketing_release(ticket: TicketHandle) -> c_int {
     })
 }
 
-/// Starts a release and returns at once; done is called with its outcome and no ticket. The handle
-/// is freed at once, unless done is NULL. call may be NULL.
+/// Starts a release without blocking; done receives the outcome and no ticket. Frees the handle
+/// immediately, unless done is NULL. call may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_release_start(
     ticket: TicketHandle,
@@ -49,8 +48,8 @@ pub unsafe extern "C" fn ticketing_release_start(
     })
 }
 
-/// Gives back the lock that was granted under exactly this token, wherever it was granted; for
-/// what ticketing_ticket_detach returned. Otherwise as ticketing_release.
+/// Releases the lock granted with this token, regardless of which client acquired it. Use it for
+/// locks detached with ticketing_ticket_detach. Otherwise like ticketing_release.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_release_token(
     broker: BrokerHandle,
@@ -66,7 +65,7 @@ pub unsafe extern "C" fn ticketing_release_token(
     })
 }
 
-/// Starts such a release and returns at once; done is called with its outcome and no ticket. call
+/// Starts ticketing_release_token without blocking; done receives the outcome and no ticket. call
 /// may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_release_token_start(

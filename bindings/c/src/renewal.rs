@@ -18,13 +18,15 @@ use crate::registry::{CallHandle, Held, TicketHandle};
 use crate::status::TICKETING_LOST;
 use crate::ticket::look;
 
-/// Asks for a lease that lasts lease seconds from now on, 1 s to 250 s. Its token stays, and so does
-/// the handle, whatever comes of it. Tried for up to 5 s, over every connection that can serve.
-/// ticketing_ticket_info tells what is left of the lease then: never less than before.
+/// Extends the lease to lease seconds from now (1 s to 250 s). Retries for up to 5 s on any usable
+/// connection. The token and the handle stay the same on every outcome. A renewal never shortens
+/// the lease; ticketing_ticket_info returns the time remaining.
 ///
-/// If it fails, the lease ends as before. TICKETING_NOT_HELD: it is over already, and somebody else
-/// may have the lock. TICKETING_NOT_CONNECTED: no answer came within 5 s. TICKETING_BUSY: the server
-/// renews it no further, or not yet. TICKETING_UNSUPPORTED: the server is of an older version.
+/// On failure, the previous expiry stands.
+/// TICKETING_NOT_HELD: the lease has expired, and another client may hold the lock.
+/// TICKETING_NOT_CONNECTED: no response within 5 s.
+/// TICKETING_BUSY: the server will not extend the lease further, or cannot renew yet.
+/// TICKETING_UNSUPPORTED: the server version does not support renewal.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_renew(ticket: TicketHandle, lease: f64) -> c_int {
     guarded(|| {
@@ -33,8 +35,7 @@ pub extern "C" fn ticketing_renew(ticket: TicketHandle, lease: f64) -> c_int {
     })
 }
 
-/// Starts a renewal and returns at once; done is called with its outcome and no ticket. call may be
-/// NULL.
+/// Starts a renewal without blocking; done receives the outcome and no ticket. call may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_renew_start(
     ticket: TicketHandle,
@@ -59,18 +60,21 @@ fn renewal(
     look(ticket, |held| (held.locks.renew(lease), Arc::clone(&held.broker)))
 }
 
-/// Has the lease of a lock renewed, each time a third of it is over, until its ticket is released,
-/// detached or freed, but for at most up_to seconds from now. The broker's own thread does it, so a
-/// busy program does not lose its lock.
+/// Auto-renews the lease each time a third of it has elapsed, until the ticket is released,
+/// detached or freed, but for at most up_to seconds from now. Renewal runs on the client's I/O
+/// thread, so a busy program does not lose its lock.
 ///
-/// lost is called when that is over: once, as ticketing_done says, and with no ticket.
-/// TICKETING_OK: the ticket was released, detached or freed. TICKETING_LOST: stop what the lock
-/// protects. Its lease could not be renewed, or the time is over, and so will be the lease in a
-/// moment (a fifth of it, at most 2 s); or the broker was closed. user_data must live until that
-/// call, which may come after a release has returned. lost may be NULL: ask ticketing_is_lost then.
+/// lost is invoked once when auto-renewal stops, with no ticket; see ticketing_done.
+/// TICKETING_OK: the ticket was released, detached or freed.
+/// TICKETING_LOST: stop the protected work. Either the client was closed, or renewal failed or
+/// up_to was reached and the lease is about to expire (in a fifth of its duration, at most 2 s).
 ///
-/// TICKETING_UNSUPPORTED if the server renews no leases, and TICKETING_INVALID_INPUT if the ticket is
-/// kept already: lost is not called then, and the lock stays as it is.
+/// user_data must stay valid until the callback, which may run after a release has returned. lost
+/// may be NULL; poll ticketing_is_lost instead.
+///
+/// Returns TICKETING_UNSUPPORTED if the server does not renew leases, and TICKETING_INVALID_INPUT
+/// if the ticket is already auto-renewed. In both cases lost is not invoked and the lock is
+/// unchanged.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_keep(
     ticket: TicketHandle,
@@ -99,17 +103,19 @@ fn begin(held: &Held, up_to: Duration) -> Result<(Kept, Arc<Embedded>, String), 
     Ok((kept, Arc::clone(&held.broker), names(&held.locks)))
 }
 
-/// Tells whether a lock that ticketing_keep keeps is lost; for work that can look between two steps.
-/// TICKETING_OK: it is not, go on. TICKETING_LOST: stop what it protects.
+/// Polls whether a lock auto-renewed by ticketing_keep is lost. Call it between steps of the work.
 ///
-/// TICKETING_STALE_HANDLE if it was given back, TICKETING_INVALID_INPUT if nobody keeps it.
+/// TICKETING_OK: the lock is not lost.
+/// TICKETING_LOST: stop the protected work.
+/// TICKETING_STALE_HANDLE: the ticket was released.
+/// TICKETING_INVALID_INPUT: the ticket is not auto-renewed.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_is_lost(ticket: TicketHandle) -> c_int {
     guarded(|| {
         look(ticket, |held| match held.kept.get().map(Kept::is_lost) {
             Some(false) => Ok(()),
             Some(true) => Err(is_over(&names(&held.locks))),
-            None => Err(Failure::invalid("this ticket is not kept; call ticketing_keep first")),
+            None => Err(Failure::invalid("auto-renewal is not enabled; call ticketing_keep first")),
         })?
     })
 }
@@ -122,8 +128,8 @@ fn names(locks: &Locks) -> String {
 
 fn is_over(names: &str) -> Failure {
     let message = format!(
-        "lock {names}: it is lost, or will be in a moment, so stop what it protects: its lease was not renewed in \
-         time, the time to keep it is over, or the broker was closed"
+        "lock {names}: lost or about to expire (renewal failed, the auto-renewal limit was reached, or the \
+         client was closed); stop the protected work"
     );
     Failure::new(TICKETING_LOST, message)
 }

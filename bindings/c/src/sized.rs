@@ -35,7 +35,7 @@ pub(crate) unsafe fn read<T: Growing>(from: *const T, name: &str) -> Result<T, F
     // SAFETY: those bytes follow what we know, within its size.
     let unknown = unsafe { slice::from_raw_parts(from.cast::<u8>().add(known), size - known) };
     if unknown.iter().any(|byte| *byte != 0) {
-        let message = format!("{name} has a setting that this version of the library does not know");
+        let message = format!("{name} sets a field that this library version does not support");
         return Err(Failure::invalid(message));
     }
     let mut value = MaybeUninit::<T>::zeroed();
@@ -71,7 +71,7 @@ pub(crate) unsafe fn write_all<T: Growing>(
     name: &str,
 ) -> Result<(), Failure> {
     if room < values.len() {
-        let message = format!("{name} has room for {room}, and there are {}", values.len());
+        let message = format!("{name} is too small: capacity {room}, need {}", values.len());
         return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
     }
     // SAFETY: as the caller says.

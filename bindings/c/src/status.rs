@@ -4,55 +4,55 @@ use std::ffi::{CStr, c_char, c_int};
 
 use ticketing::ErrorKind;
 
-/// All is well.
+/// Success.
 pub const TICKETING_OK: c_int = 0;
-/// The wait ran out in the queue. The lock was not acquired.
+/// Timed out in the queue. The lock was not acquired.
 pub const TICKETING_TIMEOUT: c_int = 1;
-/// The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+/// The server is at a limit or is not the leader. The lock was not acquired or not renewed.
 pub const TICKETING_BUSY: c_int = 2;
-/// No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+/// No usable connection in time. An acquire was not sent; a renewal is unconfirmed.
 pub const TICKETING_NOT_CONNECTED: c_int = 3;
-/// The acquire was sent and its outcome is unknown. Do not enter the critical section;
-/// ticketing_uncertain_keep and ticketing_verify can clear it up.
+/// The acquire was sent and its outcome is unknown. Do not enter the critical section; resolve the
+/// outcome with ticketing_uncertain_keep and ticketing_verify.
 pub const TICKETING_INDETERMINATE: c_int = 4;
-/// The lock came with too little of its lease left, and was released.
+/// The grant had too little lease remaining and was released.
 pub const TICKETING_INSUFFICIENT_LEASE: c_int = 5;
-/// Not held under that token: the lease ran out, or it was released before.
+/// The lock is not held with this token: the lease expired, or it was already released.
 pub const TICKETING_NOT_HELD: c_int = 6;
-/// Whether this release ended the lock is unknown: no answer came, or that of its first try was
-/// lost. The lease ends the lock in any case.
+/// The release may or may not have taken effect: no response arrived, or the first response was
+/// lost. At worst, the lock is held until its lease expires.
 pub const TICKETING_RELEASE_UNCONFIRMED: c_int = 7;
-/// The server refused the client secret.
+/// The server rejected the client secret.
 pub const TICKETING_AUTH: c_int = 8;
-/// TLS could not be set up, or the certificate is not trusted.
+/// TLS setup failed, or the certificate is untrusted.
 pub const TICKETING_TLS: c_int = 9;
-/// The server belongs to another fencing domain than the expected one.
+/// The server's fencing domain differs from the expected one.
 pub const TICKETING_WRONG_DOMAIN: c_int = 10;
-/// An argument breaks a rule; nothing was sent.
+/// An argument is invalid. Nothing was sent.
 pub const TICKETING_INVALID_INPUT: c_int = 11;
-/// Too many requests are pending in this client; nothing was sent.
+/// This client has too many pending requests. Nothing was sent.
 pub const TICKETING_CLIENT_CAPACITY: c_int = 12;
-/// The broker is closed.
+/// The client is closed.
 pub const TICKETING_CLOSED: c_int = 13;
-/// The server does not speak the protocol extension that this needs.
+/// The server lacks a required protocol extension.
 pub const TICKETING_UNSUPPORTED: c_int = 14;
-/// The acquire that was verified did not get the lock, and never will.
+/// The verified acquire was not granted and never will be.
 pub const TICKETING_NOT_ACQUIRED: c_int = 30;
-/// The call was cancelled. A grant that comes all the same is given back.
+/// The call was cancelled. A late grant is released automatically.
 pub const TICKETING_CANCELLED: c_int = 31;
-/// A pointer or a handle that must be there is NULL or zero.
+/// A required pointer is NULL, or a required handle is zero.
 pub const TICKETING_NULL_ARGUMENT: c_int = 32;
-/// The handle was freed, or is over, or never was one.
+/// The handle was freed, has completed, or was never issued.
 pub const TICKETING_STALE_HANDLE: c_int = 33;
-/// A callback may not wait for a broker: all its connections would stand still.
+/// A blocking function was called from a callback, which would stall the client's connections.
 pub const TICKETING_WOULD_DEADLOCK: c_int = 34;
-/// The handle came into this process by fork. Open a new broker here.
+/// The handle was inherited through fork. Open a new client in this process.
 pub const TICKETING_FORKED: c_int = 35;
-/// The buffer is too small; it was told how large it must be.
+/// The buffer is too small. The required size was stored in the output argument.
 pub const TICKETING_BUFFER_TOO_SMALL: c_int = 36;
-/// A mistake in this library. If it was an acquire, its outcome is unknown.
+/// The library panicked, which is a bug. If the call was an acquire, its outcome is unknown.
 pub const TICKETING_PANIC: c_int = 37;
-/// The lock that ticketing_keep keeps is lost, or will be in a moment: stop what it protects.
+/// A lock auto-renewed by ticketing_keep is lost or about to expire. Stop the protected work.
 pub const TICKETING_LOST: c_int = 38;
 
 pub(crate) fn of(kind: ErrorKind) -> c_int {
@@ -77,61 +77,59 @@ pub(crate) fn of(kind: ErrorKind) -> c_int {
 /// The name that every language shares, and a sentence.
 fn words(status: c_int) -> (&'static CStr, &'static CStr) {
     match status {
-        TICKETING_OK => (c"ok", c"all is well"),
-        TICKETING_TIMEOUT => (c"timeout", c"the wait ran out in the queue; not acquired"),
+        TICKETING_OK => (c"ok", c"success"),
+        TICKETING_TIMEOUT => (c"timeout", c"timed out in the queue; not acquired"),
         TICKETING_BUSY => {
-            (c"busy", c"the server is at a limit or does not lead now; not acquired, or not renewed")
+            (c"busy", c"the server is at a limit or is not the leader; not acquired or not renewed")
         }
         TICKETING_NOT_CONNECTED => {
-            (c"not_connected", c"no usable connection in time; not acquired, or not known to be renewed")
+            (c"not_connected", c"no usable connection in time; not acquired, or renewal unconfirmed")
         }
         TICKETING_INDETERMINATE => (
             c"indeterminate",
-            c"the acquire was sent and its outcome is unknown; the critical section is off limits",
+            c"the acquire was sent and its outcome is unknown; do not enter the critical section",
         ),
         TICKETING_INSUFFICIENT_LEASE => {
-            (c"insufficient_lease", c"the lock came with too little of its lease left, and was released")
+            (c"insufficient_lease", c"the grant had too little lease remaining and was released")
         }
         TICKETING_NOT_HELD => {
-            (c"not_held", c"not held under that token: the lease ran out, or it was released before")
+            (c"not_held", c"not held with this token: lease expired or lock already released")
         }
         TICKETING_RELEASE_UNCONFIRMED => (
             c"release_unconfirmed",
-            c"no answer says that the release ended the lock; its lease does in any case",
+            c"release unconfirmed; at worst, the lock is held until its lease expires",
         ),
-        TICKETING_AUTH => (c"auth", c"the server refused the client secret"),
-        TICKETING_TLS => (c"tls", c"TLS could not be set up, or the certificate is not trusted"),
+        TICKETING_AUTH => (c"auth", c"the server rejected the client secret"),
+        TICKETING_TLS => (c"tls", c"TLS setup failed, or the certificate is untrusted"),
         TICKETING_WRONG_DOMAIN => (c"wrong_domain", c"the server belongs to another fencing domain"),
-        TICKETING_INVALID_INPUT => (c"invalid_input", c"an argument breaks a rule; nothing was sent"),
+        TICKETING_INVALID_INPUT => (c"invalid_input", c"invalid argument; nothing was sent"),
         TICKETING_CLIENT_CAPACITY => {
-            (c"client_capacity", c"too many requests are pending in this client; nothing was sent")
+            (c"client_capacity", c"too many pending requests in this client; nothing was sent")
         }
-        TICKETING_CLOSED => (c"closed", c"the broker is closed"),
-        TICKETING_UNSUPPORTED => {
-            (c"unsupported", c"the server does not speak the protocol extension that this needs")
-        }
+        TICKETING_CLOSED => (c"closed", c"client is closed"),
+        TICKETING_UNSUPPORTED => (c"unsupported", c"the server lacks a required protocol extension"),
         TICKETING_NOT_ACQUIRED => (c"not_acquired", c"the lock was not acquired, and never will be"),
         TICKETING_CANCELLED => (c"cancelled", c"the call was cancelled"),
         TICKETING_NULL_ARGUMENT => (c"null_argument", c"a pointer or a handle is NULL or zero"),
-        TICKETING_STALE_HANDLE => (c"stale_handle", c"the handle was freed, is over, or never was one"),
-        TICKETING_WOULD_DEADLOCK => (c"would_deadlock", c"a callback may not wait for a broker"),
-        TICKETING_FORKED => (c"forked", c"the handle belongs to the parent process; open a new broker here"),
+        TICKETING_STALE_HANDLE => (c"stale_handle", c"stale handle: freed, completed or never issued"),
+        TICKETING_WOULD_DEADLOCK => (c"would_deadlock", c"cannot block in a callback"),
+        TICKETING_FORKED => (c"forked", c"the handle belongs to the parent process; open a new broker"),
         TICKETING_BUFFER_TOO_SMALL => (c"buffer_too_small", c"the buffer is too small"),
-        TICKETING_PANIC => (c"panic", c"a mistake in the ticketing library"),
-        TICKETING_LOST => (c"lost", c"the lock that is kept is lost, or will be in a moment"),
-        _ => (c"unknown", c"no status of this version of ticketing"),
+        TICKETING_PANIC => (c"panic", c"the ticketing library panicked (this is a bug)"),
+        TICKETING_LOST => (c"lost", c"the auto-renewed lock is lost or about to expire"),
+        _ => (c"unknown", c"unknown status code"),
     }
 }
 
-/// The sentence of a status, for people. Never NULL; lives as long as the process.
+/// Returns a human-readable description of a status. The string is static and never NULL.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_strerror(status: c_int) -> *const c_char {
     words(status).1.as_ptr()
 }
 
-/// The name of a status that every language shares, such as "not_connected".
-/// Never NULL; lives as long as the process.
+/// Returns the language-independent name of a status, such as "not_connected". The string is static
+/// and never NULL.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_status_name(status: c_int) -> *const c_char {

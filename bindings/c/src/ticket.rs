@@ -18,17 +18,17 @@ use crate::sized::{Growing, write, write_all};
 pub struct Grant {
     /// sizeof(ticketing_grant).
     pub size: usize,
-    /// The fencing token: greater than that of every earlier grant in the domain.
+    /// The fencing token, greater than that of every earlier grant in the domain.
     pub token: u64,
-    /// The owner number of the acquire, as the server knows it.
+    /// The acquire's owner ID, as sent to the server.
     pub owner: u64,
-    /// What is surely left of the lease, in seconds; 0 when nothing is.
+    /// Lower bound on the remaining lease, in seconds; 0 once it has expired.
     pub remaining: f64,
-    /// Whether the server named its fencing domain.
+    /// Nonzero if the server reported its fencing domain.
     pub has_domain: c_int,
-    /// The fencing domain, within which tokens compare.
+    /// The fencing domain: the scope in which tokens are comparable.
     pub domain: [u8; 16],
-    /// The lock's name, with a NUL at its end.
+    /// The key, NUL-terminated.
     pub key: [c_char; 129],
 }
 
@@ -84,7 +84,7 @@ fn only(held: &Held) -> Result<Grant, Failure> {
     held.locks.one().map(Grant::of).ok_or_else(|| {
         let count = held.locks.tickets().len();
         Failure::invalid(format!(
-            "this ticket holds {count} locks; ticketing_ticket_info_all and ticketing_ticket_detach_all tell of each"
+            "this ticket holds {count} locks; use ticketing_ticket_info_all or ticketing_ticket_detach_all"
         ))
     })
 }
@@ -108,8 +108,8 @@ unsafe fn tell_all(
     unsafe { write_all(grants, room, seen, "grants") }
 }
 
-/// Tells all about a lock that is held: its token, and what is left of its lease now.
-/// TICKETING_INVALID_INPUT if the ticket holds several.
+/// Fills *grant with the details of a held lock, including its token and remaining lease. Returns
+/// TICKETING_INVALID_INPUT if the ticket holds several locks.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported, with a pointer of the caller")]
 pub unsafe extern "C" fn ticketing_ticket_info(ticket: TicketHandle, grant: *mut Grant) -> c_int {
@@ -120,10 +120,11 @@ pub unsafe extern "C" fn ticketing_ticket_info(ticket: TicketHandle, grant: *mut
     })
 }
 
-/// Tells the same about each lock of ticketing_acquire_all, in the order of the bytes of their keys.
-/// grants has room for so many, and its first says how large each is: initialise it with
-/// { TICKETING_GRANT_INIT }. *count becomes the number of locks. TICKETING_BUFFER_TOO_SMALL: there
-/// are more than room; nothing is written.
+/// Fills grants with the details of each lock from ticketing_acquire_all, in byte order of the
+/// keys, and sets *count to the number of locks. room is the capacity of grants. The size field of
+/// the first element is the stride, so initialize the array with { TICKETING_GRANT_INIT }.
+///
+/// TICKETING_BUFFER_TOO_SMALL: there are more than room locks, and grants is unchanged.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported, with pointers of the caller")]
 pub unsafe extern "C" fn ticketing_ticket_info_all(
@@ -138,11 +139,10 @@ pub unsafe extern "C" fn ticketing_ticket_info_all(
     })
 }
 
-/// Looks whether as much of the lease is left as the acquire asked for. For a ticket that came in
-/// a callback and was handed on: what it was handed to may have been busy, so ask there, just
-/// before the work begins.
+/// Checks that the remaining lease still meets the acquire's min_remaining. A ticket passed from a
+/// callback to another thread may have been delayed, so call this just before starting the work.
 ///
-/// TICKETING_INSUFFICIENT_LEASE: it is not. The lock is given back and the handle is freed.
+/// TICKETING_INSUFFICIENT_LEASE: too little remains. The lock is released and the handle is freed.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
@@ -157,9 +157,9 @@ pub extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
     })
 }
 
-/// Turns a ticket into plain data and frees its handle. Nothing releases the lock by itself then
-/// but the end of its lease, not even the end of its broker: hand the data to whoever calls
-/// ticketing_release_token. TICKETING_INVALID_INPUT if the ticket holds several locks.
+/// Converts a ticket to plain data and frees its handle. The lock then stays held, even after the
+/// client is closed, until its lease expires or ticketing_release_token is called with its key and
+/// token. Returns TICKETING_INVALID_INPUT if the ticket holds several locks.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported, with a pointer of the caller")]
 pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *mut Grant) -> c_int {
@@ -173,8 +173,8 @@ pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *m
     })
 }
 
-/// Does the same with each lock of ticketing_acquire_all. The rest is as in
-/// ticketing_ticket_info_all; if it fails, the ticket stays.
+/// Detaches every lock from ticketing_acquire_all. The arguments are those of
+/// ticketing_ticket_info_all. On failure, the ticket stays valid.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported, with pointers of the caller")]
 pub unsafe extern "C" fn ticketing_ticket_detach_all(
@@ -192,8 +192,8 @@ pub unsafe extern "C" fn ticketing_ticket_detach_all(
     })
 }
 
-/// Frees a ticket. The lock is given back in the background, as well as that can be done within
-/// 5 s; the lease ends what fails. Does not wait. Zero is ignored.
+/// Frees a ticket without blocking. The lock is released in the background, best effort, for up to
+/// 5 s; if that fails, the lease expires. A zero handle is ignored.
 #[unsafe(no_mangle)]
 #[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_ticket_free(ticket: TicketHandle) -> c_int {

@@ -16,10 +16,12 @@ use crate::registry::{CallHandle, TicketHandle, UncertainHandle, here};
 use crate::status::{TICKETING_CLOSED, TICKETING_NOT_ACQUIRED};
 use crate::ticket::keep;
 
-/// Asks the leading server, for up to timeout seconds, how an acquire went whose outcome is
-/// unknown. TICKETING_OK: the lock is held, and *ticket is it; it ends by the lease of the
-/// original acquire. TICKETING_NOT_ACQUIRED: it is not, and never will be.
-/// TICKETING_INDETERMINATE: nobody could say, and it can be asked again. The handle stays.
+/// Queries the leader for the outcome of an indeterminate acquire, blocking for up to timeout
+/// seconds. The uncertain handle stays valid.
+///
+/// TICKETING_OK: the lock is held with the original acquire's lease, and *ticket is set.
+/// TICKETING_NOT_ACQUIRED: the lock was not granted and never will be.
+/// TICKETING_INDETERMINATE: the outcome is still unknown; the call can be retried.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_verify(
     uncertain: UncertainHandle,
@@ -36,7 +38,7 @@ pub unsafe extern "C" fn ticketing_verify(
     })
 }
 
-/// Starts to ask and returns at once; done is called with the outcome. call may be NULL.
+/// Starts ticketing_verify without blocking; done receives the outcome. call may be NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_verify_start(
     uncertain: UncertainHandle,
@@ -55,8 +57,8 @@ pub unsafe extern "C" fn ticketing_verify_start(
     })
 }
 
-/// Frees what ticketing_uncertain_keep kept. If the lock was granted after all, its lease ends
-/// it. Zero is ignored.
+/// Frees a handle from ticketing_uncertain_keep. If the lock was granted, it is held until its
+/// lease expires. A zero handle is ignored.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_uncertain_free(uncertain: UncertainHandle) -> c_int {
     guarded(|| {
@@ -73,7 +75,7 @@ fn find(uncertain: UncertainHandle) -> Result<(About, Arc<Embedded>), Failure> {
     let things = here();
     let about = things.uncertain.get(uncertain.id);
     let about = about.ok_or_else(|| things.missing(uncertain.id, "uncertain acquire"))?;
-    let gone = || Failure::new(TICKETING_CLOSED, "the broker of this acquire was freed");
+    let gone = || Failure::new(TICKETING_CLOSED, "the client that sent this acquire was freed");
     let broker = about.broker.upgrade().ok_or_else(gone)?;
     Ok((about, broker))
 }

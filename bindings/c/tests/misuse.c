@@ -180,7 +180,7 @@ static void times(ticketing_broker broker)
     EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, -1, tell, &told));
     OK(ticketing_keep(ticket, 1e300, NULL, NULL));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, 10, tell, &told));
-    CHECK(strstr(ticketing_last_message(), "kept already") != NULL);
+    CHECK(strstr(ticketing_last_message(), "keep was already called") != NULL);
     OK(ticketing_release(ticket));
     CHECK(told.calls == 0);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_wait_ready(broker, (double)NAN));

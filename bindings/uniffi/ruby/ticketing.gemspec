@@ -6,7 +6,7 @@ Gem::Specification.new do |spec|
   spec.name = 'ticketing'
   spec.version = workspace[/^\[workspace\.package\]\nversion = "(.+)"$/, 1]
   spec.summary = 'FIFO distributed locks with fencing tokens'
-  spec.description = 'The client of Ticketing, a distributed lock service.'
+  spec.description = 'Client for Ticketing, a distributed lock service.'
   spec.authors = ['The Ticketing authors']
   spec.license = 'MIT'
   spec.homepage = 'https://github.com/ticketing-lock/ticketing'

@@ -101,8 +101,8 @@ impl Course {
         self.look_again();
         let mut state = self.state();
         match &state.outcome {
-            Outcome::None => Err(TicketError::invalid("the acquire is still under way: join it first")),
-            Outcome::Taken => Err(TicketError::invalid("the ticket of this acquire was taken before")),
+            Outcome::None => Err(TicketError::invalid("the acquire is still pending; join it first")),
+            Outcome::Taken => Err(TicketError::invalid("the ticket of this acquire was already taken")),
             Outcome::Failed(error) => Err(TicketError::from(&**error)),
             Outcome::Dropped(error) => Err(error.clone()),
             Outcome::Held(_) => match std::mem::replace(&mut state.outcome, Outcome::Taken) {
@@ -130,9 +130,9 @@ impl Course {
     /// Whether what was uncertain is held after all.
     pub(crate) async fn verify(&self, timeout: f64) -> Result<bool, TicketError> {
         let timeout = duration("timeout", timeout)?;
-        let uncertain = self.failure().ok_or_else(|| {
-            TicketError::invalid("only an acquire that ended as indeterminate can be verified")
-        })?;
+        let uncertain = self
+            .failure()
+            .ok_or_else(|| TicketError::invalid("only an indeterminate acquire can be verified"))?;
         match uncertain.verify(timeout).await? {
             ticketing::Verdict::Held(ticket) => {
                 self.state().outcome = Outcome::Held(ticket.into());

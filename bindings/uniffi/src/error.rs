@@ -149,8 +149,8 @@ impl TicketError {
     pub(crate) fn forked() -> Self {
         plain!(
             Forked,
-            "this belongs to the parent process: a fork does not inherit its connections; \
-             make a new broker in each child"
+            "this object belongs to the parent process: connections do not survive a fork; \
+             create a new broker in each child"
         )
     }
 
@@ -159,16 +159,15 @@ impl TicketError {
         if std::thread::panicking() {
             plain!(
                 Internal,
-                "the client panicked in this request, which is a mistake in it; \
-                 if it was an acquire, its outcome is unknown"
+                "the client panicked (this is a bug); if the request was an acquire, its outcome is unknown"
             )
         } else {
-            plain!(Closed, "the broker is closed")
+            plain!(Closed, "client is closed")
         }
     }
 
     #[cfg(unix)]
     pub(crate) fn no_descriptor(error: &std::io::Error) -> Self {
-        plain!(ClientCapacity, format!("there is no file descriptor left to wait with: {error}"))
+        plain!(ClientCapacity, format!("no file descriptor available for the request: {error}"))
     }
 }

@@ -81,7 +81,7 @@ impl Held {
     pub(crate) fn is_over(&self) -> TicketError {
         let names: Vec<_> = self.tokens.iter().map(|(key, _)| format!("{key:?}")).collect();
         TicketError::NotHeld {
-            reason: format!("lock {}: this ticket was released or detached before", names.join(", ")),
+            reason: format!("lock {}: this ticket was already released or detached", names.join(", ")),
             key: Some(self.key.clone()),
             owner: self.owner,
             token: Some(self.token),

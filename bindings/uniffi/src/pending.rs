@@ -69,14 +69,14 @@ impl Pending {
     /// this object is closed, and is neither to be read from nor to be closed by itself.
     pub fn descriptor(&self) -> Result<i32, TicketError> {
         let bell = lock(&self.0.get()?.bell);
-        let closed = || TicketError::invalid("this request is not waited for any more");
+        let closed = || TicketError::invalid("this request is closed");
         Ok(bell.as_ref().ok_or_else(closed)?.descriptor())
     }
 
     /// What the request came to, once it is over.
     pub fn answer(&self) -> Result<Answer, TicketError> {
         let answer = lock(&self.0.get()?.answer).clone();
-        answer.unwrap_or_else(|| Err(TicketError::invalid("the request is still under way")))
+        answer.unwrap_or_else(|| Err(TicketError::invalid("the request is still pending")))
     }
 
     /// Closes the file descriptor. The request goes on.

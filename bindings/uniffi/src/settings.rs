@@ -74,7 +74,7 @@ impl BrokerSettings {
         if let Some(digits) = expect_domain {
             let domain = Domain::parse(&digits).ok_or_else(|| {
                 TicketError::invalid(format!(
-                    "the expected domain is {digits:?}; a fencing domain has 32 hexadecimal digits"
+                    "the expected domain is {digits:?}; it must be 32 hexadecimal digits"
                 ))
             })?;
             builder = builder.expect_domain(domain);
@@ -110,7 +110,7 @@ impl From<TlsSettings> for TlsOptions {
 pub(crate) fn duration(name: &str, secs: f64) -> Result<Duration, TicketError> {
     if !secs.is_finite() || secs < 0.0 {
         return Err(TicketError::invalid(format!(
-            "{name} is {secs}; it must be a number of seconds that is neither negative nor endless"
+            "{name} is {secs}; it must be a finite, non-negative number of seconds"
         )));
     }
     let nearest = Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX);

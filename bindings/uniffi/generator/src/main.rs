@@ -1,5 +1,6 @@
-//! Makes the sources of other languages out of the compiled library, which carries their
-//! description: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings`.
+//! Generates the Kotlin, Swift and Ruby bindings from the metadata in the compiled library.
+//!
+//! Usage: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings`.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +10,7 @@ use camino::Utf8PathBuf;
 use uniffi_bindgen::bindings::{GenerateOptions, TargetLanguage, generate_with_bindgen_paths};
 use uniffi_bindgen::{BindgenPaths, BindgenPathsLayer};
 
-/// Where the settings of the crate are. What looks them up by itself costs a dozen crates.
+/// The crate root, which holds `uniffi.toml`. Automatic discovery would add a dozen dependencies.
 struct Root(String);
 
 impl BindgenPathsLayer for Root {
@@ -22,7 +23,7 @@ fn main() -> Result<()> {
     let args: Vec<String> = std::env::args().collect();
     let [_, library, out] = args.as_slice() else { bail!("usage: ticketing-uniffi-generator LIBRARY OUT") };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let root = root.to_str().context("the path of the repository is no text")?;
+    let root = root.to_str().context("the repository path is not valid UTF-8")?;
     let languages = [
         ("kotlin", TargetLanguage::Kotlin),
         ("swift", TargetLanguage::Swift),
@@ -37,14 +38,16 @@ fn main() -> Result<()> {
             out_dir: Path::new(out).join(folder).try_into()?,
             ..GenerateOptions::default()
         };
-        generate_with_bindgen_paths(options, paths).with_context(|| format!("{folder} was not generated"))?;
+        generate_with_bindgen_paths(options, paths).with_context(|| format!("cannot generate {folder}"))?;
     }
     resume_elsewhere(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
 }
 
-/// The generated Kotlin resumes a coroutine on the thread that wakes it, which is the broker's. One without
-/// a dispatcher, such as `suspend fun main`, would go on there: it would hold up all renewals, and could
-/// keep the JVM from ending.
+/// Patches the generated Kotlin to resume coroutines on `Dispatchers.IO`.
+///
+/// By default a coroutine resumes on the thread that wakes it, the client's I/O thread. One without a
+/// dispatcher, such as `suspend fun main`, would keep running there, stalling all renewals and possibly
+/// preventing the JVM from exiting.
 fn resume_elsewhere(kotlin: &Path) -> Result<()> {
     const RESUME: &str = "uniffiContinuationHandleMap.remove(data).resume(pollResult)";
     const ELSEWHERE: &str =

@@ -3,8 +3,8 @@
 require 'ffi'
 require 'io/wait'
 
-# The client of Ticketing, a distributed lock service: locks that are given first come, first
-# served, each with a fencing token that makes even a holder who woke up too late harmless.
+# Client for Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Fencing tokens
+# let a resource reject writes from a holder whose lease has expired.
 #
 #   broker = Ticketing::Broker.new('127.0.0.1:5225')
 #   broker.acquire('seat:12', wait: 30, lease: 10) do |ticket|
@@ -12,10 +12,10 @@ require 'io/wait'
 #   end
 #   broker.close
 #
-# Any number of threads may share a broker. Whoever waits in here waits as for any other IO:
-# other threads run, and time-outs, signals and fiber schedulers work.
+# A Broker is thread-safe. Blocking calls behave like any other IO: other threads run, and timeouts, signals
+# and fiber schedulers work.
 module Ticketing
-  # Where the compiled part is.
+  # Path of the native library.
   LIBRARY = File.expand_path("ticketing/libticketing_uniffi.#{FFI::Platform::LIBSUFFIX}", __dir__)
 end
 

@@ -76,7 +76,7 @@ class BrokerTest < Minitest::Test
       _, said = capture_io { assert_equal :sold, broker.public_send(way, 'k', &over) }
       assert_match(/ticketing: .* lock "k": .*not held/, said)
       _, said = capture_io { assert_raises(ZeroDivisionError) { broker.public_send(way, 'k', &failing) } }
-      assert_match(/failed, and so did its release: lock "k": .*not held/, said)
+      assert_match(/release failed after the block raised an exception: lock "k": .*not held/, said)
 
       strict = { raise_on_release_error: true }
       assert_silent { assert_raises(Ticketing::NotHeld) { broker.public_send(way, 'k', **strict, &over) } }

@@ -50,7 +50,7 @@ class RenewalsTest < Minitest::Test
     ways = [[:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[k l]]]
     ways.each do |way|
       error = assert_raises(Ticketing::Unsupported) { broker.public_send(*way, keep: 3600) { flunk } }
-      assert_match(/renews no leases/, error.message)
+      assert_match(/does not support lease renewal/, error.message)
       broker.try_acquire('k', &:release)
       # This needs no renewal.
       broker.public_send(*way, lease: 10, keep: 10) { |held| refute_predicate held.kept, :lost? }
@@ -128,7 +128,7 @@ class RenewalsTest < Minitest::Test
     assert_nil ticket.kept
 
     kept = ticket.keep(10**20)
-    assert_match(/kept already/, refuse { ticket.keep(10) }.message)
+    assert_match(/keep was already called/, refuse { ticket.keep(10) }.message)
     assert_same kept, ticket.kept
     assert_raises(TypeError) { Marshal.dump(kept) }
     ticket.release

@@ -31,7 +31,7 @@ class SeveralTest < Minitest::Test
     assert_predicate result, :over?
     assert_equal 0, result.remaining
     [-> { result.release }, -> { result.renew(9) }, -> { result.keep(9) }, -> { result.detach }].each do |attempt|
-      assert_match(/released or detached before/, assert_raises(Ticketing::NotHeld, &attempt).message)
+      assert_match(/already released or detached/, assert_raises(Ticketing::NotHeld, &attempt).message)
     end
     assert_nil result.give_back
   end
@@ -163,7 +163,7 @@ class SeveralTest < Minitest::Test
 
   def test_what_is_refused
     broker = connect
-    [[[], '0'], [['k'], '1'], [Array.new(MOST + 1, &:to_s), '33'], [%w[k another k], 'twice'], [['k', ''], '2'],
+    [[[], '0'], [['k'], '1'], [Array.new(MOST + 1, &:to_s), '33'], [%w[k another k], 'duplicate key'], [['k', ''], '2'],
      [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
       error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
       assert_includes error.message, message
@@ -204,7 +204,7 @@ class SeveralTest < Minitest::Test
     RUBY
     assert_predicate program.status, :success?, program.lines.join
     warning, *rest = program.lines
-    assert_match(/ticketing: locks "a", "b" were given back.*`broker.acquire_all\(\["a", "b"\]\) \{/, warning)
+    assert_match(/ticketing: locks "a", "b" were released mid-lease.*`broker.acquire_all\(\["a", "b"\]\) \{/, warning)
     assert_empty rest
   end
 

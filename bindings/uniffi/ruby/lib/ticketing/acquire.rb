@@ -1,17 +1,17 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A place in a queue: 1 is its head; 0 is not in the queue.
+  # A queue position and the queue length. Position 1 is the head; 0 means not queued.
   Place = Struct.new(:place, :waiters, keyword_init: true)
 
-  # An acquire under way; Broker#begin_acquire makes it. Any thread may cancel it and ask for its
-  # place while another one waits for its ticket.
+  # A pending acquire, returned by Broker#begin_acquire. Any thread may cancel it or query its queue position
+  # while another waits for the ticket.
   class Acquire < Acquiring
-    # Waits until it is over, and takes its ticket, once. Whoever is interrupted here has not left
-    # the queue: that is what #cancel is for.
+    # Blocks until the acquire completes and returns its Ticket, which can be taken only once. Interrupting
+    # this call does not leave the queue; use #cancel for that.
     #
-    # Raises Timeout, Busy, NotConnected and others if it was certainly not acquired; Cancelled; and
-    # Indeterminate if it was sent and no answer came.
+    # Raises Timeout, Busy, NotConnected or another Error if the lock was not acquired, Cancelled after
+    # #cancel, and Indeterminate if the request was sent but no response arrived.
     def ticket
       wait_and_take
     end
@@ -20,7 +20,7 @@ module Ticketing
       Ticket.new(Native.call(@native) { @native.ticket })
     end
 
-    # Asks the server where it stands now.
+    # Queries the server for the current queue position and returns a Place.
     def place
       seen = Native.request { @native.begin_place }.place
       Place.new(place: seen.place, waiters: seen.waiters).freeze

@@ -1,14 +1,14 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # An acquire of several locks under way; Broker#begin_acquire_all makes it. Any thread may cancel it while
-  # another one waits for its tickets.
+  # A pending multi-lock acquire, returned by Broker#begin_acquire_all. Any thread may cancel it while another
+  # waits for the tickets.
   class AcquireAll < Acquiring
-    # Waits until it is over, and takes its tickets, once. Whoever is interrupted here has not left the
-    # queue: that is what #cancel is for.
+    # Blocks until the acquire completes and returns its Tickets, which can be taken only once. Interrupting
+    # this call does not leave the queue; use #cancel for that.
     #
-    # Raises what Acquire#ticket raises. None of the locks is held then; of an Indeterminate one the client
-    # finds out by itself, and gives it back.
+    # Raises the same errors as Acquire#ticket, in which case none of the locks is held. After Indeterminate,
+    # the client resolves the outcome in the background and releases the lock if it was granted.
     def tickets
       wait_and_take
     end

@@ -1,9 +1,9 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # What Acquire and AcquireAll have in common. Any thread may cancel one while another waits for it.
+  # Base class of Acquire and AcquireAll. Any thread may cancel while another waits.
   class Acquiring
-    include Bound
+    include ProcessLocal
 
     def initialize(native) # :nodoc:
       @native = native
@@ -13,8 +13,8 @@ module Ticketing
       Native.request { @native.begin_join }
     end
 
-    # Leaves the queue. The acquire ends as Cancelled; what was not taken, or comes all the same, is given
-    # back. Does nothing if it is over.
+    # Leaves the queue and fails the acquire with Cancelled. An unclaimed or late grant is released. Does
+    # nothing if the acquire has already failed or its ticket was taken.
     def cancel
       Native.call { @native.cancel }
       nil
@@ -22,11 +22,11 @@ module Ticketing
 
     private
 
-    # Waits until it is over, and takes what it got.
+    # Blocks until the acquire completes and takes its result.
     def wait_and_take
       held = nil
       join
-      Native.whole { held = take }
+      Native.uninterruptible { held = take }
     rescue Exception # rubocop:disable Lint/RescueException
       held&.give_back
       raise

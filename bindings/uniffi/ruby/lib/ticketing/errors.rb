@@ -1,16 +1,15 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Why a request did not end as asked: one class for each next step that a caller may take.
+  # Base class of all errors. Each subclass calls for different handling.
   class Error < StandardError
-    # The key that was asked for, if it was a legal one.
+    # The requested key, if it was valid.
     attr_reader :key
-    # The owner number of the acquire, as the server knows it.
+    # The acquire's owner ID, as sent to the server.
     attr_reader :owner
-    # The fencing token that a renewal or a release named.
+    # The fencing token of the failed renewal or release.
     attr_reader :token
-    # What went wrong with other locks in the same call, where several were renewed or released: an Error
-    # for each.
+    # Further errors from the same multi-lock renewal or release, one Error per lock.
     attr_reader :others
 
     def initialize(message = nil, key: nil, owner: nil, token: nil, others: [])
@@ -21,41 +20,41 @@ module Ticketing
       @others = others
     end
 
-    # The name of the kind, which every language shares, such as +:not_connected+.
+    # The language-independent name of the error kind, such as +:not_connected+.
     def kind
       self.class.name.split('::').last.gsub(/(?<=[a-z])[A-Z]/) { "_#{_1}" }.downcase.to_sym
     end
   end
 
-  # The wait ran out in the queue. Not acquired.
+  # Timed out in the queue. The lock was not acquired.
   class Timeout < Error; end
 
-  # The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+  # The server is at a limit or is not the leader. The lock was not acquired or not renewed.
   class Busy < Error; end
 
-  # No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+  # No usable connection in time. An acquire was not sent; a renewal is unconfirmed.
   class NotConnected < Error; end
 
-  # The acquire was sent and its outcome is unknown. Do not enter the critical section; #verify can
-  # clear it up.
+  # The acquire was sent and its outcome is unknown. Do not enter the critical section; resolve the outcome
+  # with #verify.
   class Indeterminate < Error
-    # The acquire, to whoever makes this error.
+    # The native acquire, set by the code that creates this error.
     attr_writer :acquire
 
-    # Asks for up to +timeout+ seconds. A ticket: the lock is held after all, and ends by the lease
-    # of the acquire. Nil: it was not acquired, and never will be. After an acquire of several locks it is
-    # always nil, and none of them is held.
+    # Queries the outcome for up to +timeout+ seconds. Returns a Ticket, with the original acquire's lease, if
+    # the lock is held. Returns nil if it was not granted and never will be. After a multi-lock acquire the
+    # result is always nil, and none of the locks is held.
     #
-    # Raises Indeterminate again while nobody could say; this error can still be asked then.
+    # Raises Indeterminate if the outcome is still unknown; the call can be retried on this error.
     def verify(timeout = 10)
-      raise InvalidInput, 'there is no acquire behind this error' unless @acquire
+      raise InvalidInput, 'this error has no acquire to verify' unless @acquire
 
       timeout = Native.seconds('timeout', timeout)
       answer = Native.request { @acquire.begin_verify(timeout) }
       Ticket.new(Native.call { @acquire.ticket }) if answer.held
     end
 
-    # The acquire stays here: in another process nobody can ask.
+    # Omits the acquire, which cannot be verified from another process.
     def _dump(_depth) # :nodoc:
       Marshal.dump([message, { key: key, owner: owner, token: token }, backtrace])
     end
@@ -66,42 +65,42 @@ module Ticketing
     end
   end
 
-  # The lock came with too little of its lease left, and was released.
+  # The grant had too little lease remaining and was released.
   class InsufficientLease < Error; end
 
-  # Not held under that token: the lease ran out, or it was released before.
+  # The lock is not held with this token: the lease expired, or it was already released.
   class NotHeld < Error; end
 
-  # The release was not confirmed in time. The lease will end the lock.
+  # The release was not confirmed in time. At worst, the lock is held until its lease expires.
   class ReleaseUnconfirmed < Error; end
 
-  # The server refused the client secret.
+  # The server rejected the client secret.
   class Auth < Error; end
 
-  # TLS could not be set up, or the certificate is not trusted.
+  # TLS setup failed, or the certificate is untrusted.
   class Tls < Error; end
 
-  # The server belongs to another fencing domain than the expected one.
+  # The server's fencing domain differs from the expected one.
   class WrongDomain < Error; end
 
-  # An argument breaks a rule; nothing was sent.
+  # An argument is invalid. Nothing was sent.
   class InvalidInput < Error; end
 
-  # Too many requests are pending in this client; nothing was sent.
+  # This client has too many pending requests. Nothing was sent.
   class ClientCapacity < Error; end
 
-  # The broker is closed.
+  # The client is closed.
   class Closed < Error; end
 
-  # The server does not speak the protocol extension that this needs.
+  # The server lacks a required protocol extension.
   class Unsupported < Error; end
 
   # The acquire was cancelled.
   class Cancelled < Error; end
 
-  # It belongs to the process of which this one is a fork. Make a broker in each child.
+  # The object was inherited from the parent process. Create a new Broker in each child.
   class Forked < Error; end
 
-  # The client panicked, which is a mistake in it. The outcome of the request is unknown.
+  # The client panicked, which is a bug. The outcome of the request is unknown.
   class Internal < Error; end
 end

@@ -1,13 +1,13 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # What Ticket and Tickets have in common: how one lock or several are renewed, kept and given back.
+  # Base class of Ticket and Tickets: renewal, auto-renewal and release.
   class Holding
-    include Bound
+    include ProcessLocal
 
-    # The fencing domain, within which tokens compare: 32 hexadecimal digits, or nil.
+    # The fencing domain, the scope in which tokens are comparable: 32 hexadecimal digits, or nil.
     attr_reader :domain
-    # The Kept of #keep, or nil.
+    # The Kept returned by #keep, or nil.
     attr_reader :kept
 
     def initialize(native) # :nodoc:
@@ -15,43 +15,44 @@ module Ticketing
       @domain = native.domain.freeze
       @kept = nil
       @over = false
-      ObjectSpace.define_finalizer(self, self.class.lost(native))
+      ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
 
-    # What is surely left of the lease, in seconds; 0 when nothing is, or when the ticket is over. Of
-    # several leases it is the least.
+    # Lower bound on the remaining lease, in seconds; the minimum across several locks. 0 once the lease has
+    # expired or the ticket is released or detached.
     def remaining
       Native.call { @native.remaining }
     end
 
-    # Asks for a lease that lasts +lease+ seconds from now on (1 to 250); the token stays. Tried for up
-    # to 5 s. #remaining tells what came of it, and never becomes less by that.
+    # Extends the lease to +lease+ seconds from now (1 to 250), retrying for up to 5 s. The token stays the
+    # same. A renewal never shortens the lease; #remaining reports the result.
     #
-    # If it fails, the lease ends as before. Raises NotHeld if it is over already, so that somebody else
-    # may have the lock; NotConnected, if no answer came; Busy, if the server renews it no further, or
-    # not yet; Unsupported, if the server is of an older version.
+    # On failure, the previous expiry stands. Raises NotHeld if the lease has expired (another client may hold
+    # the lock), NotConnected if no response arrived, Busy if the server will not extend the lease further or
+    # cannot renew yet, and Unsupported if the server version does not support renewal.
     def renew(lease)
       lease = Native.seconds('lease', lease)
       Native.request { @native.begin_renew(lease) }
       nil
     end
 
-    # Has the lease renewed until the ticket is over, but for at most +up_to+ seconds from now. That goes
-    # on in the background, whatever Ruby is busy with. Returns a Kept, which tells when the lock, or the
-    # first of several, is lost in spite of it.
+    # Auto-renews the lease until the ticket is released or detached, but for at most +up_to+ seconds from
+    # now. Renewal runs on a native thread, however busy Ruby is. Returns a Kept, which reports when the lock
+    # (or any one of several) is lost.
     #
-    # Raises Unsupported if the server renews no leases, and InvalidInput if the ticket is kept already.
+    # Raises Unsupported if the server does not renew leases, and InvalidInput if the ticket is already
+    # auto-renewed.
     def keep(up_to)
       up_to = Native.seconds('up_to', up_to)
-      Native.whole { @kept = Kept.new(Native.call { @native.keep(up_to) }) }
+      Native.uninterruptible { @kept = Kept.new(Native.call { @native.keep(up_to) }) }
     end
 
-    # Gives the lock back. Tried for up to 5 s; goes on in the background if whoever waits for it is
-    # interrupted.
+    # Releases the lock, retrying for up to 5 s. If the caller is interrupted, the release continues in the
+    # background.
     #
-    # Raises NotHeld if the lease had run out, so that somebody else may have had the lock since;
-    # ReleaseUnconfirmed, if no word came. The lease ends the lock in any case. Of several locks, the
-    # error is about one, and its Error#others are about the rest; what is in neither was released.
+    # Raises NotHeld if the lease had expired (another client may have held the lock since), and
+    # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
+    # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     def release
       Native.request do
         @over = true
@@ -60,35 +61,35 @@ module Ticketing
       nil
     end
 
-    # Gives the lock back in the background, without waiting for it.
+    # Releases the lock in the background, without blocking.
     def give_back
       @over = true
       Native.call { @native.give_back }
       nil
     end
 
-    # Whether the ticket was released, detached or given back. The end of its lease does not count.
+    # Whether #release, #give_back or +detach+ was called. Lease expiry does not affect this.
     def over?
       @over
     end
 
-    # What is done when a ticket was collected.
-    def self.lost(native) # :nodoc:
+    # Returns the finalizer that runs when a ticket is garbage-collected.
+    def self.finalizer(native) # :nodoc:
       proc do
-        # A program finalizes all that is left of it, in any order, when its main thread is over.
+        # At exit, Ruby runs all remaining finalizers in arbitrary order.
         next unless Thread.main.alive? && native.remaining.positive?
 
-        name, block = described(native)
+        name, block = describe(native)
         native.give_back
-        warn "ticketing: #{name} given back in the middle of a lease, since the program kept no reference " \
-             "to the ticket. Write `#{block}`, or keep the ticket and call its `release`; after `detach` a " \
-             'lock is held until its lease ends'
+        warn "ticketing: #{name} released mid-lease because the ticket was garbage-collected. " \
+             "Use `#{block}`, or keep a reference and call `release`. To hold a lock until its lease " \
+             'expires, call `detach`'
       end
     end
 
     private
 
-    # The copy that belongs to nobody.
+    # Copies a native grant into a frozen Grant.
     def plain(grant)
       Grant.new(**Grant.members.to_h { |name| [name, grant.public_send(name).freeze] }).freeze
     end

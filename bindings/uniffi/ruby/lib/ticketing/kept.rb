@@ -1,25 +1,25 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A lock whose lease is renewed; Ticket#keep makes it. It holds nothing by itself: the lock is the
-  # ticket's, so keep that, too.
+  # The auto-renewal status of a lock, returned by Ticket#keep. It does not own the lock, so keep a reference
+  # to the ticket too.
   #
-  # The lock is lost when somebody else may have it soon: its lease could not be renewed and is about to
-  # end, it has been held for as long as was asked for or the server allows, or the broker was closed.
-  # That is told before the end of the lease, by a fifth of it or 2 s, so stop what the lock protects.
+  # A lock is lost when another client may soon hold it: renewal failed and the lease is about to expire, the
+  # requested or server-side hold limit was reached, or the client was closed. The loss is reported before the
+  # lease expires, by a fifth of its duration or at most 2 s, so that the protected work can stop.
   class Kept
-    include Bound
+    include ProcessLocal
 
     def initialize(native) # :nodoc:
       @native = native
     end
 
-    # Waits until the lock ends: true if it is lost, false if it was given back in order.
+    # Blocks until auto-renewal stops. Returns true if the lock is lost, false if it was released normally.
     def lost
       Native.request { @native.begin_lost }.lost
     end
 
-    # Whether the lock is lost, at once. A fork does not have it.
+    # Whether the lock is lost. Does not block. Always true in a forked child.
     def lost?
       Native.call { @native.is_lost }
     end

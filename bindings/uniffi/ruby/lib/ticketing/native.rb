@@ -1,12 +1,12 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # The way to the compiled part and back.
+  # Calls into the native library and translates its errors.
   module Native
     ERRORS = TicketingUniffi::TicketError.constants.map { |name| TicketingUniffi::TicketError.const_get(name) }.freeze
 
     class << self
-      # Calls the compiled part. None of its functions waits for anything.
+      # Calls the native library. Native functions never block.
       def call(acquire = nil)
         yield
       rescue *ERRORS => e
@@ -17,27 +17,27 @@ module Ticketing
         raise InvalidInput, e.message, cause: nil
       end
 
-      # Runs what must not be torn from the variable that its result goes to: until somebody knows of a
-      # lock or a place in a queue, nobody can give it back.
-      def whole(&block)
+      # Defers interrupts so that the block can store its result. A lock or queue entry that is not yet
+      # assigned to a variable could not be released.
+      def uninterruptible(&block)
         Thread.handle_interrupt(Object => :never, &block)
       end
 
-      # Begins a request and waits until it is over.
+      # Starts a request and blocks until it completes.
       def request(&start)
         pending = nil
-        whole { pending = call(&start) }
+        uninterruptible { pending = call(&start) }
         IO.for_fd(pending.descriptor, autoclose: false).wait_readable
         answer = call { pending.answer }
-        raise several(answer.errors), cause: nil if answer.failed?
+        raise combined_error(answer.errors), cause: nil if answer.failed?
 
         answer
       ensure
-        # Interrupted or not: descriptors do not wait for the collector.
+        # Close the descriptor even when interrupted, instead of leaving it to the GC.
         pending&.close
       end
 
-      # A number of seconds; nil stays nil. What is no length of time is refused further in.
+      # Converts a duration to a Float; nil stays nil. The native library validates the range.
       def seconds(name, value)
         return value if value.nil?
         raise TypeError, "#{name} must be a number of seconds, not #{value.class}" unless value.is_a?(Numeric)
@@ -47,7 +47,7 @@ module Ticketing
 
       private
 
-      def several(errors)
+      def combined_error(errors)
         first, *others = errors
         translate(first, nil, others.map { |error| translate(error, nil) })
       end
@@ -61,12 +61,12 @@ module Ticketing
     end
   end
 
-  # What cannot leave this process, for it leads to connections of it.
-  module Bound
+  # Prevents marshalling of objects that refer to this process's connections.
+  module ProcessLocal
     def marshal_dump # :nodoc:
-      raise TypeError, "a #{self.class} cannot be marshalled; a ticket's #detach gives plain data"
+      raise TypeError, "a #{self.class} cannot be marshalled; #detach a ticket to get plain data"
     end
   end
 
-  private_constant :Native, :Bound
+  private_constant :Native, :ProcessLocal
 end

@@ -1,24 +1,22 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A held lock as plain data; nothing releases it by itself. Broker#release does, by its key and
-  # token.
+  # A held lock as plain data, never released automatically. Pass its key and token to Broker#release.
   Grant = Struct.new(:key, :token, :owner, :domain, :remaining, keyword_init: true)
 
-  # A lock that is held.
+  # A held lock.
   #
-  # Give it back with #release, which says whether it was still held. A ticket that is collected
-  # without that is given back, too, with a warning: whatever its lock was to protect may go on.
+  # Release it with #release, which reports whether it was still held. A ticket that is garbage-collected
+  # first is released with a warning, because the protected work may still be running.
   #
-  # Holding a ticket proves little to a database: a process can sleep through the end of its
-  # lease. Store the token with what the lock protects, and refuse writes with a smaller one, in
-  # the same transaction.
+  # A ticket alone does not protect a database: a process can be paused past the expiry of its lease. Store
+  # the token with the protected data and, in the same transaction, reject writes with a lower token.
   class Ticket < Holding
-    # The lock's name.
+    # The lock's key.
     attr_reader :key
-    # The fencing token: greater than that of every earlier grant in the domain, whatever the key.
+    # The fencing token, greater than that of every earlier grant of any key in the domain.
     attr_reader :token
-    # The owner number of the acquire, as the server knows it.
+    # The acquire's owner ID, as sent to the server.
     attr_reader :owner
 
     def initialize(native) # :nodoc:
@@ -28,7 +26,7 @@ module Ticketing
       @owner = native.owner
     end
 
-    # Turns the ticket into plain data. Nothing releases it by itself then, but the end of its lease.
+    # Converts the ticket to a Grant. The lock stays held until Broker#release is called or its lease expires.
     def detach
       grant = Native.call { @native.detach }
       @over = true
@@ -39,10 +37,10 @@ module Ticketing
       "#<#{self.class} key=#{@key.inspect} token=#{@token} owner=#{@owner} remaining=#{remaining.round(3)}>"
     end
 
-    def self.described(native) # :nodoc:
+    def self.describe(native) # :nodoc:
       name = native.key.inspect
       ["lock #{name} was", "broker.acquire(#{name}) { … }"]
     end
-    private_class_method :described
+    private_class_method :describe
   end
 end

@@ -1,14 +1,12 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Several locks that are held; Broker#acquire_all acquires them. They are used as a Ticket is, and given
-  # back together.
+  # A set of held locks, returned by Broker#acquire_all. Used like a Ticket, and released together.
   #
-  # Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and is
-  # written only where neither stored one is greater.
+  # Each lock has its own fencing token. Data protected by two locks should store both tokens and accept a
+  # write only if neither stored token is greater.
   class Tickets < Holding
-    # The fencing token of each lock by its name, in the order in which they were taken: that of the bytes
-    # of their names.
+    # A hash from key to fencing token, in acquisition order (byte order of the keys).
     attr_reader :tokens
 
     def initialize(native) # :nodoc:
@@ -16,8 +14,8 @@ module Ticketing
       @tokens = native.tokens.to_h { |lock| [lock.key.freeze, lock.token] }.freeze
     end
 
-    # Turns the tickets into plain data: a Grant for each lock, in the order of #tokens. Nothing releases
-    # the locks by itself then, but the end of their leases.
+    # Converts the tickets to one Grant per lock, in the order of #tokens. Each lock stays held until
+    # Broker#release is called or its lease expires.
     def detach
       grants = Native.call { @native.detach }
       @over = true
@@ -28,10 +26,10 @@ module Ticketing
       "#<#{self.class} tokens=#{@tokens} remaining=#{remaining.round(3)}>"
     end
 
-    def self.described(native) # :nodoc:
+    def self.describe(native) # :nodoc:
       names = native.tokens.map { |lock| lock.key.inspect }.join(', ')
       ["locks #{names} were", "broker.acquire_all([#{names}]) { … }"]
     end
-    private_class_method :described
+    private_class_method :describe
   end
 end
