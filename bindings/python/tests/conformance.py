@@ -1,8 +1,8 @@
-"""Runs the table of scenarios that the client of every language runs.
+"""Runs the conformance scenarios that all SDKs share.
 
-It knows nothing about any scenario: a scripted server tells which calls to make,
-and judges both ends. The form that awaits and the form that blocks each run the
-whole table. `CONFORMANCE_ONLY=text` plays only the cases with that in their name.
+The driver is generic: a scripted server specifies the calls and checks both the wire
+traffic and the results. The async and blocking APIs each run every scenario.
+`CONFORMANCE_ONLY=text` runs only the cases whose name contains `text`.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from typing import Any, TypeAlias
 
 import ticketing
 
-#: The form that awaits, and the one that blocks: it has a thread for each call.
+#: The async API and the blocking API. The latter uses one thread per call.
 FORMS = ["python", "python-blocking"]
 
-#: Cases that run at the same time. Most of their time is spent waiting.
-AT_ONCE = 16
+#: Number of concurrent cases. Cases spend most of their time waiting.
+CONCURRENCY = 16
 
-#: So many calls of one case may be under way.
-MOST_CALLS = 1000
+#: Maximum number of in-flight calls per case.
+MAX_CALLS = 1000
 
-#: Each case has a limit of its own; a client that is stuck can stop even that.
-CASE_SECS = 120
+#: A backstop: each case has its own timeout, but a stuck client can keep it from firing.
+CASE_TIMEOUT_SECS = 120
 
-#: The calls that bring a ticket.
+#: The calls that return a ticket.
 ACQUIRES = ("acquire", "try_acquire", "acquire_all")
 
 Line: TypeAlias = dict[str, Any]
 
 
 class Reply:
-    """Where the outcome of one call goes."""
+    """Reports the outcome of one call to the scripted server."""
 
     def __init__(self, number: int, write: Callable[[bytes], None]) -> None:
         self.number = number
@@ -73,10 +73,10 @@ class Reply:
 
 
 class Session:
-    """The calls of one case, a task for each, and what they leave behind."""
+    """The state of one case: a task per call, and the objects that the calls returned."""
 
     def __init__(self, form: str) -> None:
-        self.threads = concurrent.futures.ThreadPoolExecutor(MOST_CALLS) if form == "python-blocking" else None
+        self.threads = concurrent.futures.ThreadPoolExecutor(MAX_CALLS) if form == "python-blocking" else None
         self.tasks: dict[int, asyncio.Task[None]] = {}
         self.brokers: dict[str, ticketing.TicketBroker] = {}
         self.acquires: dict[int, ticketing.Acquire | ticketing.AcquireAll] = {}
@@ -86,12 +86,12 @@ class Session:
 
     def build(self, call: Line) -> None:
         tls: bool | ticketing.TlsOptions = False
-        if (wanted := call.get("tls")) is not None:
+        if (options := call.get("tls")) is not None:
             tls = ticketing.TlsOptions(
-                ca_file=wanted.get("ca_file"),
-                ca_pem=wanted.get("ca_pem"),
-                server_name=wanted.get("server_name"),
-                dangerously_accept_any_certificate=wanted.get("verify") is False,
+                ca_file=options.get("ca_file"),
+                ca_pem=options.get("ca_pem"),
+                server_name=options.get("server_name"),
+                dangerously_accept_any_certificate=options.get("verify") is False,
             )
         self.brokers[call["broker"]] = ticketing.TicketBroker(
             call["addresses"],
@@ -104,22 +104,22 @@ class Session:
             client_name=call.get("client_name"),
         )
 
-    def begin(self, call: Line) -> ticketing.Acquire | ticketing.AcquireAll:
+    def create_acquire(self, call: Line) -> ticketing.Acquire | ticketing.AcquireAll:
         broker = self.brokers[call["broker"]]
         if call["call"] == "try_acquire":
             return broker.try_acquire(key(call), seconds(call, "lease"))
-        least = seconds(call, "min_remaining") if "min_remaining" in call else None
+        min_remaining = seconds(call, "min_remaining") if "min_remaining" in call else None
         wait, lease = seconds(call, "wait"), seconds(call, "lease")
         if call["call"] == "acquire_all":
-            return broker.acquire_all(call["keys"], wait, lease, min_remaining=least)
-        return broker.acquire(key(call), wait, lease, min_remaining=least)
+            return broker.acquire_all(call["keys"], wait, lease, min_remaining=min_remaining)
+        return broker.acquire(key(call), wait, lease, min_remaining=min_remaining)
 
-    def keep(self, ticket: ticketing.Ticket | ticketing.Tickets, reply: Reply) -> None:
+    def store_ticket(self, ticket: ticketing.Ticket | ticketing.Tickets, reply: Reply) -> None:
         self.tickets[reply.number] = ticket
         reply.ticket(ticket)
 
     def connections(self, call: Line, reply: Reply) -> None:
-        seen = [
+        statuses = [
             {
                 "address": status.address,
                 "open": status.open,
@@ -130,18 +130,18 @@ class Session:
             }
             for status in self.brokers[call["broker"]].connections()
         ]
-        reply.send("connections", connections=seen)
+        reply.send("connections", connections=statuses)
 
     async def call(self, call: Line, reply: Reply) -> None:
-        self.tasks[reply.number] = asyncio.create_task(self.do(call, reply))
+        self.tasks[reply.number] = asyncio.create_task(self.execute(call, reply))
         if self.threads is not None and call["call"] in ACQUIRES:
-            # They start in the order in which they come.
+            # Acquires must start in the order in which they were received.
             while (acquire := self.acquires.get(reply.number)) is None or acquire._call is None:
                 await asyncio.sleep(0)
 
-    async def do(self, call: Line, reply: Reply) -> None:
+    async def execute(self, call: Line, reply: Reply) -> None:
         try:
-            await self.wait_for(call, reply)
+            await self.dispatch(call, reply)
         except ticketing.TicketError as error:
             if isinstance(error, ticketing.TicketIndeterminate):
                 self.errors[reply.number] = error
@@ -149,77 +149,77 @@ class Session:
         except asyncio.CancelledError:
             reply.send("cancelled")
 
-    async def ask(self, thing: object, method: str, *arguments: object) -> Any:
-        """Calls the method that awaits, or else the one that blocks, on a thread."""
+    async def invoke(self, target: object, method: str, *arguments: object) -> Any:
+        """Awaits the async method, or runs its blocking variant on a thread."""
         if self.threads is None:
-            return await getattr(thing, method)(*arguments)
-        blocking = getattr(thing, f"{method}_sync")
+            return await getattr(target, method)(*arguments)
+        blocking = getattr(target, f"{method}_sync")
         return await asyncio.get_running_loop().run_in_executor(self.threads, blocking, *arguments)
 
-    async def wait_for(self, call: Line, reply: Reply) -> None:
+    async def dispatch(self, call: Line, reply: Reply) -> None:
         kind = call["call"]
         if kind == "broker":
             self.build(call)
             reply.send("done")
         elif kind in ACQUIRES:
-            acquire = self.acquires[reply.number] = self.begin(call)
-            self.keep(await (acquire if self.threads is None else self.ask(acquire, "wait")), reply)
+            acquire = self.acquires[reply.number] = self.create_acquire(call)
+            self.store_ticket(await (acquire if self.threads is None else self.invoke(acquire, "wait")), reply)
         elif kind == "cancel":
             (self.tasks if self.threads is None else self.acquires)[call["of"]].cancel()
             reply.send("done")
         elif kind == "place":
-            place, waiters = await self.ask(self.acquires[call["of"]], "place")
+            place, waiters = await self.invoke(self.acquires[call["of"]], "place")
             reply.send("place", place=place, waiters=waiters)
         elif kind == "remaining":
             reply.send("remaining", remaining_ms=self.tickets[call["of"]].remaining() * 1000)
         elif kind == "renew":
-            await self.ask(self.tickets[call["of"]], "renew", seconds(call, "lease"))
+            await self.invoke(self.tickets[call["of"]], "renew", seconds(call, "lease"))
             reply.send("renewed")
         elif kind == "keep":
             self.kept[call["of"]] = self.tickets[call["of"]].keep(seconds(call, "up_to"))
             reply.send("done")
         elif kind == "lost":
-            is_lost = await self.ask(self.kept[call["of"]], "lost")
+            is_lost = await self.invoke(self.kept[call["of"]], "lost")
             reply.send("lost" if is_lost else "given_back")
         elif kind == "connections":
             self.connections(call, reply)
         elif kind == "drop":
-            # CPython collects it here and now.
+            # CPython's reference counting finalizes the ticket immediately.
             self.tickets.pop(call["of"], None)
             reply.send("done")
         elif kind == "detach":
             self.tickets.pop(call["of"]).detach()
             reply.send("done")
         elif kind == "release":
-            await self.ask(self.tickets.pop(call["of"]), "release")
+            await self.invoke(self.tickets.pop(call["of"]), "release")
             reply.send("released")
         elif kind == "release_token":
-            await self.ask(self.brokers[call["broker"]], "release", key(call), int(call["token"]))
+            await self.invoke(self.brokers[call["broker"]], "release", key(call), int(call["token"]))
             reply.send("released")
         elif kind == "verify":
-            ticket = await self.ask(self.errors[call["of"]], "verify", seconds(call, "timeout"))
+            ticket = await self.invoke(self.errors[call["of"]], "verify", seconds(call, "timeout"))
             if ticket is None:
                 reply.send("not_acquired")
             else:
-                self.keep(ticket, reply)
+                self.store_ticket(ticket, reply)
         elif kind == "wait_ready":
-            await self.ask(self.brokers[call["broker"]], "wait_ready", seconds(call, "timeout"))
+            await self.invoke(self.brokers[call["broker"]], "wait_ready", seconds(call, "timeout"))
             reply.send("ready")
         else:
             assert kind == "close", call
-            await self.ask(self.brokers[call["broker"]], "close")
+            await self.invoke(self.brokers[call["broker"]], "close")
             reply.send("done")
 
-    async def end(self) -> None:
+    async def close(self) -> None:
         if self.threads is None:
             for task in self.tasks.values():
                 task.cancel()
         for broker in self.brokers.values():
-            await self.ask(broker, "close")
+            await self.invoke(broker, "close")
 
 
 def key(call: Line) -> str:
-    """A key; bytes that are no UTF-8 become what Python makes of such: halves of surrogates."""
+    """The call's key. Invalid UTF-8 is decoded to lone surrogates, as Python does for file names."""
     if "key_hex" in call:
         return bytes.fromhex(call["key_hex"]).decode("utf-8", "surrogateescape")
     return str(call["key"])
@@ -230,8 +230,8 @@ def seconds(call: Line, name: str) -> float:
     return int(text) if text.isdigit() else float(text)
 
 
-async def play(server: str, table: str, case: str, form: str) -> Line:
-    """Plays one case and gives its verdict."""
+async def run_case(server: str, table: str, case: str, form: str) -> Line:
+    """Runs one case and returns its verdict."""
     process = await asyncio.create_subprocess_exec(
         server, "play", table, case, stdin=subprocess.PIPE, stdout=subprocess.PIPE, limit=1 << 20
     )
@@ -239,7 +239,7 @@ async def play(server: str, table: str, case: str, form: str) -> Line:
     loop, to_server = asyncio.get_running_loop(), process.stdin
 
     def write(line: bytes) -> None:
-        # From any thread; after its verdict the server reads no more.
+        # Callable from any thread. The server stops reading after it has sent the verdict.
         loop.call_soon_threadsafe(to_server.write, line)
 
     session = Session(form)
@@ -249,43 +249,43 @@ async def play(server: str, table: str, case: str, form: str) -> Line:
             if "end" in call:
                 return call
             await session.call(call, Reply(call["id"], write))
-        return {"end": "failed", "why": "the scripted server ended without a verdict"}
+        return {"end": "failed", "why": "the scripted server exited without a verdict"}
     finally:
-        await session.end()
+        await session.close()
         session.tickets.clear()
         if process.returncode is None:
             process.stdin.close()
             await process.wait()
 
 
-async def play_table(server: str, table: str, language: str) -> list[Line]:
-    """Plays the whole table in one form."""
+async def run_cases(server: str, table: str, language: str) -> list[Line]:
+    """Runs all cases with one API."""
     listed = subprocess.run([server, "list", table], check=True, capture_output=True, text=True).stdout
     only = os.environ.get("CONFORMANCE_ONLY", "")
-    slots = asyncio.Semaphore(AT_ONCE)
+    slots = asyncio.Semaphore(CONCURRENCY)
 
-    async def one(case: str) -> Line:
+    async def run_one(case: str) -> Line:
         async with slots:
             try:
-                verdict = await asyncio.wait_for(play(server, table, case, language), CASE_SECS)
+                verdict = await asyncio.wait_for(run_case(server, table, case, language), CASE_TIMEOUT_SECS)
             except asyncio.TimeoutError:
-                verdict = {"end": "failed", "why": f"not over after {CASE_SECS} s"}
+                verdict = {"end": "failed", "why": f"timed out after {CASE_TIMEOUT_SECS} s"}
             return {"case": case, **verdict}
 
-    return await asyncio.gather(*(one(case) for case in listed.splitlines() if only in case))
+    return await asyncio.gather(*(run_one(case) for case in listed.splitlines() if only in case))
 
 
 def run(language: str, server: str, table: str, results: Path) -> list[Line]:
-    """Plays the table, writes `LANGUAGE.jsonl`, and gives the cases that failed."""
+    """Runs all cases, writes `LANGUAGE.jsonl`, and returns the failures."""
     with warnings.catch_warnings():
-        # Tickets are dropped on purpose.
+        # Some scenarios drop tickets deliberately.
         warnings.simplefilter("ignore", ResourceWarning)
         warnings.simplefilter("ignore", ticketing.TicketWarning)
-        verdicts: Coroutine[Any, Any, list[Line]] = play_table(server, table, language)
-        played = asyncio.run(verdicts)
+        verdicts: Coroutine[Any, Any, list[Line]] = run_cases(server, table, language)
+        completed = asyncio.run(verdicts)
     results.mkdir(parents=True, exist_ok=True)
     with open(results / f"{language}.jsonl", "w") as file:
-        for verdict in played:
+        for verdict in completed:
             line = {"case": verdict["case"], "end": verdict["end"], "why": verdict.get("why")}
             file.write(json.dumps(line) + "\n")
-    return [verdict for verdict in played if verdict["end"] not in ("ok", "n/a")]
+    return [verdict for verdict in completed if verdict["end"] not in ("ok", "n/a")]

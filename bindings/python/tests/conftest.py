@@ -1,4 +1,4 @@
-"""What the tests share: servers, and coroutines that run on each kind of loop."""
+"""Shared fixtures, and hooks that run async tests on each event loop implementation."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import ticketing
 import uvloop
-from support import Line, Server
+from support import Proxy, Server
 
 pytest_plugins = ["fences"]
 
@@ -22,7 +22,7 @@ LOOPS: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    """Of the test's own: locks and places that others leave would end at any moment, and change what it counts."""
+    """One server per test: locks and waiters left by other tests could expire and skew its counts."""
     server = Server()
     yield server
     server.stop()
@@ -36,18 +36,18 @@ def broker(server: Server) -> Iterator[ticketing.TicketBroker]:
 
 
 @pytest.fixture
-def line() -> Iterator[Line]:
-    """To a server that keeps nothing for a client that it loses."""
+def proxy() -> Iterator[Proxy]:
+    """A proxy to a server that drops a waiter as soon as it disconnects."""
     server = Server("--place-grace", "0")
-    line = Line(server)
-    yield line
-    line.close()
+    proxy = Proxy(server)
+    yield proxy
+    proxy.close()
     server.stop()
 
 
 @pytest.fixture
 def key(request: pytest.FixtureRequest) -> str:
-    """A lock of the test's own."""
+    """A key that is unique to the test."""
     return str(request.node.nodeid).rpartition("/")[2].replace(" ", "_")
 
 
@@ -59,11 +59,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Runs a test that is a coroutine, on asyncio's own loop and on uvloop."""
+    """Runs an async test on the loop that it is parametrized with: asyncio or uvloop."""
     if not inspect.iscoroutinefunction(pyfuncitem.obj):
         return None
-    wanted = inspect.signature(pyfuncitem.obj).parameters
-    arguments: dict[str, Any] = {name: pyfuncitem.funcargs[name] for name in wanted}
+    parameters = inspect.signature(pyfuncitem.obj).parameters
+    arguments: dict[str, Any] = {name: pyfuncitem.funcargs[name] for name in parameters}
     new_loop: Any = pyfuncitem.callspec.params["new_loop"]
     loop = new_loop()
     try:

@@ -1,4 +1,4 @@
-"""Real databases for the tests of the fence: SQLite always, the others where they run."""
+"""Real databases for the fencing tests: always SQLite, and the others if they are running."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pymysql
 import pytest
 from ticketing import fencing
 
-#: Where `tests/fencing/databases.py` has started them, as it says.
+#: The ports that `tests/fencing/databases.py` reported, by database.
 DATABASES: dict[str, int] = json.loads(os.environ.get("TICKETING_DATABASES", "{}"))
 NAMES = ["postgresql", "mysql", "sqlite"]
 DOMAIN = "0123456789abcdef" * 2
@@ -24,8 +24,8 @@ OTHER = "f" * 32
 
 
 @dataclass(frozen=True)
-class Shown:
-    """What a holder shows to a fence."""
+class FakeTicket:
+    """The ticket fields that a holder presents to a fence."""
 
     token: int
     key: str = "seat:12"
@@ -34,18 +34,18 @@ class Shown:
 
 def port(name: str) -> int:
     if name not in DATABASES:
-        pytest.skip("TICKETING_DATABASES names none: `cargo xtask fencing` starts them")
+        pytest.skip("database not in TICKETING_DATABASES: run `cargo xtask fencing`")
     return DATABASES[name]
 
 
 @dataclass
 class Database:
-    """A fresh database with a fence, and one seat to write to."""
+    """A fresh database and the connections that a test has opened to it."""
 
     name: str
-    #: A file, or the name that the server knows.
+    #: The file path (SQLite) or the database name.
     place: str
-    opened: list[Any]
+    connections: list[Any]
 
     def connect(self, *, autocommit: bool = False) -> Any:
         connection: Any
@@ -59,7 +59,7 @@ class Database:
             connection = sqlite3.connect(self.place, timeout=60, check_same_thread=False)
             if autocommit:
                 connection.isolation_level = None
-        self.opened.append(connection)
+        self.connections.append(connection)
         return connection
 
     @property
@@ -75,53 +75,53 @@ class Database:
         }[self.name]()
 
     def run(self, *statements: str) -> None:
-        """Each by itself."""
+        """Executes each statement in its own transaction."""
         connection = self.connect(autocommit=True)
         for statement in statements:
             connection.cursor().execute(statement)
 
-    def ask(self, statement: str) -> tuple[Any, ...]:
-        """One row, of what is committed."""
+    def query(self, statement: str) -> tuple[Any, ...]:
+        """Returns one row of committed data."""
         cursor = self.connect(autocommit=True).cursor()
         cursor.execute(statement)
         return tuple(cursor.fetchone())
 
     def buyer(self) -> str:
-        return str(self.ask("SELECT buyer FROM seats WHERE id = 12")[0])
+        return str(self.query("SELECT buyer FROM seats WHERE id = 12")[0])
 
     def mark(self) -> int:
-        return int(self.ask("SELECT token FROM ticketing_fence WHERE lock_key = 'seat:12'")[0])
+        return int(self.query("SELECT token FROM ticketing_fence WHERE lock_key = 'seat:12'")[0])
 
 
 @pytest.fixture
 def new_database(tmp_path: Path) -> Iterator[Callable[[str], Database]]:
-    """Makes one of that kind, empty."""
-    made: list[Database] = []
+    """A factory for empty databases of a given kind."""
+    created: list[Database] = []
 
     def new(name: str) -> Database:
         place = f"test_{uuid.uuid4().hex}"
         if name == "postgresql":
             url = f"postgresql://test@127.0.0.1:{port(name)}/postgres"
             with psycopg.connect(url, autocommit=True) as connection:
-                # The server's name of a database cannot be a parameter.
+                # A database name cannot be a bind parameter.
                 connection.execute(f"CREATE DATABASE {place}".encode())
         elif name == "mysql":
             with pymysql.connect(host="127.0.0.1", port=port("mariadb"), user="root") as server:
                 server.cursor().execute(f"CREATE DATABASE {place}")
         else:
             place = str(tmp_path / place)
-        made.append(Database(name, place, []))
-        return made[-1]
+        created.append(Database(name, place, []))
+        return created[-1]
 
     yield new
-    for database in made:
-        for connection in database.opened:
+    for database in created:
+        for connection in database.connections:
             connection.close()
 
 
 @pytest.fixture(params=NAMES)
 def bare(request: pytest.FixtureRequest, new_database: Callable[[str], Database]) -> Database:
-    """A database without a fence."""
+    """A database with a `seats` table and no fence table."""
     database = new_database(request.param)
     engine = " ENGINE = InnoDB" if database.name == "mysql" else ""
     database.run(f"CREATE TABLE seats (id integer PRIMARY KEY, buyer varchar(40)){engine}")

@@ -1,4 +1,4 @@
-"""Real servers for tests, and waiting for what must come."""
+"""Test helpers: real servers, subprocesses and polling."""
 
 from __future__ import annotations
 
@@ -25,40 +25,40 @@ from typing import Any
 import ticketing
 
 ROOT = Path(__file__).resolve().parents[3]
-#: Where the binaries of the workspace are.
+#: Directory of the workspace binaries.
 BIN = Path(os.environ.get("TICKETING_BIN_DIR", ROOT / "target" / "debug")).resolve()
-#: Where results go that are compared across languages.
+#: Directory for the conformance results, which are compared across languages.
 RESULTS = BIN.parent / "conformance"
 TABLE = ROOT / "tests" / "conformance" / "scenarios"
 
-#: How long something may take that must come, on a machine with much else to do.
+#: Timeout in seconds for an expected event. Generous, to tolerate a loaded machine.
 PATIENCE = 60.0
 
-#: In front of a command: it ends with this process, also if this one is killed.
-LEASH = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
+#: Command prefix that kills the child when this process exits, even on SIGKILL.
+KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
 
 
 def eventually(condition: Callable[[], bool], what: str = "the condition") -> None:
-    """Waits until it holds."""
-    end = time.monotonic() + PATIENCE
+    """Polls until `condition` is true."""
+    deadline = time.monotonic() + PATIENCE
     while not condition():
-        assert time.monotonic() < end, f"{what} did not come within {PATIENCE} s"
+        assert time.monotonic() < deadline, f"timed out after {PATIENCE} s waiting for {what}"
         time.sleep(0.01)
 
 
 def blocks(page: str, language: str) -> list[str]:
-    """What a page has in that language."""
+    """Returns the code blocks in `language` from a Markdown page."""
     return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
-def block(page: str, language: str, words: str) -> str:
-    """The one block in which the words stand."""
-    (found,) = (text for text in blocks(page, language) if words in text)
+def block(page: str, language: str, marker: str) -> str:
+    """Returns the only code block that contains `marker`."""
+    (found,) = (text for text in blocks(page, language) if marker in text)
     return found
 
 
 def manual_modules() -> dict[str, str]:
-    """The modules in Python on the page of the manual about tests, by their names."""
+    """Returns the Python modules in docs/testing.md, by name."""
     page = (ROOT / "docs" / "testing.md").read_text()
     return dict(re.findall(r"^```python\n# (\w+)\.py\n(.*?)^```", page, re.MULTILINE | re.DOTALL))
 
@@ -72,50 +72,55 @@ def is_free(broker: ticketing.TicketBroker, key: str) -> bool:
 
 
 def on_threads(count: int, work: Callable[[int], object]) -> list[concurrent.futures.Future[object]]:
-    """Calls it on so many threads at once, each with its number."""
+    """Runs `work` on `count` threads concurrently, passing each its index."""
     pool = concurrent.futures.ThreadPoolExecutor(count)
     return [pool.submit(work, number) for number in range(count)]
 
 
 def join(calls: list[concurrent.futures.Future[object]]) -> None:
-    """Waits until all have ended, and raises what one of them has raised."""
+    """Waits for all calls and propagates the first exception."""
     for call in calls:
         call.result(2 * PATIENCE)
 
 
 class Process:
-    """A process of a test, and what it says."""
+    """A child process with captured output."""
 
     def __init__(self, *command: str | Path, **options: Any) -> None:
-        self._said = tempfile.TemporaryFile("w+", encoding="utf-8")  # noqa: SIM115 (`stop` closes it)
+        self._output = tempfile.TemporaryFile("w+", encoding="utf-8")  # noqa: SIM115 (`stop` closes it)
         self.process = subprocess.Popen(
-            [*LEASH, *command], stdin=subprocess.DEVNULL, stdout=self._said, stderr=subprocess.STDOUT, **options
+            [*KILL_WITH_PARENT, *command],
+            stdin=subprocess.DEVNULL,
+            stdout=self._output,
+            stderr=subprocess.STDOUT,
+            **options,
         )
 
     def said(self) -> str:
-        # Both processes share one position in the file, which this leaves alone.
-        file = self._said.fileno()
+        """The output so far, stdout and stderr combined."""
+        # The file offset is shared with the child, and `pread` does not move it.
+        file = self._output.fileno()
         return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
 
     def find(self, pattern: str) -> list[str]:
-        """Waits until it has said such a thing."""
+        """Waits until the output matches `pattern`, and returns all matches."""
         found: list[str] = []
 
-        def looks() -> bool:
-            # First, since it may say it just before its end.
-            runs = self.process.poll() is None
+        def has_match() -> bool:
+            # Poll before reading: the process may print the match just before it exits.
+            is_running = self.process.poll() is None
             found[:] = re.findall(pattern, self.said())
-            assert found or runs, f"it has ended: {self.said()}"
+            assert found or is_running, f"process exited: {self.said()}"
             return bool(found)
 
         try:
-            eventually(looks, pattern)
+            eventually(has_match, pattern)
         except AssertionError as error:
-            raise AssertionError(f"{error}; it has said: {self.said()}") from None
+            raise AssertionError(f"{error}; output: {self.said()}") from None
         return found
 
     def stop(self) -> None:
-        # It may hang in a stop of a test.
+        # The test may have paused the process with SIGSTOP.
         self.process.send_signal(signal.SIGCONT)
         self.process.terminate()
         try:
@@ -123,11 +128,11 @@ class Process:
         finally:
             self.process.kill()
             self.process.wait()
-            self._said.close()
+            self._output.close()
 
 
 class Server(Process):
-    """A real server, alone and in memory, on a port that the system chose."""
+    """A standalone in-memory server on an ephemeral port."""
 
     def __init__(self, *flags: str) -> None:
         super().__init__(BIN / "ticketing-server", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", *flags)
@@ -135,28 +140,28 @@ class Server(Process):
         self.admin = self.find(r"listening .*admin=(\S+)")[0]
 
     def held(self) -> int:
-        """How many locks are held."""
+        """The number of held locks."""
         return int(self.status()["locks"]["held"])
 
     def waiting(self) -> int:
-        """How many acquires wait in queues."""
+        """The number of queued acquires."""
         return int(self.status()["waiters"]["waiting"])
 
     def lock(self, key: str) -> dict[str, Any]:
-        """What it tells operators about a lock that is held."""
-        return self._page(f"/locks/{urllib.parse.quote(key, safe='')}")
+        """The admin API's description of a held lock."""
+        return self._get(f"/locks/{urllib.parse.quote(key, safe='')}")
 
     def status(self) -> dict[str, Any]:
-        return self._page("/status")
+        return self._get("/status")
 
-    def _page(self, path: str) -> dict[str, Any]:
+    def _get(self, path: str) -> dict[str, Any]:
         with urllib.request.urlopen(f"http://{self.admin}{path}") as page:
-            told: dict[str, Any] = json.load(page)
-        return told
+            body: dict[str, Any] = json.load(page)
+        return body
 
 
 class Cluster(Process):
-    """Three nodes on this machine."""
+    """A local three-node cluster."""
 
     def __init__(self) -> None:
         super().__init__(BIN / "ticketing-server", "dev", "--nodes", "3")
@@ -166,8 +171,8 @@ class Cluster(Process):
         self.pids = {address: int(pid) for address, _, pid in nodes}
 
 
-class Line:
-    """Between clients and a server: it can lose what the server says, and be cut."""
+class Proxy:
+    """A TCP proxy that can drop the server's responses and cut connections."""
 
     def __init__(self, server: Server) -> None:
         host, _, port = server.address.rpartition(":")
@@ -175,25 +180,25 @@ class Line:
         self._server = (host, int(port))
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        self._ends: list[socket.socket] = []
-        self.loses_answers = False
-        self._accepting = threading.Thread(target=self._accept, daemon=True)
-        self._accepting.start()
+        self._sockets: list[socket.socket] = []
+        self.drops_responses = False
+        self._accept_thread = threading.Thread(target=self._accept, daemon=True)
+        self._accept_thread.start()
 
     def cut(self) -> None:
-        """Ends all connections; new ones are whole again."""
-        ends, self._ends = self._ends, []
-        for end in ends:
+        """Closes all connections. New connections are forwarded normally."""
+        sockets, self._sockets = self._sockets, []
+        for sock in sockets:
             with contextlib.suppress(OSError):
-                end.shutdown(socket.SHUT_RDWR)
-        self.loses_answers = False
+                sock.shutdown(socket.SHUT_RDWR)
+        self.drops_responses = False
 
     def close(self) -> None:
-        # A close alone does not wake the one who accepts.
+        # `close` alone does not wake a thread that is blocked in `accept`.
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
-        # A connection that is just being put through must be cut, too.
-        self._accepting.join(PATIENCE)
+        # Wait for the accept thread, so that a connection that is being set up is cut too.
+        self._accept_thread.join(PATIENCE)
         self._listener.close()
         self.cut()
 
@@ -202,25 +207,25 @@ class Line:
             while True:
                 client, _ = self._listener.accept()
                 server = socket.create_connection(self._server)
-                self._ends += [client, server]
-                threading.Thread(target=self._carry, args=(client, server, False), daemon=True).start()
-                threading.Thread(target=self._carry, args=(server, client, True), daemon=True).start()
+                self._sockets += [client, server]
+                threading.Thread(target=self._forward, args=(client, server, False), daemon=True).start()
+                threading.Thread(target=self._forward, args=(server, client, True), daemon=True).start()
 
-    def _carry(self, source: socket.socket, target: socket.socket, is_answer: bool) -> None:
+    def _forward(self, source: socket.socket, target: socket.socket, is_response: bool) -> None:
         with contextlib.suppress(OSError):
-            while said := source.recv(65_536):
-                if not (is_answer and self.loses_answers):
-                    target.sendall(said)
+            while data := source.recv(65_536):
+                if not (is_response and self.drops_responses):
+                    target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
-        # Whoever reads from the other end closes that.
+        # The thread for the opposite direction closes `target`.
         source.close()
 
 
 def python(
     script: str, *args: str, prelude: str = "", timeout: float = PATIENCE, **env: str
 ) -> subprocess.CompletedProcess[str]:
-    """Runs a script in an interpreter of its own, where it can fork, hang or end."""
+    """Runs a script in a separate interpreter, where it can safely fork, hang or exit."""
     return subprocess.run(
         [sys.executable, "-X", "faulthandler", "-c", prelude + textwrap.dedent(script), *args],
         capture_output=True,
@@ -230,7 +235,7 @@ def python(
     )
 
 
-def said(done: subprocess.CompletedProcess[str]) -> str:
-    """What a script wrote, if it ended well and complained of nothing."""
+def stdout_of(done: subprocess.CompletedProcess[str]) -> str:
+    """Returns a script's stdout, asserting that it exited with 0 and wrote nothing to stderr."""
     assert (done.returncode, done.stderr) == (0, ""), f"{done.returncode}\n{done.stdout}\n{done.stderr}"
     return done.stdout

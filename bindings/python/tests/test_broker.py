@@ -1,4 +1,4 @@
-"""What users do, on a real server, awaited and blocking."""
+"""The async and blocking APIs against a real server."""
 
 from __future__ import annotations
 
@@ -16,23 +16,25 @@ from support import Server, eventually, is_free
 from ticketing import _ticketing
 
 
-async def test_a_ticket_knows_what_it_is(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
+async def test_ticket_attributes_and_release(
+    broker: ticketing.TicketBroker, server: Server, key: str
+) -> None:
     before = server.held()
     ticket = await broker.acquire(key, wait=5, lease=datetime.timedelta(seconds=9.5))
     assert (ticket.key, ticket.domain) == (key, "0" * 32)
     assert ticket.token > 0 and ticket.owner >= 0
     assert 5 < ticket.remaining() < 10
-    # The server counts after it has answered.
+    # The server updates its counters after it responds.
     eventually(lambda: server.held() == before + 1)
     await ticket.release()
     assert is_free(broker, key) and ticket.remaining() == 0
     eventually(lambda: server.held() == before)
-    with pytest.raises(ticketing.TicketNotHeld, match="released or detached before") as told:
+    with pytest.raises(ticketing.TicketNotHeld, match="already released or detached") as caught:
         await ticket.release()
-    assert (told.value.key, told.value.token) == (key, ticket.token)
+    assert (caught.value.key, caught.value.token) == (key, ticket.token)
 
 
-def test_operators_see_the_name_of_a_broker(server: Server, key: str) -> None:
+def test_client_name_is_visible_in_the_admin_api(server: Server, key: str) -> None:
     with ticketing.connect(server.address, client_name="payroll 2") as broker, broker.lock(key):
         assert server.lock(key)["client_name"] == "payroll 2"
     with ticketing.connect(server.address) as broker, broker.lock(key):
@@ -41,12 +43,12 @@ def test_operators_see_the_name_of_a_broker(server: Server, key: str) -> None:
         ticketing.connect(server.address, client_name="\ud800")
 
 
-def test_the_same_without_a_loop(broker: ticketing.TicketBroker, key: str) -> None:
+def test_blocking_api(broker: ticketing.TicketBroker, key: str) -> None:
     first = broker.acquire_sync(key, 5, 5)
-    with pytest.raises(ticketing.TicketTimeout) as told:
+    with pytest.raises(ticketing.TicketTimeout) as caught:
         broker.try_acquire_sync(key)
-    assert told.value.key == key and told.value.owner is not None
-    assert isinstance(told.value, TimeoutError)
+    assert caught.value.key == key and caught.value.owner is not None
+    assert isinstance(caught.value, TimeoutError)
     first.release_sync()
     second = broker.try_acquire_sync(key)
     assert second.token > first.token
@@ -67,8 +69,8 @@ async def test_context_managers_release(broker: ticketing.TicketBroker, key: str
     assert third.remaining() == 0
 
 
-async def test_a_lock_object_is_for_one_block_at_a_time(broker: ticketing.TicketBroker, key: str) -> None:
-    """Two would release each other's ticket, when the lease of the first is over."""
+async def test_lock_object_rejects_concurrent_use(broker: ticketing.TicketBroker, key: str) -> None:
+    """Two blocks sharing it could release each other's ticket once the first lease has expired."""
     held = await broker.acquire(key)
     lock = broker.lock(key, wait=200)
 
@@ -84,30 +86,28 @@ async def test_a_lock_object_is_for_one_block_at_a_time(broker: ticketing.Ticket
             await enter()
     await held.release()
     await waiting
-    # And again, also after it was not acquired.
-    impatient = broker.lock(key, wait=0)
+    # The object is reusable, even after a failed acquire.
+    no_wait = broker.lock(key, wait=0)
     async with lock:
         with pytest.raises(ticketing.TicketTimeout):
-            async with impatient:
+            async with no_wait:
                 pass
-    async with impatient:
+    async with no_wait:
         pass
 
 
-async def test_what_a_block_raises_goes_before_a_failed_release(
+async def test_block_exception_takes_precedence_over_release_error(
     broker: ticketing.TicketBroker, key: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     with pytest.raises(KeyError):
         async with broker.lock(key) as ticket:
             await broker.release(key, ticket.token)
             raise KeyError("mine")
-    assert "KeyError was on its way" in caplog.text
+    assert "KeyError was propagating" in caplog.text
 
 
 @pytest.mark.filterwarnings("ignore::ticketing.TicketWarning")
-async def test_a_decorated_function_gets_a_ticket_of_each_call(
-    broker: ticketing.TicketBroker, key: str
-) -> None:
+async def test_decorator_acquires_a_ticket_per_call(broker: ticketing.TicketBroker, key: str) -> None:
     @broker.lock(key, wait=20)
     async def add(ticket: ticketing.Ticket, number: int) -> tuple[int, int]:
         """Adds."""
@@ -126,19 +126,19 @@ async def test_a_decorated_function_gets_a_ticket_of_each_call(
     with pytest.raises(TypeError, match="generator"):
 
         @broker.lock(key)
-        def never(ticket: ticketing.Ticket) -> object:
+        def generator(ticket: ticketing.Ticket) -> object:
             yield ticket
 
-    async def late(ticket: ticketing.Ticket) -> None:
-        pytest.fail("it runs without the lock")
+    async def coroutine(ticket: ticketing.Ticket) -> None:
+        pytest.fail("ran without the lock")
 
-    # It hides that it is asynchronous, as careless decorators do.
-    hidden: Callable[[], object] = broker.lock(key)(lambda ticket: late(ticket))
+    # The lambda hides that the function is async, as some decorators do.
+    hidden: Callable[[], object] = broker.lock(key)(lambda ticket: coroutine(ticket))
     with pytest.raises(TypeError, match="returned a coroutine"):
         hidden()
 
 
-async def test_a_detached_ticket_is_plain_data(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_detached_ticket_is_plain_data(broker: ticketing.TicketBroker, key: str) -> None:
     ticket = await broker.acquire(key, lease=100)
     grant = pickle.loads(pickle.dumps(ticket.detach()))
     assert (grant.key, grant.token, grant.owner) == (key, ticket.token, ticket.owner)
@@ -149,7 +149,7 @@ async def test_a_detached_ticket_is_plain_data(broker: ticketing.TicketBroker, k
     await broker.release(grant.key, grant.token)
 
 
-async def test_first_come_first_served_and_places(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_fifo_order_and_queue_positions(broker: ticketing.TicketBroker, key: str) -> None:
     held = await broker.acquire(key)
     acquires = [broker.acquire(key, wait=60) for _ in range(5)]
     order: list[int] = []
@@ -172,7 +172,7 @@ async def test_first_come_first_served_and_places(broker: ticketing.TicketBroker
     assert (await acquires[0].place()).place == 0
 
 
-def test_a_blocked_acquire_can_be_watched_and_cancelled(broker: ticketing.TicketBroker, key: str) -> None:
+def test_blocking_acquire_can_be_queried_and_cancelled(broker: ticketing.TicketBroker, key: str) -> None:
     held = broker.acquire_sync(key)
     acquire = broker.acquire(key, wait=200)
     assert acquire.place_sync() == (0, 0)
@@ -182,8 +182,8 @@ def test_a_blocked_acquire_can_be_watched_and_cancelled(broker: ticketing.Ticket
         acquire.cancel()
         with pytest.raises(concurrent.futures.CancelledError):
             waiting.result(60)
-    # The release may go over the other connection, and overtake the cancel.
-    eventually(lambda: acquire.place_sync().place == 0, "the acquire left the queue")
+    # The release may use the other connection and overtake the cancel.
+    eventually(lambda: acquire.place_sync().place == 0, "the acquire to leave the queue")
     held.release_sync()
     broker.try_acquire_sync(key).release_sync()
     early = broker.acquire(key)
@@ -193,10 +193,10 @@ def test_a_blocked_acquire_can_be_watched_and_cancelled(broker: ticketing.Ticket
     broker.acquire_sync(key).release_sync()
 
 
-async def test_an_acquire_is_used_once(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_acquire_is_single_use(broker: ticketing.TicketBroker, key: str) -> None:
     acquire = broker.acquire(key)
     async with await acquire:
-        with pytest.raises(RuntimeError, match="has begun before"):
+        with pytest.raises(RuntimeError, match="has already started"):
             await acquire
     with pytest.warns(RuntimeWarning, match="never awaited"):
         broker.acquire(key)
@@ -204,22 +204,24 @@ async def test_an_acquire_is_used_once(broker: ticketing.TicketBroker, key: str)
     cancelled.cancel()
     with pytest.raises(asyncio.CancelledError):
         await cancelled
-    # Not so a task that was cancelled before it ran.
+    # A task that is cancelled before it starts does not trigger the warning.
     task = asyncio.create_task(broker.acquire(key))
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
 
 
-async def test_an_acquire_says_what_it_is_not(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_ticket_attribute_on_an_acquire_suggests_await(
+    broker: ticketing.TicketBroker, key: str
+) -> None:
     for acquire, name in ((broker.acquire(key), "token"), (broker.acquire_all([key]), "tokens")):
-        for wanted, said in ((name, rf"write `await broker\.{acquire.__name__}\(…\)`"), ("tokn", "attribute 'tokn'$")):
-            with pytest.raises(AttributeError, match=said):
-                getattr(acquire, wanted)
+        for attribute, pattern in ((name, rf"use `await broker\.{acquire.__name__}\(…\)`"), ("tokn", "attribute 'tokn'$")):
+            with pytest.raises(AttributeError, match=pattern):
+                getattr(acquire, attribute)
         acquire.close()
 
 
-async def test_a_lease_ends(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_lease_expires(broker: ticketing.TicketBroker, key: str) -> None:
     start = time.monotonic()
     ticket = await broker.acquire(key, lease=1)
     second = await broker.acquire(key, wait=60)
@@ -231,7 +233,7 @@ async def test_a_lease_ends(broker: ticketing.TicketBroker, key: str) -> None:
     await second.release()
 
 
-async def test_connections_and_the_end(server: Server, key: str) -> None:
+async def test_connections_and_close(server: Server, key: str) -> None:
     broker = ticketing.connect(server.address)
     await broker.wait_ready(60)
     states = broker.connections()
@@ -258,34 +260,34 @@ async def test_connections_and_the_end(server: Server, key: str) -> None:
         await held.release()
     assert not any(thread.name == "ticketing" for thread in threading.enumerate())
     async with ticketing.TicketBroker(server.address) as other:
-        # Its lock was given back, and one that was detached was not.
+        # Closing released the held lock, but not the detached one.
         await (await other.acquire(key, wait=0)).release()
         await other.release(key + ":detached", detached.token)
 
 
-def test_one_text_names_all_servers(server: Server) -> None:
-    """As the variable `TICKETING_SERVERS` does."""
+def test_connect_accepts_a_comma_separated_string(server: Server) -> None:
+    """This is the format of `TICKETING_SERVERS`."""
     with ticketing.connect(f"127.0.0.1:1, {server.address}") as broker:
         broker.wait_ready_sync(60)
         assert [state.address for state in broker.connections()] == ["127.0.0.1:1", server.address]
 
 
-def test_the_servers_may_stand_in_a_list(server: Server) -> None:
-    """Where a program has them in one, as `TicketBroker` takes it."""
+def test_connect_accepts_a_list_or_tuple(server: Server) -> None:
+    """`connect` accepts the same sequences as `TicketBroker`."""
     for addresses in (["127.0.0.1:1", server.address], ("127.0.0.1:1", server.address)):
         with ticketing.connect(addresses) as broker:
             assert [state.address for state in broker.connections()] == ["127.0.0.1:1", server.address]
 
 
-async def test_a_broker_that_reaches_nobody_says_so() -> None:
+async def test_unreachable_servers_are_reported() -> None:
     async with ticketing.connect("127.0.0.1:1", "127.0.0.1:2") as broker:
         eventually(lambda: all("refused" in (state.last_error or "") for state in broker.connections()))
         with pytest.raises(ticketing.TicketNotConnected, match="refused"):
             await broker.wait_ready(0.2)
-        with pytest.raises(ticketing.TicketNotConnected) as told:
+        with pytest.raises(ticketing.TicketNotConnected) as caught:
             await broker.try_acquire("k")
-        assert (told.value.kind, told.value.key) == ("not_connected", "k")
+        assert (caught.value.kind, caught.value.key) == ("not_connected", "k")
 
 
-def test_defaults_are_those_of_the_core() -> None:
+def test_defaults_match_the_core() -> None:
     assert _ticketing.defaults() == (30, 60)

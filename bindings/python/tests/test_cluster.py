@@ -1,4 +1,4 @@
-"""Against three nodes, one of which dies while it leads."""
+"""Tests against a three-node cluster, including leader failure."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from support import PATIENCE, Cluster, eventually, join, on_threads
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """Of the test's own: a node that was killed comes back as another process, and has no vote for a while."""
+    """One cluster per test: a killed node restarts with a new PID and is temporarily a non-voter."""
     cluster = Cluster()
     yield cluster
     cluster.stop()
 
 
-async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key: str) -> None:
-    """A counter that loses additions as soon as two are inside, and tokens that only grow."""
+async def test_mutual_exclusion_across_leader_failover(cluster: Cluster, key: str) -> None:
+    """Overlapping holders would lose counter updates. Tokens must increase strictly."""
     async with ticketing.TicketBroker(cluster.addresses) as broker:
         await broker.wait_ready(PATIENCE)
         counter = entered = 0
@@ -59,16 +59,16 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
         tasks = [asyncio.create_task(add()) for _ in range(16)]
         started = time.monotonic()
         while entered < 32:
-            assert time.monotonic() - started < PATIENCE, "no lock in the beginning"
+            assert time.monotonic() - started < PATIENCE, "too few grants before the failover"
             await asyncio.sleep(0.01)
         while not (leaders := [state.address for state in broker.connections() if state.leads]):
-            assert time.monotonic() - started < PATIENCE, "nobody leads"
+            assert time.monotonic() - started < PATIENCE, "no leader"
             await asyncio.sleep(0.01)
         before = entered
         os.kill(cluster.pids[leaders[0]], signal.SIGKILL)
         killed = time.monotonic()
         while entered < before + 32:
-            assert time.monotonic() - killed < PATIENCE, "no lock after the leader died"
+            assert time.monotonic() - killed < PATIENCE, "too few grants after the failover"
             await asyncio.sleep(0.05)
         has_recovered = True
         await asyncio.gather(*tasks)
@@ -76,7 +76,7 @@ async def test_a_lock_excludes_while_its_leader_is_killed(cluster: Cluster, key:
         cluster.find(r"node \S+ is process \d+")
 
 
-def test_threads_and_a_lease_that_ends(cluster: Cluster, key: str) -> None:
+def test_threads_and_lease_expiry(cluster: Cluster, key: str) -> None:
     with ticketing.TicketBroker(cluster.addresses) as broker:
         broker.wait_ready_sync(PATIENCE)
         eventually(lambda: any(state.leads for state in broker.connections()), "a leader")

@@ -1,4 +1,4 @@
-"""Every promise of the table of scenarios, kept by both forms of this client."""
+"""The shared conformance scenarios, run with the async and the blocking API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from support import BIN, RESULTS, TABLE
 
 
 @pytest.mark.parametrize("language", conformance.FORMS)
-def test_every_promise_of_the_table(language: str) -> None:
+def test_conformance_scenarios(language: str) -> None:
     server = str(BIN / "ticketing-scripted-server")
     failed = conformance.run(language, server, str(TABLE), RESULTS)
     subprocess.run([server, "report", str(RESULTS / f"{language}.jsonl")], check=False)

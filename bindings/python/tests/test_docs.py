@@ -1,4 +1,4 @@
-"""Each piece of Python in the documentation is run."""
+"""Runs every Python example in the documentation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import re
 
 import pytest
 import ticketing
-from support import BIN, Server, blocks, python, said
+from support import BIN, Server, blocks, python, stdout_of
 from ticketing import fencing
 
 PAGES = ["docs/python.md", "docs/fencing.md", "docs/sizing.md", "README.md", "bindings/python/README.md"]
@@ -26,18 +26,18 @@ def test_every_page_has_python() -> None:
 
 
 @pytest.mark.parametrize("snippet", SNIPPETS)
-def test_a_snippet_runs(server: Server, snippet: str) -> None:
-    said(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet)))
+def test_snippet_runs(server: Server, snippet: str) -> None:
+    stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet)))
 
 
 MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.")]
 
 
 @pytest.mark.parametrize("module", ["ticketing", *MODULES])
-def test_an_example_of_a_docstring_runs(module: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_docstring_examples_run(module: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TICKETING_SERVER_BIN", str(BIN / "ticketing-server"))
     tested = importlib.import_module(module)
-    known = vars(fencing) if module.startswith("ticketing.fencing") else vars(ticketing)
+    namespace = vars(fencing) if module.startswith("ticketing.fencing") else vars(ticketing)
     flags = doctest.ELLIPSIS | doctest.IGNORE_EXCEPTION_DETAIL
-    result = doctest.testmod(tested, extraglobs=dict(known), optionflags=flags)
+    result = doctest.testmod(tested, extraglobs=dict(namespace), optionflags=flags)
     assert result.failed == 0

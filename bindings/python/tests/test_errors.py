@@ -1,4 +1,4 @@
-"""One class for each kind, with what belongs to it."""
+"""Exception classes: one per error kind, and their attributes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import ticketing
 from ticketing import _errors, _ticketing
 
 
-def test_each_kind_has_its_class() -> None:
+def test_each_kind_has_a_class() -> None:
     kinds = {kind: getattr(ticketing, name) for kind, name in _ticketing.kinds()}
     assert {cls.kind for cls in kinds.values()} == set(kinds)
     for kind, cls in kinds.items():
@@ -23,24 +23,24 @@ def test_each_kind_has_its_class() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(_errors.CLASSES))
-def test_errors_cross_processes(name: str) -> None:
+def test_errors_can_be_pickled_and_copied(name: str) -> None:
     cls = getattr(ticketing, name)
-    error = cls("what happened", key="k", owner=2**64 - 1, token=2**53 + 1)
+    error = cls("the message", key="k", owner=2**64 - 1, token=2**53 + 1)
     for other in (pickle.loads(pickle.dumps(error)), copy.copy(error), copy.deepcopy(error)):
         assert type(other) is cls
-        assert str(other) == "what happened"
+        assert str(other) == "the message"
         assert (other.kind, other.key, other.owner, other.token) == (cls.kind, "k", 2**64 - 1, 2**53 + 1)
     assert cls.__module__ == "ticketing"
 
 
-def test_an_error_from_elsewhere_cannot_be_verified() -> None:
+def test_error_from_another_process_cannot_be_verified() -> None:
     error = ticketing.TicketIndeterminate("lost", key="k", owner=1)
-    with pytest.raises(ticketing.TicketInvalidInput, match="in the process in which it came up"):
+    with pytest.raises(ticketing.TicketInvalidInput, match="in the process that raised it"):
         error.verify_sync()
 
 
-def test_what_belongs_to_a_process_is_not_pickled(broker: ticketing.TicketBroker, key: str) -> None:
+def test_ticket_and_broker_cannot_be_pickled(broker: ticketing.TicketBroker, key: str) -> None:
     with broker.lock(key) as ticket:
-        for thing in (ticket, broker):
+        for obj in (ticket, broker):
             with pytest.raises(TypeError, match="cannot be pickled"):
-                pickle.dumps(thing)
+                pickle.dumps(obj)

@@ -1,4 +1,4 @@
-"""The fence, in front of each driver and library, on real databases."""
+"""The fencing helpers with each driver and library, against real databases."""
 
 from __future__ import annotations
 
@@ -22,92 +22,92 @@ import pytest
 import sqlalchemy
 import sqlalchemy.orm
 import ticketing.fencing.sqlalchemy
-from fences import DOMAIN, OTHER, Database, Shown
+from fences import DOMAIN, OTHER, Database, FakeTicket
 from support import PATIENCE, block, on_threads
 from ticketing import fencing
 from ticketing.fencing._dialects import POSTGRESQL
 from ticketing.fencing._rule import steps
 
-MOST = 2**64 - 1
+MAX_TOKEN = 2**64 - 1
 
 
 def write(connection: Any, buyer: str) -> None:
     connection.cursor().execute(f"UPDATE seats SET buyer = '{buyer}' WHERE id = 12")
 
 
-def sell(database: Database, shown: Shown, buyer: str) -> None:
+def sell(database: Database, ticket: FakeTicket, buyer: str) -> None:
     connection = database.connect()
-    fencing.guard(connection, shown)
+    fencing.guard(connection, ticket)
     write(connection, buyer)
     connection.commit()
 
 
-def test_only_a_lesser_token_is_refused(database: Database) -> None:
-    sell(database, Shown(7), "a")
-    sell(database, Shown(7), "the same holder again")
-    sell(database, Shown(9), "b")
+def test_only_a_lower_token_is_rejected(database: Database) -> None:
+    sell(database, FakeTicket(7), "a")
+    sell(database, FakeTicket(7), "the same holder again")
+    sell(database, FakeTicket(9), "b")
     connection = database.connect()
     with pytest.raises(fencing.StaleToken) as caught:
-        fencing.guard(connection, Shown(8))
+        fencing.guard(connection, FakeTicket(8))
     assert (caught.value.key, caught.value.token, caught.value.seen) == ("seat:12", 8, 9)
     assert (database.buyer(), database.mark()) == ("b", 9)
-    # Another lock has a fence of its own, whatever its name.
+    # Each key has its own fence, even keys that a collation might treat as equal.
     for key in ("seat:13", "SEAT:12", "seat:12\x01", "sitz:12 é".replace(" ", "\xa0"), "k" * 128):
-        fencing.guard(connection, Shown(1, key))
+        fencing.guard(connection, FakeTicket(1, key))
     connection.commit()
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (6,)
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (6,)
 
 
-def test_what_was_written_before_the_guard_is_rolled_back_too(database: Database) -> None:
-    sell(database, Shown(9), "b")
+def test_rejection_rolls_back_earlier_writes(database: Database) -> None:
+    sell(database, FakeTicket(9), "b")
     connection = database.connect()
     write(connection, "too late")
     with pytest.raises(fencing.StaleToken):
-        fencing.guard(connection, Shown(8))
+        fencing.guard(connection, FakeTicket(8))
     connection.commit()
     assert database.buyer() == "b"
 
 
-@pytest.mark.parametrize("edge", [2**53, 2**63 - 1, 2**63, MOST - 1])
-def test_every_number_of_64_bits_counts(database: Database, edge: int) -> None:
-    sell(database, Shown(edge), "a")
-    sell(database, Shown(edge + 1), "b")
-    for late in (0, 9, edge - 1, edge):
+@pytest.mark.parametrize("boundary", [2**53, 2**63 - 1, 2**63, MAX_TOKEN - 1])
+def test_tokens_compare_exactly_over_64_bits(database: Database, boundary: int) -> None:
+    sell(database, FakeTicket(boundary), "a")
+    sell(database, FakeTicket(boundary + 1), "b")
+    for stale_token in (0, 9, boundary - 1, boundary):
         with pytest.raises(fencing.StaleToken) as caught:
-            sell(database, Shown(late), "too late")
-        assert (caught.value.token, caught.value.seen) == (late, edge + 1)
-    assert (database.buyer(), database.mark()) == ("b", edge + 1)
+            sell(database, FakeTicket(stale_token), "too late")
+        assert (caught.value.token, caught.value.seen) == (stale_token, boundary + 1)
+    assert (database.buyer(), database.mark()) == ("b", boundary + 1)
 
 
-@pytest.mark.parametrize("token", [1, MOST])
-def test_another_domain_is_refused_and_not_compared(database: Database, token: int) -> None:
-    sell(database, Shown(9), "b")
+@pytest.mark.parametrize("token", [1, MAX_TOKEN])
+def test_foreign_domain_is_rejected_regardless_of_token(database: Database, token: int) -> None:
+    sell(database, FakeTicket(9), "b")
     with pytest.raises(fencing.ForeignDomain, match="docs/fencing.md") as caught:
-        sell(database, Shown(token, domain=OTHER), "of elsewhere")
+        sell(database, FakeTicket(token, domain=OTHER), "foreign domain")
     assert (caught.value.domain, caught.value.seen_domain, caught.value.key) == (OTHER, DOMAIN, "seat:12")
     assert (database.buyer(), database.mark()) == ("b", 9)
-    # As the page says that a fence moves; tokens of the old domain are refused from then on.
+    # Migrate the fence as documented. Tokens from the old domain are rejected afterwards.
     move = block("docs/fencing.md", "sql", "NEW DOMAIN")
     database.run(move.replace("NEW DOMAIN", OTHER).replace("OLD DOMAIN", DOMAIN))
-    sell(database, Shown(3, domain=OTHER), "c")
+    sell(database, FakeTicket(3, domain=OTHER), "c")
     with pytest.raises(fencing.ForeignDomain):
-        sell(database, Shown(10), "of the past")
+        sell(database, FakeTicket(10), "old domain")
     assert database.buyer() == "c"
 
 
-def test_a_table_that_is_missing_is_told_with_the_cure(bare: Database) -> None:
+def test_missing_table_error_includes_the_schema(bare: Database) -> None:
     connection = bare.connect()
-    with pytest.raises(fencing.UnusableFence, match="there is no fence table") as caught:
-        fencing.guard(connection, Shown(1))
-    cure = str(caught.value).partition("\n")[2]
-    assert cure == fencing.schema(bare.name)
-    bare.run(cure)
-    fencing.guard(connection, Shown(1))
+    with pytest.raises(fencing.UnusableFence, match="fence table ticketing_fence does not exist") as caught:
+        fencing.guard(connection, FakeTicket(1))
+    ddl = str(caught.value).partition("\n")[2]
+    assert ddl == fencing.schema(bare.name)
+    bare.run(ddl)
+    fencing.guard(connection, FakeTicket(1))
     connection.commit()
     assert bare.mark() == 1
 
 
-WRONG = {
+BAD_SCHEMAS = {
     "postgresql": {
         "signed": "lock_key text PRIMARY KEY, domain text NOT NULL, token bigint NOT NULL",
         "float": "lock_key text PRIMARY KEY, domain text NOT NULL, token double precision NOT NULL",
@@ -136,34 +136,36 @@ WRONG = {
 
 
 @pytest.mark.parametrize(
-    ("bare", "wrong"), [(name, wrong) for name, wrongs in WRONG.items() for wrong in wrongs], indirect=["bare"]
+    ("bare", "defect"),
+    [(name, defect) for name, defects in BAD_SCHEMAS.items() for defect in defects],
+    indirect=["bare"],
 )
-def test_a_table_that_cannot_hold_every_token_is_refused(bare: Database, wrong: str) -> None:
-    bare.run(f"CREATE TABLE ticketing_fence ({WRONG[bare.name][wrong]})")
-    refuses_the_table(bare)
+def test_table_with_wrong_schema_is_rejected(bare: Database, defect: str) -> None:
+    bare.run(f"CREATE TABLE ticketing_fence ({BAD_SCHEMAS[bare.name][defect]})")
+    assert_table_rejected(bare)
 
 
 @pytest.mark.parametrize("bare", ["postgresql", "mysql"], indirect=True)
-def test_a_table_that_a_crash_empties_is_refused(bare: Database) -> None:
+def test_non_durable_table_is_rejected(bare: Database) -> None:
     create = fencing.schema(bare.name)
     unlogged = create.replace("CREATE TABLE", "CREATE UNLOGGED TABLE")
     bare.run(unlogged if bare.name == "postgresql" else create.replace("InnoDB", "MyISAM"))
-    # MyISAM has no transactions, so the mark of this ticket stays. It is a true one.
-    refuses_the_table(bare, marks=0 if bare.name == "postgresql" else 1)
+    # MyISAM cannot roll back, so this ticket's high-water mark remains. The mark is still valid.
+    assert_table_rejected(bare, marks=0 if bare.name == "postgresql" else 1)
 
 
-def refuses_the_table(database: Database, marks: int = 0) -> None:
+def assert_table_rejected(database: Database, marks: int = 0) -> None:
     connection = database.connect()
     write(connection, "unfenced")
-    with pytest.raises(fencing.UnusableFence, match="must be as this makes it"):
-        fencing.guard(connection, Shown(1))
+    with pytest.raises(fencing.UnusableFence, match="Expected schema"):
+        fencing.guard(connection, FakeTicket(1))
     connection.commit()
     assert database.buyer() == "nobody"
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (marks,)
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (marks,)
 
 
-class AsMySql8(pymysql.cursors.Cursor):
-    """Makes MariaDB read a table of InnoDB where MySQL 8 does: it keeps what it knows of tables in such ones."""
+class MySql8Cursor(pymysql.cursors.Cursor):
+    """Emulates MySQL 8 on MariaDB: querying `information_schema` there reads InnoDB tables."""
 
     def execute(self, query: str, args: Any = None) -> int:
         if "information_schema" in query:
@@ -172,85 +174,88 @@ class AsMySql8(pymysql.cursors.Cursor):
         return super().execute(query, args)
 
 
-def test_the_next_holder_sees_what_the_last_one_wrote(database: Database) -> None:
+def test_next_holder_sees_the_previous_write(database: Database) -> None:
     first, second = database.connect(), database.connect()
     if database.name == "mysql":
-        second.cursorclass = AsMySql8
-    fencing.guard(first, Shown(7))
-    write(first, "the last one")
+        second.cursorclass = MySql8Cursor
+    fencing.guard(first, FakeTicket(7))
+    write(first, "previous holder")
     begun = threading.Event()
 
     def next_holder(_: int) -> str:
         begun.set()
-        fencing.guard(second, Shown(9))
+        fencing.guard(second, FakeTicket(9))
         cursor = second.cursor()
         cursor.execute("SELECT buyer FROM seats WHERE id = 12")
         return str(cursor.fetchone()[0])
 
     [seen] = on_threads(1, next_holder)
     begun.wait()
-    # Whether it waits already or not: it must see the same.
+    # The result must be the same whether or not the thread is already blocked.
     time.sleep(0.3)
     assert not seen.done()
     first.commit()
-    assert seen.result(PATIENCE) == "the last one"
+    assert seen.result(PATIENCE) == "previous holder"
 
 
-def test_an_error_of_the_driver_is_passed_on(database: Database) -> None:
+def test_driver_error_propagates(database: Database) -> None:
     first, second = database.connect(), database.connect()
-    fencing.guard(first, Shown(7))
-    impatient = {
+    fencing.guard(first, FakeTicket(7))
+    short_timeout = {
         "postgresql": "SET lock_timeout = 100",
         "mysql": "SET innodb_lock_wait_timeout = 1",
         "sqlite": "PRAGMA busy_timeout = 100",
     }
-    second.cursor().execute(impatient[database.name])
+    second.cursor().execute(short_timeout[database.name])
     with pytest.raises((psycopg.errors.LockNotAvailable, pymysql.OperationalError, sqlite3.OperationalError)):
-        fencing.guard(second, Shown(9))
+        fencing.guard(second, FakeTicket(9))
 
 
-def test_without_a_transaction_nothing_is_fenced(database: Database) -> None:
+def test_guard_requires_a_transaction(database: Database) -> None:
     connection = database.connect(autocommit=True)
     with pytest.raises(fencing.NoTransaction):
-        fencing.guard(connection, Shown(1))
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (0,)
+        fencing.guard(connection, FakeTicket(1))
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (0,)
     connection.cursor().execute("BEGIN")
-    fencing.guard(connection, Shown(2))
+    fencing.guard(connection, FakeTicket(2))
     write(connection, "a")
     connection.cursor().execute("ROLLBACK")
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (0,)
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (0,)
     assert database.buyer() == "nobody"
 
 
-def test_the_table_may_have_another_name(bare: Database) -> None:
+def test_custom_table_name(bare: Database) -> None:
     bare.run(fencing.schema(bare.name, table="fences"))
     connection = bare.connect()
-    fencing.guard(connection, Shown(2), table="fences")
+    fencing.guard(connection, FakeTicket(2), table="fences")
     with pytest.raises(fencing.StaleToken):
-        fencing.guard(connection, Shown(1), table="fences")
-    with pytest.raises(ValueError, match="named"):
-        fencing.guard(connection, Shown(1), table="fences; DROP TABLE seats")
+        fencing.guard(connection, FakeTicket(1), table="fences")
+    with pytest.raises(ValueError, match="invalid fence table name"):
+        fencing.guard(connection, FakeTicket(1), table="fences; DROP TABLE seats")
 
 
 @pytest.mark.parametrize(
-    "shown",
+    "ticket",
     [
-        Shown(-1), Shown(2**64), Shown(True), Shown("7"), Shown(7.0), Shown(7, ""), Shown(7, "k" * 129),  # type: ignore[arg-type]
-        Shown(7, "é" * 65), Shown(7, domain=None), Shown(7, domain=""), Shown(7, domain="F" * 32), Shown(7, domain=b"0" * 32),  # type: ignore[arg-type]
+        FakeTicket(-1), FakeTicket(2**64), FakeTicket(True),
+        FakeTicket("7"), FakeTicket(7.0),  # type: ignore[arg-type]
+        FakeTicket(7, ""), FakeTicket(7, "k" * 129), FakeTicket(7, "é" * 65),
+        FakeTicket(7, domain=None), FakeTicket(7, domain=""), FakeTicket(7, domain="F" * 32),
+        FakeTicket(7, domain=b"0" * 32),  # type: ignore[arg-type]
     ],
     ids=repr,
 )
-def test_what_is_no_ticket_is_refused(new_database: Callable[[str], Database], shown: Shown) -> None:
+def test_invalid_ticket_is_rejected(new_database: Callable[[str], Database], ticket: FakeTicket) -> None:
     with pytest.raises(ValueError):
-        fencing.guard(new_database("sqlite").connect(), shown)
+        fencing.guard(new_database("sqlite").connect(), ticket)
 
 
-def test_a_stranger_is_no_connection() -> None:
+def test_unsupported_connection_type_is_rejected() -> None:
     with pytest.raises(TypeError, match="sqlite3, psycopg"):
-        fencing.guard(object(), Shown(1))  # type: ignore[arg-type]
+        fencing.guard(object(), FakeTicket(1))  # type: ignore[arg-type]
 
 
-def test_rows_may_come_in_any_form(database: Database) -> None:
+def test_any_row_factory_is_supported(database: Database) -> None:
     connection = database.connect()
     if database.name == "postgresql":
         factories: list[Any] = [psycopg.rows.dict_row, psycopg.rows.scalar_row, psycopg.rows.namedtuple_row]
@@ -261,26 +266,26 @@ def test_rows_may_come_in_any_form(database: Database) -> None:
         factories = [sqlite3.Row, lambda cursor, row: {column[0]: value for column, value in zip(cursor.description, row)}]
     for token, factory in enumerate(factories, 5):
         setattr(connection, "cursorclass" if database.name == "mysql" else "row_factory", factory)
-        fencing.guard(connection, Shown(token))
-        with pytest.raises(fencing.StaleToken, match=f"{token} was here"):
+        fencing.guard(connection, FakeTicket(token))
+        with pytest.raises(fencing.StaleToken, match=f"the fence has seen {token}"):
             connection.commit()
-            fencing.guard(connection, Shown(1))
+            fencing.guard(connection, FakeTicket(1))
 
 
-def test_in_a_block_of_psycopg_nothing_can_be_written_after_a_refusal(new_database: Callable[[str], Database]) -> None:
+def test_rejection_aborts_a_psycopg_transaction_block(new_database: Callable[[str], Database]) -> None:
     database = new_database("postgresql")
     database.run(fencing.schema("postgresql"), "CREATE TABLE seats (id integer, buyer text)")
-    sell(database, Shown(9), "b")
+    sell(database, FakeTicket(9), "b")
     connection = database.connect(autocommit=True)
     with suppress(psycopg.errors.InFailedSqlTransaction), connection.transaction():
         with pytest.raises(fencing.StaleToken):
-            fencing.guard(connection, Shown(8))
-        connection.execute("INSERT INTO seats VALUES (12, 'kept the error')")
-    assert database.ask("SELECT count(*) FROM seats") == (0,)
+            fencing.guard(connection, FakeTicket(8))
+        connection.execute("INSERT INTO seats VALUES (12, 'swallowed the error')")
+    assert database.query("SELECT count(*) FROM seats") == (0,)
     with pytest.raises(fencing.StaleToken), connection.transaction():
-        fencing.guard(connection, Shown(8))
+        fencing.guard(connection, FakeTicket(8))
     with connection.transaction():
-        fencing.guard(connection, Shown(10))
+        fencing.guard(connection, FakeTicket(10))
     assert database.mark() == 10
 
 
@@ -288,45 +293,45 @@ def test_psycopg2(new_database: Callable[[str], Database]) -> None:
     database = new_database("postgresql")
     database.run(fencing.schema("postgresql"))
     connection = psycopg2.connect(database.url, cursor_factory=psycopg2.extras.RealDictCursor)
-    fencing.guard(connection, Shown(MOST))
+    fencing.guard(connection, FakeTicket(MAX_TOKEN))
     connection.commit()
     with pytest.raises(fencing.StaleToken) as caught, connection:
-        fencing.guard(connection, Shown(MOST - 1))
-    assert caught.value.seen == MOST
+        fencing.guard(connection, FakeTicket(MAX_TOKEN - 1))
+    assert caught.value.seen == MAX_TOKEN
     connection.autocommit = True
     with pytest.raises(fencing.NoTransaction):
-        fencing.guard(connection, Shown(MOST))
+        fencing.guard(connection, FakeTicket(MAX_TOKEN))
     connection.close()
 
 
-def test_a_database_whose_driver_cannot_tell_is_asked_for_the_transaction() -> None:
-    """As behind a pooler that hands each statement to another connection."""
-    asking = steps(POSTGRESQL, Shown(7), fencing.TABLE, None)
-    next(asking)
-    asking.send((POSTGRESQL.storage, POSTGRESQL.columns[0], "1000"))
-    with pytest.raises(fencing.NoTransaction, match="of its own"):
-        asking.send((DOMAIN, f"{7:020}", "1001"))
+def test_transaction_id_is_checked_if_the_driver_cannot_report_it() -> None:
+    """Simulates a pooler that routes each statement to a different connection."""
+    statements = steps(POSTGRESQL, FakeTicket(7), fencing.TABLE, None)
+    next(statements)
+    statements.send((POSTGRESQL.storage, POSTGRESQL.columns[0], "1000"))
+    with pytest.raises(fencing.NoTransaction, match="autocommit mode"):
+        statements.send((DOMAIN, f"{7:020}", "1001"))
 
 
 async def test_psycopg_with_asyncio(new_database: Callable[[str], Database]) -> None:
     database = new_database("postgresql")
     database.run(fencing.schema("postgresql"), "CREATE TABLE seats (id integer, buyer text)")
     async with await psycopg.AsyncConnection.connect(database.url) as connection:
-        await fencing.guard_async(connection, Shown(9))
+        await fencing.guard_async(connection, FakeTicket(9))
         await connection.execute("INSERT INTO seats VALUES (12, 'b')")
         await connection.commit()
         with pytest.raises(fencing.StaleToken) as caught:
-            await fencing.guard_async(connection, Shown(MOST - 1, "other"))
-            await fencing.guard_async(connection, Shown(8))
+            await fencing.guard_async(connection, FakeTicket(MAX_TOKEN - 1, "other"))
+            await fencing.guard_async(connection, FakeTicket(8))
         assert caught.value.seen == 9
         with pytest.raises(fencing.StaleToken):
             async with connection.transaction():
-                await fencing.guard_async(connection, Shown(8))
+                await fencing.guard_async(connection, FakeTicket(8))
         assert connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
         await connection.set_autocommit(True)
         with pytest.raises(fencing.NoTransaction):
-            await fencing.guard_async(connection, Shown(10))
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (1,)
+            await fencing.guard_async(connection, FakeTicket(10))
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (1,)
 
 
 def test_sqlalchemy(database: Database) -> None:
@@ -334,69 +339,67 @@ def test_sqlalchemy(database: Database) -> None:
     update = sqlalchemy.text("UPDATE seats SET buyer = :buyer WHERE id = 12")
     guard = ticketing.fencing.sqlalchemy.guard
     with sqlalchemy.orm.Session(engine) as session, session.begin():
-        guard(session, Shown(2**63))
+        guard(session, FakeTicket(2**63))
         session.execute(update, {"buyer": "b"})
     assert (database.buyer(), database.mark()) == ("b", 2**63)
     with pytest.raises(fencing.StaleToken) as caught, sqlalchemy.orm.Session(engine) as session, session.begin():
         session.execute(update, {"buyer": "too late"})
-        guard(session, Shown(2**63 - 1))
+        guard(session, FakeTicket(2**63 - 1))
     assert caught.value.seen == 2**63
     with sqlalchemy.orm.Session(engine) as session, pytest.raises(sqlalchemy.exc.InvalidRequestError), session.begin():
         with pytest.raises(fencing.ForeignDomain):
-            guard(session, Shown(MOST, domain=OTHER))
-        session.execute(update, {"buyer": "kept the error"})
+            guard(session, FakeTicket(MAX_TOKEN, domain=OTHER))
+        session.execute(update, {"buyer": "swallowed the error"})
     with engine.begin() as connection:
-        guard(connection, Shown(MOST))
+        guard(connection, FakeTicket(MAX_TOKEN))
         connection.execute(update, {"buyer": "c"})
     with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
         with pytest.raises(fencing.NoTransaction):
-            guard(connection, Shown(MOST))
-    assert (database.buyer(), database.mark()) == ("c", MOST)
+            guard(connection, FakeTicket(MAX_TOKEN))
+    assert (database.buyer(), database.mark()) == ("c", MAX_TOKEN)
     engine.dispose()
 
 
-@pytest.mark.parametrize("begins", ["the driver", "the program", "nobody"])
-def test_who_begins_the_transactions_of_sqlite_under_sqlalchemy(
-    new_database: Callable[[str], Database], begins: str
-) -> None:
+@pytest.mark.parametrize("begun_by", ["driver", "application", "none"])
+def test_sqlalchemy_sqlite_transaction_modes(new_database: Callable[[str], Database], begun_by: str) -> None:
     database = new_database("sqlite")
     database.run(fencing.schema("sqlite"), "CREATE TABLE seats (id integer, buyer text)")
     engine = sqlalchemy.create_engine(database.sqlalchemy)
 
     @sqlalchemy.event.listens_for(engine, "connect")
     def connected(connection: sqlite3.Connection, _: object) -> None:
-        if begins != "the driver":
+        if begun_by != "driver":
             connection.isolation_level = None
 
     @sqlalchemy.event.listens_for(engine, "begin")
     def begun(connection: sqlalchemy.Connection) -> None:
-        if begins == "the program":
+        if begun_by == "application":
             connection.exec_driver_sql("BEGIN IMMEDIATE")
 
     guard = ticketing.fencing.sqlalchemy.guard
-    if begins == "nobody":
+    if begun_by == "none":
         with pytest.raises(fencing.NoTransaction), engine.begin() as connection:
-            guard(connection, Shown(9))
-        assert database.ask("SELECT count(*) FROM ticketing_fence") == (0,)
+            guard(connection, FakeTicket(9))
+        assert database.query("SELECT count(*) FROM ticketing_fence") == (0,)
     else:
         with pytest.raises(ZeroDivisionError), engine.begin() as connection:
-            guard(connection, Shown(9))
+            guard(connection, FakeTicket(9))
             raise ZeroDivisionError
-        assert database.ask("SELECT count(*) FROM ticketing_fence") == (0,)
+        assert database.query("SELECT count(*) FROM ticketing_fence") == (0,)
         with engine.begin() as connection:
-            guard(connection, Shown(9))
+            guard(connection, FakeTicket(9))
         assert database.mark() == 9
     engine.dispose()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="of Python 3.12")
-def test_sqlalchemy_with_a_connection_that_commits_by_itself(new_database: Callable[[str], Database]) -> None:
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires Python 3.12")
+def test_sqlalchemy_rejects_an_autocommit_connection(new_database: Callable[[str], Database]) -> None:
     database = new_database("sqlite")
     database.run(fencing.schema("sqlite"))
     engine = sqlalchemy.create_engine(database.sqlalchemy, connect_args={"autocommit": True})
     with pytest.raises(fencing.NoTransaction), engine.begin() as connection:
-        ticketing.fencing.sqlalchemy.guard(connection, Shown(9))
-    assert database.ask("SELECT count(*) FROM ticketing_fence") == (0,)
+        ticketing.fencing.sqlalchemy.guard(connection, FakeTicket(9))
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (0,)
     engine.dispose()
 
 
@@ -407,27 +410,27 @@ async def test_sqlalchemy_with_asyncio(new_database: Callable[[str], Database]) 
     database.run(fencing.schema("postgresql"))
     engine = create_async_engine(database.sqlalchemy)
     async with AsyncSession(engine) as session, session.begin():
-        await ticketing.fencing.sqlalchemy.guard_async(session, Shown(9))
+        await ticketing.fencing.sqlalchemy.guard_async(session, FakeTicket(9))
     with pytest.raises(fencing.StaleToken):
         async with AsyncSession(engine) as session, session.begin():
-            await ticketing.fencing.sqlalchemy.guard_async(session, Shown(8))
+            await ticketing.fencing.sqlalchemy.guard_async(session, FakeTicket(8))
     await engine.dispose()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="of Python 3.12")
-def test_sqlite_with_the_transactions_of_python_3_12(tmp_path: Any) -> None:
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires Python 3.12")
+def test_sqlite_autocommit_attribute(tmp_path: Any) -> None:
     connect: Any = sqlite3.connect
     connection = connect(tmp_path / "seats", autocommit=True)
     connection.execute(fencing.schema("sqlite"))
     with pytest.raises(fencing.NoTransaction):
-        fencing.guard(connection, Shown(1))
+        fencing.guard(connection, FakeTicket(1))
     connection.autocommit = False
-    fencing.guard(connection, Shown(1))
+    fencing.guard(connection, FakeTicket(1))
     connection.close()
 
 
-def test_errors_cross_processes() -> None:
-    stale = fencing.StaleToken(key="k", token=MOST - 1, seen=MOST)
+def test_errors_can_be_pickled_and_copied() -> None:
+    stale = fencing.StaleToken(key="k", token=MAX_TOKEN - 1, seen=MAX_TOKEN)
     foreign = fencing.ForeignDomain(key="k", token=1, domain=DOMAIN, seen_domain=OTHER)
     plain = fencing.NoTransaction("none", key="k", token=1)
     for error in (stale, foreign, plain):

@@ -1,18 +1,18 @@
-"""The fence in Django, whose settings belong to a whole process: so each database has one of its own."""
+"""Fencing with Django. Its settings are process-wide, so each database runs in a subprocess."""
 
 from __future__ import annotations
 
 import json
 
 from fences import Database, port
-from support import python, said
+from support import python, stdout_of
 
 SCRIPT = """
     import json, sys
     from django.conf import settings
     import pymysql
 
-    # In place of mysqlclient, which has to be compiled.
+    # Substitute for mysqlclient, which needs a compiler.
     pymysql.version_info = (2, 2, 1, "final", 0)
     pymysql.install_as_MySQLdb()
     settings.configure(DATABASES={"default": json.loads(sys.argv[1])}, USE_TZ=True)
@@ -46,16 +46,16 @@ SCRIPT = """
             except fencing.StaleToken:
                 pass
             with connection.cursor() as cursor:
-                cursor.execute(write, ["kept the error"])
+                cursor.execute(write, ["swallowed the error"])
     except transaction.TransactionManagementError:
-        print("refuses all that follows")
+        print("transaction aborted")
     try:
         guard(held(2**64 - 1))
     except fencing.NoTransaction:
         print("no transaction")
     try:
         with transaction.atomic():
-            guard(held(1), table="nowhere")
+            guard(held(1), table="missing")
     except fencing.UnusableFence:
         print("no table")
     connection.close()
@@ -63,13 +63,13 @@ SCRIPT = """
 
 
 def test_django(database: Database) -> None:
-    here: dict[str, object] = {"NAME": database.place, "HOST": "127.0.0.1"}
+    config: dict[str, object] = {"NAME": database.place, "HOST": "127.0.0.1"}
     if database.name == "postgresql":
-        here |= {"ENGINE": "django.db.backends.postgresql", "USER": "test", "PORT": port("postgresql")}
+        config |= {"ENGINE": "django.db.backends.postgresql", "USER": "test", "PORT": port("postgresql")}
     elif database.name == "mysql":
-        here |= {"ENGINE": "django.db.backends.mysql", "USER": "root", "PORT": port("mariadb")}
+        config |= {"ENGINE": "django.db.backends.mysql", "USER": "root", "PORT": port("mariadb")}
     else:
-        here |= {"ENGINE": "django.db.backends.sqlite3"}
-    lines = said(python(SCRIPT, json.dumps(here))).splitlines()
-    assert lines == [f"{2**64 - 2} {2**64 - 1}", "refuses all that follows", "no transaction", "no table"]
+        config |= {"ENGINE": "django.db.backends.sqlite3"}
+    lines = stdout_of(python(SCRIPT, json.dumps(config))).splitlines()
+    assert lines == [f"{2**64 - 2} {2**64 - 1}", "transaction aborted", "no transaction", "no table"]
     assert (database.buyer(), database.mark()) == ("b", 2**64 - 1)

@@ -1,4 +1,4 @@
-"""What holds at which level of isolation, and what does not, shown by a holder that sleeps."""
+"""Which fencing patterns are safe at each isolation level, tested with a paused holder."""
 
 from __future__ import annotations
 
@@ -13,28 +13,28 @@ from typing import Any
 import psycopg
 import pymysql
 import pytest
-from fences import DOMAIN, Database, Shown
+from fences import DOMAIN, Database, FakeTicket
 from support import PATIENCE, join, on_threads
 from ticketing import fencing
 
-#: What a holder does. Where it yields, it sleeps through the end of its lease.
-Form = Callable[[Any, Shown, str], Iterator[None]]
+#: A holder's write pattern. At each `yield`, the holder pauses until after its lease has expired.
+WritePattern = Callable[[Any, FakeTicket, str], Iterator[None]]
 
 LEVELS = {
     "postgresql": ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"],
     "mysql": ["READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"],
-    # One writer at a time; `implicit` is what Python's driver does by itself.
+    # SQLite has a single writer. `implicit` is the default behaviour of Python's driver.
     "sqlite": ["implicit", "DEFERRED", "IMMEDIATE"],
 }
-#: What the drivers call a conflict.
-REFUSALS = (psycopg.OperationalError, pymysql.OperationalError, sqlite3.OperationalError)
+#: The exceptions that the drivers raise on a conflict.
+CONFLICTS = (psycopg.OperationalError, pymysql.OperationalError, sqlite3.OperationalError)
 ALL = [(name, level) for name, levels in LEVELS.items() for level in levels]
 
 
 def run(connection: Any, statement: str, *values: object) -> Any:
-    mark = "%s" if hasattr(connection, "info") or hasattr(connection, "server_status") else "?"
+    placeholder = "%s" if hasattr(connection, "info") or hasattr(connection, "server_status") else "?"
     cursor = connection.cursor()
-    cursor.execute(statement.replace("?", mark), values)
+    cursor.execute(statement.replace("?", placeholder), values)
     return cursor
 
 
@@ -58,64 +58,64 @@ def write(connection: Any, buyer: str) -> None:
     connection.commit()
 
 
-def guarded(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
-    """The rule. What it reads before is as old as can be."""
+def guarded(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
+    """The recommended pattern. The initial read makes the snapshot as old as possible."""
     run(connection, "SELECT buyer FROM seats").fetchall()
     yield
-    fencing.guard(connection, shown)
+    fencing.guard(connection, ticket)
     write(connection, buyer)
 
 
-def conditional(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
-    """The fence in the row itself, in one statement."""
+def conditional(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
+    """A conditional update, with the fence stored in the row itself."""
     run(connection, "SELECT buyer FROM seats").fetchall()
     yield
-    run(connection, "UPDATE seats SET buyer = ?, fence = ? WHERE id = 12 AND fence <= ?", buyer, shown.token, shown.token)
+    run(connection, "UPDATE seats SET buyer = ?, fence = ? WHERE id = 12 AND fence <= ?", buyer, ticket.token, ticket.token)
     connection.commit()
 
 
-def checked_then_written(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
-    """Wrong: the mark is read without a lock, and may have moved when it is written."""
+def checked_then_written(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
+    """Unsafe: the mark is read without a lock and may change before the write."""
     (seen,) = run(connection, "SELECT token FROM ticketing_fence WHERE lock_key = 'seat:12'").fetchone()
     yield
-    if int(seen) <= shown.token:
-        run(connection, "UPDATE ticketing_fence SET token = ? WHERE lock_key = 'seat:12'", f"{shown.token:020}")
+    if int(seen) <= ticket.token:
+        run(connection, "UPDATE ticketing_fence SET token = ? WHERE lock_key = 'seat:12'", f"{ticket.token:020}")
         write(connection, buyer)
 
 
-def fenced_first(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
-    """Wrong: the fence moves in a transaction of its own."""
-    fencing.guard(connection, shown)
+def fenced_first(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
+    """Unsafe: the fence advances in a separate transaction."""
+    fencing.guard(connection, ticket)
     connection.commit()
     yield
     write(connection, buyer)
 
 
-def outcome(database: Database, level: str, form: Form) -> str:
-    """Whether the write of a holder that slept landed on that of the next one.
+def outcome(database: Database, level: str, pattern: WritePattern) -> str:
+    """Returns whether a paused holder's write was `applied` over the next holder's, or `rejected`.
 
-    Or else, `waited`: the next one could not write as long as the first slept.
+    Returns `waited` if the next holder could not write while the first was paused.
     """
-    # The first holder has written before.
+    # The first holder has already written once.
     insert = f"INSERT INTO ticketing_fence VALUES ('seat:12', '{DOMAIN}', '{7:020}')"
     database.run("ALTER TABLE seats ADD fence bigint NOT NULL DEFAULT 7", insert)
     late = begin(database, level)
-    sleeping = form(late, Shown(7), "late")
-    next(sleeping)
+    paused = pattern(late, FakeTicket(7), "late")
+    next(paused)
     if database.name == "sqlite" and level == "IMMEDIATE" and late.in_transaction:
-        # It would wait for the whole time-out.
+        # The next holder would block for the entire timeout.
         return "waited"
     now = begin(database, level)
     try:
-        for _ in form(now, Shown(9), "now"):
+        for _ in pattern(now, FakeTicket(9), "now"):
             pass
-    except REFUSALS:
+    except CONFLICTS:
         return "waited"
     assert database.buyer() == "now"
-    with suppress(fencing.StaleToken, *REFUSALS):
-        for _ in sleeping:
+    with suppress(fencing.StaleToken, *CONFLICTS):
+        for _ in paused:
             pass
-    return {"late": "landed", "now": "refused"}[database.buyer()]
+    return {"late": "applied", "now": "rejected"}[database.buyer()]
 
 
 def levels(*chosen: tuple[str, str]) -> pytest.MarkDecorator:
@@ -124,16 +124,16 @@ def levels(*chosen: tuple[str, str]) -> pytest.MarkDecorator:
 
 
 @levels(*ALL)
-@pytest.mark.parametrize("form", [guarded, conditional])
-def test_the_rule_holds_at_every_level(database: Database, level: str, form: Form) -> None:
-    # There, having read the seat is enough to keep the next holder from it.
+@pytest.mark.parametrize("pattern", [guarded, conditional])
+def test_fence_holds_at_every_isolation_level(database: Database, level: str, pattern: WritePattern) -> None:
+    # At these levels, reading the row is enough to block the next holder.
     locks = level == "IMMEDIATE" or (database.name, level) == ("mysql", "SERIALIZABLE")
-    assert outcome(database, level, form) == ("waited" if locks else "refused")
+    assert outcome(database, level, pattern) == ("waited" if locks else "rejected")
 
 
 @levels(*ALL)
-def test_a_fence_that_moves_first_holds_at_none(database: Database, level: str) -> None:
-    assert outcome(database, level, fenced_first) == "landed"
+def test_fence_in_a_separate_transaction_fails_at_every_level(database: Database, level: str) -> None:
+    assert outcome(database, level, fenced_first) == "applied"
 
 
 @levels(
@@ -143,56 +143,56 @@ def test_a_fence_that_moves_first_holds_at_none(database: Database, level: str) 
     ("mysql", "REPEATABLE READ"),
     ("sqlite", "implicit"),
 )
-def test_reading_the_mark_without_a_lock_does_not_hold(database: Database, level: str) -> None:
-    assert outcome(database, level, checked_then_written) == "landed"
+def test_unlocked_read_of_the_mark_is_unsafe(database: Database, level: str) -> None:
+    assert outcome(database, level, checked_then_written) == "applied"
 
 
 @levels(("postgresql", "REPEATABLE READ"), ("postgresql", "SERIALIZABLE"), ("sqlite", "DEFERRED"))
-def test_a_level_that_notices_what_changed_refuses_that_too(database: Database, level: str) -> None:
-    assert outcome(database, level, checked_then_written) == "refused"
+def test_snapshot_isolation_rejects_the_unlocked_read(database: Database, level: str) -> None:
+    assert outcome(database, level, checked_then_written) == "rejected"
 
 
 @levels(("mysql", "SERIALIZABLE"), ("sqlite", "IMMEDIATE"))
-def test_a_level_that_locks_what_is_read_lets_the_next_one_wait(database: Database, level: str) -> None:
+def test_locking_reads_block_the_next_holder(database: Database, level: str) -> None:
     assert outcome(database, level, checked_then_written) == "waited"
 
 
 @pytest.mark.parametrize("lock", ["", " FOR UPDATE"])
 @levels(("mysql", "REPEATABLE READ"))
-def test_why_mysql_looks_with_a_lock(database: Database, level: str, lock: str) -> None:
-    """Without one it would see the mark as it was when the transaction began: its own."""
+def test_mysql_needs_a_locking_read(database: Database, level: str, lock: str) -> None:
+    """A non-locking read would return the mark from the transaction's snapshot: its own token."""
 
-    def looked(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
+    def upsert_then_read(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
         run(connection, "SELECT token FROM ticketing_fence").fetchall()
         yield
         upsert = (
             "INSERT INTO ticketing_fence VALUES ('seat:12', ?, ?)"
             " ON DUPLICATE KEY UPDATE token = GREATEST(token, CAST(? AS UNSIGNED))"
         )
-        run(connection, upsert, DOMAIN, shown.token, shown.token)
+        run(connection, upsert, DOMAIN, ticket.token, ticket.token)
         (seen,) = run(connection, f"SELECT token FROM ticketing_fence WHERE lock_key = 'seat:12'{lock}").fetchone()
-        if seen == shown.token:
+        if seen == ticket.token:
             write(connection, buyer)
 
     database.run(f"INSERT INTO ticketing_fence VALUES ('seat:12', '{DOMAIN}', 7)")
     database.run("ALTER TABLE seats ADD fence bigint NOT NULL DEFAULT 5")
     late = begin(database, level)
-    sleeping = looked(late, Shown(7), "late")
-    next(sleeping)
-    for _ in looked(begin(database, level), Shown(9), "now"):
+    paused = upsert_then_read(late, FakeTicket(7), "late")
+    next(paused)
+    for _ in upsert_then_read(begin(database, level), FakeTicket(9), "now"):
         pass
-    for _ in sleeping:
+    for _ in paused:
         pass
     assert database.buyer() == ("now" if lock else "late")
 
 
-def test_two_at_once_are_one_after_the_other(database: Database) -> None:
+def test_concurrent_guards_are_serialized(database: Database) -> None:
     first, second = database.connect(), database.connect()
-    fencing.guard(first, Shown(7))
+    fencing.guard(first, FakeTicket(7))
     entered = threading.Event()
 
     def next_holder(_: int) -> None:
-        fencing.guard(second, Shown(9))
+        fencing.guard(second, FakeTicket(9))
         entered.set()
         write(second, "now")
 
@@ -206,63 +206,63 @@ def test_two_at_once_are_one_after_the_other(database: Database) -> None:
 HOLDERS = 4
 
 
-def race(database: Database, form: Form, enough: Callable[[int, int], bool]) -> tuple[int, int]:
-    """How many writes landed, and how many of them on that of a greater token, when that is `enough`.
+def race(database: Database, pattern: WritePattern, enough: Callable[[int, int], bool]) -> tuple[int, int]:
+    """Runs until `enough`. Returns the number of writes, and how many overwrote a higher token's.
 
-    Holders get greater and greater tokens, and each may sleep at any point.
+    Holders receive increasing tokens and may pause at any point.
     """
     database.run("ALTER TABLE seats ADD writer varchar(20) NOT NULL DEFAULT '0'")
-    landed: list[tuple[int, int]] = []
+    writes: list[tuple[int, int]] = []
     granting = threading.Lock()
     granted = 0
     end = time.monotonic() + PATIENCE
 
-    def broken() -> int:
-        return sum(before > token for before, token in landed)
+    def violations() -> int:
+        return sum(before > token for before, token in writes)
 
     def holder(seed: int) -> None:
         nonlocal granted
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         connection = database.connect()
-        while time.monotonic() < end and not enough(len(landed), broken()):
+        while time.monotonic() < end and not enough(len(writes), violations()):
             with granting:
                 granted += 1
                 token = granted
             try:
-                for _ in form(connection, Shown(token), "x"):
-                    time.sleep(dice.choice([0, 0, 0.001, 0.01]))
-                # A lock on the row first, so that what is read is what is overwritten.
+                for _ in pattern(connection, FakeTicket(token), "x"):
+                    time.sleep(rng.choice([0, 0, 0.001, 0.01]))
+                # Lock the row first, so that the value read is the value overwritten.
                 run(connection, "UPDATE seats SET buyer = 'y' WHERE id = 12")
                 ((before,),) = run(connection, "SELECT writer FROM seats WHERE id = 12").fetchall()
-                time.sleep(dice.choice([0, 0.001]))
+                time.sleep(rng.choice([0, 0.001]))
                 run(connection, "UPDATE seats SET writer = ? WHERE id = 12", str(token))
                 connection.commit()
-                landed.append((int(before), token))
-            except (fencing.StaleToken, *REFUSALS):
+                writes.append((int(before), token))
+            except (fencing.StaleToken, *CONFLICTS):
                 connection.rollback()
 
     join(on_threads(HOLDERS, holder))
-    return len(landed), broken()
+    return len(writes), violations()
 
 
-def in_one(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
+def same_transaction(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
     yield
-    fencing.guard(connection, shown)
+    fencing.guard(connection, ticket)
     yield
 
 
-def in_two(connection: Any, shown: Shown, buyer: str) -> Iterator[None]:
+def separate_transactions(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[None]:
     yield
-    fencing.guard(connection, shown)
+    fencing.guard(connection, ticket)
     connection.commit()
     yield
 
 
-def test_no_write_lands_on_that_of_a_later_holder(database: Database) -> None:
-    landed, broken = race(database, in_one, lambda landed, _: landed >= 30)
-    assert landed >= 30 and broken == 0
+def test_stale_write_never_overwrites_a_newer_one(database: Database) -> None:
+    writes, violations = race(database, same_transaction, lambda writes, _: writes >= 30)
+    assert writes >= 30 and violations == 0
 
 
-def test_the_race_finds_a_fence_that_moves_first(database: Database) -> None:
-    _, broken = race(database, in_two, lambda _, broken: broken > 0)
-    assert broken > 0
+def test_race_detects_a_fence_in_a_separate_transaction(database: Database) -> None:
+    _, violations = race(database, separate_transactions, lambda _, violations: violations > 0)
+    assert violations > 0

@@ -1,36 +1,36 @@
-"""Forks: a child has a clear error at once, and harms nobody."""
+"""Forking: inherited objects fail immediately in the child, and the parent is unaffected."""
 
 from __future__ import annotations
 
 import socket
 
-from support import Server, python, said
+from support import Server, python, stdout_of
 
-#: Every way to use what came of the parent's broker, and what each raises.
-USE = """
+#: Script prelude: fork helpers, and checks that every use of an inherited object raises.
+FORK_PRELUDE = """
 import asyncio, gc, os, sys, threading, time, warnings, ticketing
 warnings.simplefilter("error")
 
-def refused(use):
+def assert_forked(use):
     try:
         use()
     except ticketing.TicketForked as error:
         assert isinstance(error, (ticketing.TicketClosed, RuntimeError)) and error.kind == "closed", error
         assert "parent process" in str(error)
     else:
-        raise AssertionError(f"{use} was not refused")
+        raise AssertionError(f"{use} did not raise TicketForked")
 
-def refuse_all(broker, ticket, key):
-    refused(lambda: broker.acquire_sync(key))
-    refused(lambda: broker.try_acquire_sync(key))
-    refused(lambda: broker.release_sync(key, ticket.token))
-    refused(lambda: broker.wait_ready_sync())
-    refused(lambda: broker.connections())
-    refused(lambda: asyncio.run(asyncio.wait_for(broker.acquire(key), 60)))
-    refused(lambda: asyncio.run(broker.release(key, 7)))
-    refused(ticket.detach)
-    refused(ticket.release_sync)
-    refused(ticket.__enter__)
+def assert_all_forked(broker, ticket, key):
+    assert_forked(lambda: broker.acquire_sync(key))
+    assert_forked(lambda: broker.try_acquire_sync(key))
+    assert_forked(lambda: broker.release_sync(key, ticket.token))
+    assert_forked(lambda: broker.wait_ready_sync())
+    assert_forked(lambda: broker.connections())
+    assert_forked(lambda: asyncio.run(asyncio.wait_for(broker.acquire(key), 60)))
+    assert_forked(lambda: asyncio.run(broker.release(key, 7)))
+    assert_forked(ticket.detach)
+    assert_forked(ticket.release_sync)
+    assert_forked(ticket.__enter__)
     assert ticket.remaining() == 0
     broker.close_sync()
 
@@ -46,9 +46,9 @@ def in_child(work):
             os._exit(code)
     return child
 
-def ended(child):
-    end = time.monotonic() + 60
-    while time.monotonic() < end:
+def exit_code(child):
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
         pid, status = os.waitpid(child, os.WNOHANG)
         if pid:
             return os.waitstatus_to_exitcode(status)
@@ -65,21 +65,21 @@ def is_free(broker, key):
 """
 
 
-def test_a_child_has_an_error_at_once_and_the_parent_nothing(server: Server) -> None:
+def test_child_fails_fast_and_parent_is_unaffected(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork", lease=250)
     for _ in range(20):
-        assert ended(in_child(lambda: refuse_all(broker, ticket, "fork"))) == 0
+        assert exit_code(in_child(lambda: assert_all_forked(broker, ticket, "fork"))) == 0
     assert not is_free(broker, "fork") and ticket.remaining() > 100
     ticket.release_sync()
     assert is_free(broker, "fork")
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE, timeout=120))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE, timeout=120))
 
 
-def test_dropping_everything_in_the_child_harms_nobody(server: Server) -> None:
+def test_finalizers_in_the_child_do_not_affect_the_parent(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork-drop", lease=250)
@@ -91,49 +91,49 @@ def test_dropping_everything_in_the_child_harms_nobody(server: Server) -> None:
         gc.collect()
 
     for _ in range(5):
-        assert ended(in_child(drop)) == 0
+        assert exit_code(in_child(drop)) == 0
     time.sleep(0.2)
     assert not is_free(broker, "fork-drop")
     for held in [ticket, *others]:
         held.release_sync()
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
-def test_a_child_makes_a_broker_of_its_own(server: Server) -> None:
+def test_child_can_create_its_own_broker(server: Server) -> None:
     body = """
     import logging
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork-own")
 
-    def own():
-        with ticketing.connect(sys.argv[1]) as mine:
-            assert not is_free(mine, "fork-own")
-            mine.acquire_sync("fork-child").release_sync()
+    def use_own_broker():
+        with ticketing.connect(sys.argv[1]) as child_broker:
+            assert not is_free(child_broker, "fork-own")
+            child_broker.acquire_sync("fork-child").release_sync()
             async def cycle():
-                async with mine.lock("fork-child"):
+                async with child_broker.lock("fork-child"):
                     pass
             asyncio.run(cycle())
-        # The log of the child is its own, too.
-        heard = []
-        logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {"emit": lambda _, r: heard.append(r)})())
-        with ticketing.connect("127.0.0.1:1") as nobody:
-            end = time.monotonic() + 30
-            while not heard:
-                assert time.monotonic() < end
+        # Logging works in the child too.
+        records = []
+        logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {"emit": lambda _, r: records.append(r)})())
+        with ticketing.connect("127.0.0.1:1"):
+            deadline = time.monotonic() + 30
+            while not records:
+                assert time.monotonic() < deadline
                 time.sleep(0.01)
 
-    children = [in_child(own) for _ in range(4)]
-    assert [ended(child) for child in children] == [0] * 4
+    children = [in_child(use_own_broker) for _ in range(4)]
+    assert [exit_code(child) for child in children] == [0] * 4
     ticket.release_sync()
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
-def test_a_fork_in_the_middle_of_acquires(server: Server) -> None:
-    """Other threads are in the middle of anything when the fork comes."""
+def test_fork_during_concurrent_acquires(server: Server) -> None:
+    """Other threads are at arbitrary points when the process forks."""
     body = """
     broker = ticketing.connect(sys.argv[1])
     held = broker.acquire_sync("fork-mid", lease=250)
@@ -153,7 +153,7 @@ def test_a_fork_in_the_middle_of_acquires(server: Server) -> None:
         thread.start()
     for _ in range(30):
         time.sleep(0.01)
-        assert ended(in_child(lambda: refuse_all(broker, held, "fork-mid"))) == 0
+        assert exit_code(in_child(lambda: assert_all_forked(broker, held, "fork-mid"))) == 0
     stop.append(1)
     held.release_sync()
     for thread in threads:
@@ -161,10 +161,10 @@ def test_a_fork_in_the_middle_of_acquires(server: Server) -> None:
         assert not thread.is_alive()
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE, timeout=180))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE, timeout=180))
 
 
-def test_a_fork_in_a_signal_handler_under_a_blocked_acquire(server: Server) -> None:
+def test_fork_in_a_signal_handler_during_a_blocked_acquire(server: Server) -> None:
     body = """
     import signal
     broker = ticketing.connect(sys.argv[1])
@@ -183,13 +183,13 @@ def test_a_fork_in_a_signal_handler_under_a_blocked_acquire(server: Server) -> N
         broker.acquire_sync("fork-signal", wait=250).release_sync()
     except ticketing.TicketForked:
         os._exit(7)
-    assert [ended(child) for child in children] == [7]
+    assert [exit_code(child) for child in children] == [7]
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
-def test_a_fork_in_a_running_loop(server: Server) -> None:
+def test_fork_in_a_running_loop(server: Server) -> None:
     body = """
     async def main():
         async with ticketing.TicketBroker(sys.argv[1]) as broker:
@@ -208,18 +208,18 @@ def test_a_fork_in_a_running_loop(server: Server) -> None:
                 tasks.clear()
                 gc.collect()
 
-            assert ended(in_child(lambda: refused(lambda: broker.acquire_sync("other")))) == 0
-            assert ended(in_child(drop_tasks)) == 0
+            assert exit_code(in_child(lambda: assert_forked(lambda: broker.acquire_sync("other")))) == 0
+            assert exit_code(in_child(drop_tasks)) == 0
             await held.release()
             await asyncio.gather(*tasks)
 
     asyncio.run(main())
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
-def test_a_child_ends_in_order_by_itself(server: Server) -> None:
-    """Its exit hooks run, with everything of the parent still in reach."""
+def test_child_exits_cleanly(server: Server) -> None:
+    """The child's exit hooks run while the parent's objects are still reachable."""
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork-end")
@@ -231,13 +231,13 @@ def test_a_child_ends_in_order_by_itself(server: Server) -> None:
     child = os.fork()
     if child == 0:
         sys.exit(5)
-    assert ended(child) == 5
+    assert exit_code(child) == 5
     ticket.release_sync()
     blocked.join(60)
     assert not blocked.is_alive()
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
 def test_multiprocessing(server: Server) -> None:
@@ -245,10 +245,10 @@ def test_multiprocessing(server: Server) -> None:
     import multiprocessing
 
     def work(number):
-        refused(lambda: broker.acquire_sync("mp"))
-        with ticketing.connect(sys.argv[1]) as mine:
+        assert_forked(lambda: broker.acquire_sync("mp"))
+        with ticketing.connect(sys.argv[1]) as child_broker:
             for _ in range(10):
-                with mine.lock("mp", wait=250):
+                with child_broker.lock("mp", wait=250):
                     seen = counter.value
                     time.sleep(0)
                     counter.value = seen + 1
@@ -267,18 +267,18 @@ def test_multiprocessing(server: Server) -> None:
         broker.acquire_sync("mp").release_sync()
         broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
 def test_preloaded_workers(server: Server) -> None:
-    """As `gunicorn --preload` does: the application is loaded, its workers are forked, the master ends."""
+    """Like `gunicorn --preload`: load the application, fork the workers, then stop the master."""
     body = """
     broker = ticketing.connect(sys.argv[1])
     broker.wait_ready_sync()
 
     def worker():
         global broker
-        refused(lambda: broker.acquire_sync("preload"))
+        assert_forked(lambda: broker.acquire_sync("preload"))
         broker = ticketing.connect(sys.argv[1])
         with broker.lock("preload", wait=250) as ticket:
             print(ticket.token, flush=True)
@@ -286,19 +286,20 @@ def test_preloaded_workers(server: Server) -> None:
 
     workers = [in_child(worker) for _ in range(4)]
     broker.close_sync()
-    assert [ended(child) for child in workers] == [0] * 4
+    assert [exit_code(child) for child in workers] == [0] * 4
     """
-    assert len(set(said(python(body, server.address, prelude=USE)).split())) == 4
+    assert len(set(stdout_of(python(body, server.address, prelude=FORK_PRELUDE)).split())) == 4
 
 
-def test_a_fork_in_c_never_copies_a_held_interpreter_lock() -> None:
-    """The program forks without that lock, as uwsgi does, while our thread has much to log."""
+def test_fork_from_c_never_inherits_a_held_gil() -> None:
+    """The program forks without holding the GIL, as uWSGI does, while the log thread is busy."""
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        assert said(python(FORK_IN_C, f"127.0.0.1:{closed.getsockname()[1]}", prelude=USE)) == "logged\n"
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        assert stdout_of(python(FORK_IN_C, address, prelude=FORK_PRELUDE)) == "logged\n"
 
 
-#: `ctypes` lets the lock go while it calls.
+#: `ctypes.CDLL` releases the GIL during a call.
 FORK_IN_C = """
 import ctypes, logging
 
@@ -315,7 +316,7 @@ for _ in range(100):
     child = ctypes.CDLL(None).fork()
     if child == 0:
         os._exit(0)
-    assert ended(child) == 0
+    assert exit_code(child) == 0
 assert slow.count > 50
 print("logged")
 """

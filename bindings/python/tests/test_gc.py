@@ -1,4 +1,4 @@
-"""Tickets and brokers that the collector finds."""
+"""Garbage collection of tickets and brokers."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import Server, eventually, is_free, join, on_threads, python, said
+from support import Server, eventually, is_free, join, on_threads, python, stdout_of
 
 
-def test_a_dropped_ticket_is_given_back_with_a_warning(broker: ticketing.TicketBroker, key: str) -> None:
+def test_dropped_ticket_is_released_with_a_warning(broker: ticketing.TicketBroker, key: str) -> None:
     ticket = broker.acquire_sync(key, lease=250)
     with pytest.warns(ResourceWarning, match="never released"):
         del ticket
@@ -19,7 +19,9 @@ def test_a_dropped_ticket_is_given_back_with_a_warning(broker: ticketing.TicketB
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_tickets_in_cycles_and_on_other_threads(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
+def test_tickets_are_collected_in_cycles_and_on_other_threads(
+    broker: ticketing.TicketBroker, server: Server, key: str
+) -> None:
     before = server.held()
     for number in range(200):
         cycle: list[Any] = [broker.acquire_sync(f"{key}:{number}", lease=250)]
@@ -33,15 +35,15 @@ def test_tickets_in_cycles_and_on_other_threads(broker: ticketing.TicketBroker, 
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_a_finalizer_may_use_the_broker(broker: ticketing.TicketBroker, key: str) -> None:
+def test_finalizer_may_use_the_broker(broker: ticketing.TicketBroker, key: str) -> None:
     class Owner:
         def __init__(self) -> None:
             self.ticket = broker.acquire_sync(key, lease=250)
-            self.myself = self
+            self.cycle = self
 
         def __del__(self) -> None:
             self.ticket.release_sync()
-            # Once more, which is refused.
+            # A second release fails.
             with pytest.raises(ticketing.TicketNotHeld):
                 self.ticket.release_sync()
 
@@ -50,7 +52,7 @@ def test_a_finalizer_may_use_the_broker(broker: ticketing.TicketBroker, key: str
     assert is_free(broker, key)
 
 
-def test_a_released_or_detached_ticket_warns_of_nothing(broker: ticketing.TicketBroker, key: str) -> None:
+def test_released_or_detached_ticket_does_not_warn(broker: ticketing.TicketBroker, key: str) -> None:
     with warnings.catch_warnings():
         warnings.simplefilter("error")
         with broker.lock(key):
@@ -60,7 +62,7 @@ def test_a_released_or_detached_ticket_warns_of_nothing(broker: ticketing.Ticket
         gc.collect()
 
 
-def test_an_unclosed_broker_warns_and_ends(server: Server) -> None:
+def test_unclosed_broker_warns(server: Server) -> None:
     broker = ticketing.connect(server.address)
     broker.wait_ready_sync()
     with pytest.warns(ResourceWarning, match="never closed"):
@@ -68,20 +70,18 @@ def test_an_unclosed_broker_warns_and_ends(server: Server) -> None:
 
 
 @pytest.mark.parametrize("where", ["held = ticket", "sys.keep = ticket", "atexit.register(lambda: ticket)", "loop = [ticket]; loop.append(loop)"])
-def test_tickets_that_are_left_at_the_end(server: Server, where: str) -> None:
+def test_exit_with_live_tickets_is_clean(server: Server, where: str) -> None:
     script = f"""
         import atexit, sys, ticketing
         broker = ticketing.connect(sys.argv[1])
         ticket = broker.acquire_sync("shutdown", wait=250, lease=1)
         {where}
-        print("the end", flush=True)
+        print("done", flush=True)
     """
-    assert said(python(script, server.address)) == "the end\n"
+    assert stdout_of(python(script, server.address)) == "done\n"
 
 
-def test_a_ticket_dropped_just_before_the_end_is_given_back(
-    server: Server, broker: ticketing.TicketBroker
-) -> None:
+def test_ticket_dropped_just_before_exit_is_released(server: Server, broker: ticketing.TicketBroker) -> None:
     script = """
         import sys, ticketing
         broker = ticketing.connect(sys.argv[1])
@@ -89,5 +89,5 @@ def test_a_ticket_dropped_just_before_the_end_is_given_back(
         del ticket
     """
     for _ in range(5):
-        said(python(script, server.address))
+        stdout_of(python(script, server.address))
         eventually(lambda: is_free(broker, "dropped-at-end"))

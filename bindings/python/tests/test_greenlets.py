@@ -1,20 +1,20 @@
-"""gevent and eventlet: a call blocks its greenlet, and no other."""
+"""gevent and eventlet: a call blocks only the calling greenlet."""
 
 from __future__ import annotations
 
 import pytest
-from support import Server, python, said
+from support import Server, python, stdout_of
 
 PATCHES = {
     "gevent": "from gevent import monkey; monkey.patch_all()",
-    # That it is at its end is what it says of itself.
+    # Importing eventlet emits a deprecation warning.
     "eventlet": "import warnings; warnings.simplefilter('ignore'); import eventlet; eventlet.monkey_patch(); warnings.resetwarnings()",
 }
 
 
 @pytest.fixture(params=list(PATCHES.values()), ids=list(PATCHES))
 def patched(request: pytest.FixtureRequest) -> str:
-    """How a script begins in which threads are greenlets."""
+    """A script prelude that monkey-patches threads into greenlets."""
     return f"{request.param}\n{IMPORTS}"
 
 
@@ -35,7 +35,7 @@ def run(*functions):
 GEVENT = PATCHES["gevent"] + "\n" + IMPORTS
 
 
-def test_the_holder_runs_on_while_others_wait(server: Server, patched: str) -> None:
+def test_holder_runs_while_other_greenlets_wait(server: Server, patched: str) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
     inside, order = [], []
@@ -52,10 +52,10 @@ def test_the_holder_runs_on_while_others_wait(server: Server, patched: str) -> N
     assert sorted(order) == list(range(200))
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=patched))
+    stdout_of(python(body, server.address, prelude=patched))
 
 
-def test_an_acquire_ends_by_cancel_and_by_the_wait(server: Server, patched: str) -> None:
+def test_acquire_can_be_cancelled_or_time_out(server: Server, patched: str) -> None:
     body = """
     import concurrent.futures
     broker = ticketing.connect(sys.argv[1])
@@ -77,27 +77,27 @@ def test_an_acquire_ends_by_cancel_and_by_the_wait(server: Server, patched: str)
     try:
         broker.acquire_sync("green-end", wait=1)
     except ticketing.TicketTimeout:
-        print("too late")
+        print("timed out")
     held.release_sync()
     broker.try_acquire_sync("green-end").release_sync()
     broker.close_sync()
     """
-    assert said(python(body, server.address, prelude=patched)) == "cancelled\ntoo late\n"
+    assert stdout_of(python(body, server.address, prelude=patched)) == "cancelled\ntimed out\n"
 
 
-def test_the_log_is_told(patched: str) -> None:
+def test_log_records_are_delivered(patched: str) -> None:
     body = """
-    heard = []
-    logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {"emit": lambda _, r: heard.append(r)})())
+    records = []
+    logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {"emit": lambda _, r: records.append(r)})())
     with ticketing.connect("127.0.0.1:1"):
-        while not heard:
+        while not records:
             time.sleep(0.01)
     """
-    said(python(body, prelude=patched))
+    stdout_of(python(body, prelude=patched))
 
 
-def test_a_fork_under_gevent(server: Server) -> None:
-    """Greenlets live on in the child, and must not take what is for the parent. Eventlet forbids forks."""
+def test_fork_under_gevent(server: Server) -> None:
+    """Greenlets survive in the child and must not consume the parent's results. Eventlet forbids forks."""
     body = """
     broker = ticketing.connect(sys.argv[1])
     held = broker.acquire_sync("green-fork")
@@ -122,11 +122,11 @@ def test_a_fork_under_gevent(server: Server) -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=GEVENT))
+    stdout_of(python(body, server.address, prelude=GEVENT))
 
 
-def test_gevent_by_its_own_means(server: Server) -> None:
-    """Its time-outs end a call; its pool of threads is as good a place; and it can tell when all is done."""
+def test_gevent_native_apis(server: Server) -> None:
+    """`gevent.Timeout` interrupts a call, the thread pool can make calls, and `gevent.wait` returns."""
     body = """
     import gevent
     broker = ticketing.connect(sys.argv[1])
@@ -145,4 +145,4 @@ def test_gevent_by_its_own_means(server: Server) -> None:
     assert gevent.wait(timeout=40)
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=GEVENT))
+    stdout_of(python(body, server.address, prelude=GEVENT))

@@ -1,4 +1,4 @@
-"""What is refused, and how: before a byte is sent, never clamped."""
+"""Input validation: invalid values are rejected before anything is sent, and never clamped."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import python, said
+from support import python, stdout_of
 
 BAD_KEYS = ["", " ", "two words", "line\nfeed", "\r", "k" * 129, "€" * 43, "\udcff", "\ud800"]
 BAD_LEASES = [0, 0.0, 250.001, 251, 256, 2**32 + 1, 2**64, 10**40, -1, -0.001, float("nan"), float("inf"), 1e300]
@@ -22,8 +22,8 @@ BAD_WAITS = [255.001, 256, 511, 2**32, 2**63, 10**400, -1, -(10**9999), -0.001, 
 BAD_DELTAS = [datetime.timedelta(seconds=-1), datetime.timedelta.max, datetime.timedelta.min]
 
 
-class Silent:
-    """A server that lets clients in, and notes what they send besides keep-alives."""
+class MockServer:
+    """A mock server that accepts clients and records everything they send except keepalives."""
 
     def __init__(self) -> None:
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -48,12 +48,12 @@ class Silent:
             while op := reader.read(1):
                 if op == b"\n":
                     continue
-                # A wait, a lease and an owner, or a token; then the key.
+                # An acquire carries a wait, a lease and an owner; a release carries a token. The key follows.
                 frame = op + reader.read(10 if op == b"A" else 8) + reader.readline().rstrip(b"\n")
                 self.received += frame
-                self.answer(client, frame)
+                self.respond(client, frame)
 
-    def answer(self, client: socket.socket, frame: bytes) -> None:
+    def respond(self, client: socket.socket, frame: bytes) -> None:
         token = next(self.tokens, None)
         if frame[:1] == b"A" and token is not None:
             owner, key = frame[3:11], frame[11:]
@@ -66,91 +66,95 @@ class Silent:
 
 
 @pytest.fixture
-def silent() -> Iterator[Silent]:
-    silent = Silent()
-    yield silent
-    silent.close()
+def mock_server() -> Iterator[MockServer]:
+    mock_server = MockServer()
+    yield mock_server
+    mock_server.close()
 
 
 @pytest.fixture
-def quiet(silent: Silent) -> Iterator[ticketing.TicketBroker]:
-    """A broker that is connected."""
-    with ticketing.TicketBroker(silent.address) as broker:
+def mock_broker(mock_server: MockServer) -> Iterator[ticketing.TicketBroker]:
+    """A client that is connected to the mock server."""
+    with ticketing.TicketBroker(mock_server.address) as broker:
         broker.wait_ready_sync(60)
         yield broker
 
 
-async def test_bad_input_is_refused_before_a_byte_is_sent(silent: Silent, quiet: ticketing.TicketBroker) -> None:
+async def test_invalid_input_is_rejected_before_sending(
+    mock_server: MockServer, mock_broker: ticketing.TicketBroker
+) -> None:
     bad: list[dict[str, Any]] = [{"key": key} for key in BAD_KEYS]
     bad += [{"lease": lease} for lease in BAD_LEASES + BAD_DELTAS]
     bad += [{"wait": wait} for wait in BAD_WAITS + BAD_DELTAS]
     bad += [{"min_remaining": seconds} for seconds in (30.001, -1, float("nan"), 2**70)]
     for arguments in bad:
         arguments = {"key": "k", "wait": 30, "lease": 30, **arguments}
-        with pytest.raises(ticketing.TicketInvalidInput) as told:
-            await quiet.acquire(**arguments)
-        assert isinstance(told.value, ValueError), arguments
+        with pytest.raises(ticketing.TicketInvalidInput) as caught:
+            await mock_broker.acquire(**arguments)
+        assert isinstance(caught.value, ValueError), arguments
         with pytest.raises(ticketing.TicketInvalidInput):
-            quiet.acquire_sync(**arguments)
+            mock_broker.acquire_sync(**arguments)
     for key in BAD_KEYS:
         with pytest.raises(ticketing.TicketInvalidInput):
-            await quiet.release(key, 7)
+            await mock_broker.release(key, 7)
         with pytest.raises(ticketing.TicketInvalidInput):
-            quiet.try_acquire_sync(key)
+            mock_broker.try_acquire_sync(key)
     for token in (-1, 2**64, 10**9999):
         with pytest.raises(ticketing.TicketInvalidInput):
-            await quiet.release("k", token)
+            await mock_broker.release("k", token)
     for timeout in (-1, float("nan"), float("inf")):
         with pytest.raises(ticketing.TicketInvalidInput):
-            quiet.wait_ready_sync(timeout)
-    # Long, but a length of time, as in every language.
+            mock_broker.wait_ready_sync(timeout)
+    # Very long timeouts are valid, as in every SDK.
     long: list[ticketing.Seconds] = [1e300, 10**400, datetime.timedelta.max]
-    for patience in long:
-        await quiet.wait_ready(patience)
-    assert silent.received == b""
+    for long_timeout in long:
+        await mock_broker.wait_ready(long_timeout)
+    assert mock_server.received == b""
 
 
-async def test_wrong_types_are_type_errors(silent: Silent, quiet: ticketing.TicketBroker) -> None:
-    anything: Any = quiet
+async def test_wrong_types_raise_type_error(
+    mock_server: MockServer, mock_broker: ticketing.TicketBroker
+) -> None:
+    untyped: Any = mock_broker
     for value in (None, "1", b"1", [], True, 1j, object()):
         with pytest.raises(TypeError, match="lease must be seconds"):
-            await anything.acquire("k", lease=value)
+            await untyped.acquire("k", lease=value)
         with pytest.raises(TypeError):
-            anything.acquire_sync("k", wait=value)
+            untyped.acquire_sync("k", wait=value)
     for key in (None, b"k", 7, ["k"]):
         with pytest.raises(TypeError):
-            await anything.acquire(key)
+            await untyped.acquire(key)
         with pytest.raises(TypeError):
-            anything.release_sync(key, 7)
+            untyped.release_sync(key, 7)
     for token in (None, "7", 7.0, True):
         with pytest.raises(TypeError):
-            await anything.release("k", token)
-    assert silent.received == b""
+            await untyped.release("k", token)
+    assert mock_server.received == b""
 
 
-def of_ones_own(kind: type[Any]) -> type[Any]:
-    """A class made of this one, of which nothing can be asked."""
+def failing_subclass(kind: type[Any]) -> type[Any]:
+    """Returns a subclass of `kind` whose conversion and comparison methods fail when called."""
 
-    def unanswered(*_: Any) -> Any:
-        raise AssertionError("code of the program's was called")
+    def fail(*_: Any) -> Any:
+        raise AssertionError("an overridden method was called")
 
     names = ("__repr__", "__str__", "__format__", "__eq__", "__lt__", "__gt__", "__index__", "__int__", "__float__")
-    return type("Own", (kind,), {"__hash__": None, **dict.fromkeys(names, unanswered)})
+    return type("Subclass", (kind,), {"__hash__": None, **dict.fromkeys(names, fail)})
 
 
-def test_numbers_of_classes_of_ones_own(quiet: ticketing.TicketBroker) -> None:
+def test_subclass_methods_are_not_called(mock_broker: ticketing.TicketBroker) -> None:
     for kind, value in ((int, -1), (int, 2**70), (float, -1), (float, "nan"), (datetime.timedelta, -1)):
-        number = of_ones_own(kind)(value)
+        number = failing_subclass(kind)(value)
         with pytest.raises(ticketing.TicketInvalidInput):
-            quiet.acquire_sync("k", number)
+            mock_broker.acquire_sync("k", number)
     with pytest.raises(ticketing.TicketInvalidInput):
-        quiet.release_sync("k", of_ones_own(int)(-1))
+        mock_broker.release_sync("k", failing_subclass(int)(-1))
     with pytest.raises(ticketing.TicketInvalidInput):
-        quiet.acquire_sync(of_ones_own(str)("two words"))
-    quiet.wait_ready_sync(of_ones_own(int)(60))
+        mock_broker.acquire_sync(failing_subclass(str)("two words"))
+    mock_broker.wait_ready_sync(failing_subclass(int)(60))
 
 
-def test_settings_that_make_no_sense() -> None:
+def test_invalid_settings_are_rejected() -> None:
     broker: Any = ticketing.TicketBroker
     for addresses in ([], [""], ["127.0.0.1:65536"], "127.0.0.1:port", ":5225", "[::1", "two words:5225", ["\udcff:1"]):
         with pytest.raises(ticketing.TicketInvalidInput):
@@ -162,12 +166,12 @@ def test_settings_that_make_no_sense() -> None:
         with pytest.raises(ticketing.TicketInvalidInput):
             broker("127.0.0.1:1", expect_domain=domain)
     for ca_file in ("/nowhere/ca.pem", b"/nowhere/ca.pem", pathlib.Path("/nowhere/ca.pem")):
-        with pytest.raises(ticketing.TicketTlsError, match="cannot be read"):
+        with pytest.raises(ticketing.TicketTlsError, match="cannot read CA file"):
             broker("127.0.0.1:1", tls=ticketing.TlsOptions(ca_file=ca_file))  # type: ignore[arg-type]
     for secret in ({"secret": "secret \ud800"}, {"tls": ticketing.TlsOptions(ca_pem="secret \ud800")}):
-        with pytest.raises(ticketing.TicketInvalidInput, match="half a surrogate pair") as told:
+        with pytest.raises(ticketing.TicketInvalidInput, match="lone surrogate") as caught:
             broker("127.0.0.1:1", **secret)
-        assert told.value.__suppress_context__
+        assert caught.value.__suppress_context__
     wrong: list[Any] = [None, 7, [7], [b"127.0.0.1:1"]]
     for addresses in wrong:
         with pytest.raises(TypeError):
@@ -191,37 +195,37 @@ def test_settings_that_make_no_sense() -> None:
             broker("127.0.0.1:1", **arguments)
 
 
-def test_wrong_arguments_are_told_and_nothing_else() -> None:
+def test_bad_constructor_arguments_raise_only_type_error() -> None:
     body = """
     import ticketing
-    makers = [lambda: ticketing.TicketBroker(["127.0.0.1:1"], tokn="x")]
-    makers += [ticketing.TicketBroker, ticketing.Ticket, ticketing.Lock, ticketing.Acquire]
-    for make in makers:
+    constructors = [lambda: ticketing.TicketBroker(["127.0.0.1:1"], tokn="x")]
+    constructors += [ticketing.TicketBroker, ticketing.Ticket, ticketing.Lock, ticketing.Acquire]
+    for construct in constructors:
         try:
-            make()
+            construct()
         except TypeError:
             pass
         else:
-            raise AssertionError(make)
+            raise AssertionError(construct)
     """
-    assert said(python(body)) == ""
+    assert stdout_of(python(body)) == ""
 
 
-def test_secrets_are_not_shown(silent: Silent) -> None:
-    with ticketing.TicketBroker(silent.address, secret="a very secret secret") as broker:
+def test_secrets_are_redacted(mock_server: MockServer) -> None:
+    with ticketing.TicketBroker(mock_server.address, secret="a very secret secret") as broker:
         assert "secret" not in repr(broker) + repr(vars(broker)) + str(broker.connections())
 
 
-async def test_numbers_are_exact(silent: Silent, quiet: ticketing.TicketBroker) -> None:
+async def test_tokens_are_exact(mock_server: MockServer, mock_broker: ticketing.TicketBroker) -> None:
     numbers = [1, 2**31, 2**32 - 1, 2**53 - 1, 2**53, 2**53 + 1, 2**63 - 1, 2**63, 2**64 - 1]
     for token in numbers:
-        silent.tokens = iter([token])
-        ticket = await quiet.acquire("k")
+        mock_server.tokens = iter([token])
+        ticket = await mock_broker.acquire("k")
         assert ticket.token == token
-        silent.received = b""
+        mock_server.received = b""
         await ticket.release()
-        assert silent.received == b"R" + struct.pack(">Q", token) + b"k"
+        assert mock_server.received == b"R" + struct.pack(">Q", token) + b"k"
     for token in [0, *numbers]:
-        silent.received = b""
-        await asyncio.to_thread(quiet.release_sync, "k", token)
-        assert silent.received == b"R" + struct.pack(">Q", token) + b"k"
+        mock_server.received = b""
+        await asyncio.to_thread(mock_broker.release_sync, "k", token)
+        assert mock_server.received == b"R" + struct.pack(">Q", token) + b"k"

@@ -1,4 +1,4 @@
-"""A ticket whose caller was kept waiting for too long after the grant: it is given back, not handed out."""
+"""A ticket is released instead of returned if its caller resumes too long after the grant."""
 
 from __future__ import annotations
 
@@ -9,45 +9,48 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import ticketing
-from support import PATIENCE, Line, Server, eventually, is_free, on_threads
+from support import PATIENCE, Proxy, Server, eventually, is_free, on_threads
 
-#: Each lease here, and what should be left of it.
-LEASE, ENOUGH = 10, 9
+#: The lease and `min_remaining`, in seconds.
+LEASE, MIN_REMAINING = 10, 9
 
 
 async def acquire(broker: ticketing.TicketBroker, key: str) -> None:
-    await broker.acquire(key, lease=LEASE, min_remaining=ENOUGH)
+    await broker.acquire(key, lease=LEASE, min_remaining=MIN_REMAINING)
 
 
 async def block(broker: ticketing.TicketBroker, key: str) -> None:
-    async with broker.lock(key, lease=LEASE, min_remaining=ENOUGH):
-        pytest.fail("it runs with a lock that is too old")
+    async with broker.lock(key, lease=LEASE, min_remaining=MIN_REMAINING):
+        pytest.fail("ran with an insufficient lease")
 
 
 async def decorated(broker: ticketing.TicketBroker, key: str) -> None:
-    @broker.lock(key, lease=LEASE, min_remaining=ENOUGH)
+    @broker.lock(key, lease=LEASE, min_remaining=MIN_REMAINING)
     async def function(ticket: ticketing.Ticket) -> None:
-        pytest.fail("it runs with a lock that is too old")
+        pytest.fail("ran with an insufficient lease")
 
     await function()
 
 
-@pytest.mark.parametrize("way", [acquire, block, decorated])
-async def test_while_the_loop_was_busy(
-    broker: ticketing.TicketBroker, server: Server, key: str, way: Callable[[ticketing.TicketBroker, str], Awaitable[None]]
+@pytest.mark.parametrize("take_lock", [acquire, block, decorated])
+async def test_lease_runs_low_while_the_loop_is_blocked(
+    broker: ticketing.TicketBroker,
+    server: Server,
+    key: str,
+    take_lock: Callable[[ticketing.TicketBroker, str], Awaitable[None]],
 ) -> None:
-    task = asyncio.ensure_future(way(broker, key))
+    task = asyncio.ensure_future(take_lock(broker, key))
     await asyncio.sleep(0)
-    # Some handler that does not await. The lease begins only when the request has left.
+    # Simulate a handler that blocks the loop. The lease starts only once the request is sent.
     eventually(lambda: server.held() == 1, "the grant")
-    time.sleep(LEASE - ENOUGH + 0.1)
-    with pytest.raises(ticketing.TicketInsufficientLease) as told:
+    time.sleep(LEASE - MIN_REMAINING + 0.1)
+    with pytest.raises(ticketing.TicketInsufficientLease) as caught:
         await task
-    assert told.value.key == key and told.value.owner is not None
-    eventually(lambda: is_free(broker, key), "the lock was given back")
+    assert caught.value.key == key and caught.value.owner is not None
+    eventually(lambda: is_free(broker, key), "the release")
 
 
-async def test_a_lease_that_ended_while_the_loop_was_busy(
+async def test_lease_expires_while_the_loop_is_blocked(
     broker: ticketing.TicketBroker, server: Server, key: str
 ) -> None:
     task = asyncio.ensure_future(broker.try_acquire(key, lease=2))
@@ -59,7 +62,7 @@ async def test_a_lease_that_ended_while_the_loop_was_busy(
 
 
 @pytest.mark.parametrize("use", [lambda ticket: ticket.token, ticketing.Ticket.__enter__, ticketing.Ticket.detach])
-async def test_a_task_that_kept_its_ticket_for_too_long(
+async def test_ticket_expires_in_a_finished_task(
     broker: ticketing.TicketBroker, key: str, use: Callable[[ticketing.Ticket], object]
 ) -> None:
     task = asyncio.create_task(broker.try_acquire(key, lease=1))
@@ -73,7 +76,7 @@ async def test_a_task_that_kept_its_ticket_for_too_long(
     assert ticket.remaining() == 0
 
 
-async def test_no_block_begins_without_the_lock(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_block_is_not_entered_without_the_lock(broker: ticketing.TicketBroker, key: str) -> None:
     late = await broker.acquire(key, lease=1)
     assert late.token
     time.sleep(1.1)
@@ -81,35 +84,35 @@ async def test_no_block_begins_without_the_lock(broker: ticketing.TicketBroker, 
     await released.release()
     for ticket, error in [(late, ticketing.TicketInsufficientLease), (released, ticketing.TicketNotHeld)]:
         with pytest.raises(error), ticket:
-            pytest.fail("it runs without the lock")
+            pytest.fail("ran without the lock")
         with pytest.raises(error):
             async with ticket:
-                pytest.fail("it runs without the lock")
+                pytest.fail("ran without the lock")
 
 
-def test_while_another_thread_had_the_interpreter(
+def test_lease_expires_while_another_thread_holds_the_gil(
     broker: ticketing.TicketBroker, server: Server, key: str
 ) -> None:
     broker.acquire_sync(key, lease=2).detach()
     [acquire] = on_threads(1, lambda _: broker.acquire_sync(key, wait=60, lease=1))
     eventually(lambda: server.waiting() == 1)
-    # A call into C that keeps the interpreter's lock: the grant comes after two seconds, and its lease ends.
+    # `PyDLL` holds the GIL during the call. The grant arrives after 2 s and its lease expires.
     ctypes.PyDLL(None).sleep(4)
     assert isinstance(acquire.exception(PATIENCE), ticketing.TicketInsufficientLease)
 
 
-async def test_a_verified_ticket(line: Line, key: str) -> None:
-    async with ticketing.TicketBroker(line.address) as broker:
+async def test_verified_ticket_with_insufficient_lease(proxy: Proxy, key: str) -> None:
+    async with ticketing.TicketBroker(proxy.address) as broker:
         await broker.wait_ready()
-        line.loses_answers = True
-        task = asyncio.ensure_future(broker.acquire(key, lease=LEASE, min_remaining=ENOUGH))
-        while line.server.held() == 0:
+        proxy.drops_responses = True
+        task = asyncio.ensure_future(broker.acquire(key, lease=LEASE, min_remaining=MIN_REMAINING))
+        while proxy.server.held() == 0:
             await asyncio.sleep(0.01)
-        line.cut()
-        with pytest.raises(ticketing.TicketIndeterminate) as told:
+        proxy.cut()
+        with pytest.raises(ticketing.TicketIndeterminate) as caught:
             await task
-        verify = asyncio.ensure_future(told.value.verify(60))
+        verify = asyncio.ensure_future(caught.value.verify(60))
         await asyncio.sleep(0)
-        time.sleep(LEASE - ENOUGH + 0.1)
+        time.sleep(LEASE - MIN_REMAINING + 0.1)
         with pytest.raises(ticketing.TicketInsufficientLease):
             await verify

@@ -1,4 +1,4 @@
-"""Locks around blocks and functions: what they leave alone, and what they warn of."""
+"""`lock()` as a context manager and decorator: results, signatures and warnings."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ import fastapi.testclient
 import flask
 import pytest
 import ticketing
-from support import Line, Server, eventually, python, said
+from support import Proxy, Server, eventually, python, stdout_of
 
 
-async def test_what_a_block_did_stands_when_its_lease_is_over(
+async def test_block_result_survives_an_expired_lease(
     broker: ticketing.TicketBroker, key: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     @broker.lock(key)
@@ -39,54 +39,54 @@ async def test_what_a_block_did_stands_when_its_lease_is_over(
             return "sold"
 
     assert await sell() == "sold"
-    with pytest.warns(ticketing.TicketWarning, match="stops the event loop"):
+    with pytest.warns(ticketing.TicketWarning, match="blocks the event loop"):
         assert sell_sync() == "sold"
     assert block() == "sold"
-    told = [record for record in caplog.records if record.name == "ticketing"]
-    assert [record.levelname for record in told] == ["WARNING"] * 3
-    assert all(key in record.getMessage() for record in told)
+    records = [record for record in caplog.records if record.name == "ticketing"]
+    assert [record.levelname for record in records] == ["WARNING"] * 3
+    assert all(key in record.getMessage() for record in records)
 
 
-def test_a_lock_that_is_never_taken_is_told(broker: ticketing.TicketBroker, key: str) -> None:
-    with pytest.warns(ticketing.TicketWarning, match=f"lock '{key}' was never taken"):
+def test_unused_lock_warns(broker: ticketing.TicketBroker, key: str) -> None:
+    with pytest.warns(ticketing.TicketWarning, match=f"lock '{key}' was never acquired"):
         broker.lock(key)
     with warnings.catch_warnings():
         warnings.simplefilter("error", ticketing.TicketWarning)
-        kept = broker.lock(key)
+        stored = broker.lock(key)
         with broker.lock(key):
             pass
         broker.lock(key)(lambda ticket: None)
-        del kept
+        del stored
 
 
-def test_a_lease_that_ended_in_a_block_is_told_without_any_logging(server: Server, key: str) -> None:
+def test_expired_lease_is_reported_without_logging_config(server: Server, key: str) -> None:
     script = """
         import sys, ticketing
         with ticketing.connect(sys.argv[1]) as broker:
             with broker.lock(sys.argv[2]) as ticket:
                 broker.release_sync(ticket.key, ticket.token)
     """
-    ended = python(script, server.address, key)
-    assert ended.returncode == 0
-    assert ended.stderr.startswith("at the end of a block: ") and key in ended.stderr
-    assert ended.stderr.count("\n") == 1
+    done = python(script, server.address, key)
+    assert done.returncode == 0
+    assert done.stderr.startswith("release failed on block exit: ") and key in done.stderr
+    assert done.stderr.count("\n") == 1
 
 
-def test_what_a_block_did_stands_when_no_answer_comes(line: Line, key: str, caplog: pytest.LogCaptureFixture) -> None:
-    with ticketing.TicketBroker(line.address) as broker:
+def test_block_result_survives_an_unconfirmed_release(
+    proxy: Proxy, key: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with ticketing.TicketBroker(proxy.address) as broker:
 
         @broker.lock(key, lease=20)
         def sell(ticket: ticketing.Ticket) -> str:
-            line.close()
+            proxy.close()
             return "sold"
 
         assert sell() == "sold"
     assert any(key in record.getMessage() for record in caplog.records)
 
 
-async def test_a_failed_release_is_raised_where_the_program_asks_for_it(
-    broker: ticketing.TicketBroker, key: str
-) -> None:
+async def test_raise_on_release_error(broker: ticketing.TicketBroker, key: str) -> None:
     with pytest.raises(ticketing.TicketNotHeld):
         async with broker.lock(key, raise_on_release_error=True) as ticket:
             await broker.release(key, ticket.token)
@@ -96,7 +96,7 @@ async def test_a_failed_release_is_raised_where_the_program_asks_for_it(
     with pytest.raises(ticketing.TicketNotHeld):
         with broker.try_acquire_sync(key, raise_on_release_error=True) as ticket:
             await broker.release(key, ticket.token)
-    # Never in the place of what the block raised.
+    # A release error never replaces the block's exception.
     with pytest.raises(KeyError):
         async with broker.lock(key, raise_on_release_error=True) as ticket:
             await broker.release(key, ticket.token)
@@ -108,14 +108,14 @@ class Reports:
 
     def __init__(self, broker: ticketing.TicketBroker, key: str) -> None:
         self.name = "reports"
-        # As released programs have it: the ticket first.
+        # Existing programs rely on the ticket being the first argument.
         self.write = broker.lock(key)(self._write)
 
     def _write(self, ticket: ticketing.Ticket, title: str) -> tuple[str, str, int]:
         return self.name, title, ticket.token
 
 
-def test_methods(broker: ticketing.TicketBroker, key: str) -> None:
+def test_decorated_methods(broker: ticketing.TicketBroker, key: str) -> None:
     class Own:
         name = "own"
 
@@ -125,12 +125,12 @@ def test_methods(broker: ticketing.TicketBroker, key: str) -> None:
 
         @classmethod
         @broker.lock(key)
-        def of_class(cls, ticket: ticketing.Ticket, title: str) -> tuple[str, str, bool]:
+        def class_method(cls, ticket: ticketing.Ticket, title: str) -> tuple[str, str, bool]:
             return cls.name, title, ticket.remaining() > 0
 
         @staticmethod
         @broker.lock(key)
-        def of_nobody(ticket: ticketing.Ticket, title: str) -> tuple[str, bool]:
+        def static_method(ticket: ticketing.Ticket, title: str) -> tuple[str, bool]:
             return title, ticket.remaining() > 0
 
         @broker.lock(key)
@@ -139,8 +139,8 @@ def test_methods(broker: ticketing.TicketBroker, key: str) -> None:
 
     own: Any = Own()
     assert own.report("Sales") == own.report(title="Sales") == ("own", "Sales", True)
-    assert Own.of_class("Sales") == own.of_class("Sales") == ("own", "Sales", True)
-    assert Own.of_nobody("Sales") == ("Sales", True)
+    assert Own.class_method("Sales") == own.class_method("Sales") == ("own", "Sales", True)
+    assert Own.static_method("Sales") == ("Sales", True)
     assert own.ticket_first("Sales") == ("own", "Sales", True)
     assert list(inspect.signature(own.report).parameters) == ["title"]
     assert Reports(broker, key).write("Sales")[:2] == ("reports", "Sales")
@@ -149,24 +149,24 @@ def test_methods(broker: ticketing.TicketBroker, key: str) -> None:
             broker.lock(key)(kind(lambda ticket: None))  # type: ignore[arg-type]
 
 
-async def test_the_signature_is_that_of_the_calls(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_decorator_hides_the_ticket_parameter(broker: ticketing.TicketBroker, key: str) -> None:
     @broker.lock(key)
     async def report(ticket: ticketing.Ticket, title: str, *, pages: int = 1) -> str:
-        """Writes it."""
+        """Writes a report."""
         return title * pages
 
     assert str(inspect.signature(report)) == "(title: 'str', *, pages: 'int' = 1) -> 'str'"
     assert typing.get_type_hints(report) == {"title": str, "pages": int, "return": str}
     assert inspect.iscoroutinefunction(report)
-    assert (report.__name__, report.__doc__) == ("report", "Writes it.")
+    assert (report.__name__, report.__doc__) == ("report", "Writes a report.")
     assert await report("ab", pages=2) == "abab"
-    # Nothing is known of this one.
-    anything: Callable[[], Any] = broker.lock(key)(type)
+    # This callable has no introspectable signature.
+    untyped: Callable[[], Any] = broker.lock(key)(type)
     with pytest.warns(ticketing.TicketWarning):
-        assert anything() is ticketing.Ticket
+        assert untyped() is ticketing.Ticket
 
 
-def test_an_endpoint_of_fastapi(broker: ticketing.TicketBroker, key: str) -> None:
+def test_fastapi_endpoint(broker: ticketing.TicketBroker, key: str) -> None:
     app = fastapi.FastAPI()
 
     @app.post("/report")
@@ -187,7 +187,7 @@ def test_an_endpoint_of_fastapi(broker: ticketing.TicketBroker, key: str) -> Non
     assert [parameter["name"] for parameter in parameters] == ["title", "pages"]
 
 
-def test_a_view_of_flask_and_a_command_of_click(broker: ticketing.TicketBroker, key: str) -> None:
+def test_flask_view_and_click_command(broker: ticketing.TicketBroker, key: str) -> None:
     app = flask.Flask(__name__)
 
     @app.post("/report/<title>")
@@ -206,11 +206,11 @@ def test_a_view_of_flask_and_a_command_of_click(broker: ticketing.TicketBroker, 
     assert click.testing.CliRunner().invoke(command, ["Sales"]).output == "Sales True\n"
 
 
-async def test_with_in_a_coroutine_says_what_to_write(broker: ticketing.TicketBroker, key: str) -> None:
-    with pytest.warns(ticketing.TicketWarning, match="write `async with`") as told:
+async def test_blocking_with_in_a_coroutine_warns(broker: ticketing.TicketBroker, key: str) -> None:
+    with pytest.warns(ticketing.TicketWarning, match="use `async with`") as caught:
         with broker.lock(key):
             pass
-    assert told[0].filename == __file__
+    assert caught[0].filename == __file__
     with warnings.catch_warnings():
         warnings.simplefilter("error")
         async with broker.lock(key):
@@ -218,27 +218,27 @@ async def test_with_in_a_coroutine_says_what_to_write(broker: ticketing.TicketBr
 
 
 @pytest.mark.parametrize("several", [False, True])
-async def test_an_acquire_without_await_is_told_what_to_write(broker: ticketing.TicketBroker, several: bool) -> None:
-    anything: Any = broker
+async def test_acquire_without_await_suggests_a_fix(broker: ticketing.TicketBroker, several: bool) -> None:
+    untyped: Any = broker
 
     def acquire() -> Any:
-        return anything.acquire_all(["a", "b"]) if several else anything.acquire("a")
+        return untyped.acquire_all(["a", "b"]) if several else untyped.acquire("a")
 
     def block() -> None:
         with acquire():
-            pytest.fail("it runs without the lock")
+            pytest.fail("ran without the lock")
 
     lock = r"broker.lock\(\['a', 'b'\]\)" if several else r"broker.lock\('a'\)"
-    with pytest.raises(TypeError, match=f"write `async with {lock}:`, or `async with await broker.acquire"):
+    with pytest.raises(TypeError, match=f"use `async with {lock}:`, or `async with await broker.acquire"):
         async with acquire():
-            pytest.fail("it runs without the lock")
-    with pytest.raises(TypeError, match=f"write `async with {lock}"):
+            pytest.fail("ran without the lock")
+    with pytest.raises(TypeError, match=f"use `async with {lock}"):
         block()
-    with pytest.raises(TypeError, match=f"write `with {lock}:`, or `with broker.acquire.*_sync"):
+    with pytest.raises(TypeError, match=f"use `with {lock}:`, or `with broker.acquire.*_sync"):
         await asyncio.to_thread(block)
 
 
-THROWN_AWAY = {
+DISCARDED = {
     "a statement": 'broker.acquire_sync("nightly")',
     "a try": 'broker.try_acquire_sync("nightly")',
     "an await": 'asyncio.run(wait("nightly"))',
@@ -249,9 +249,9 @@ THROWN_AWAY = {
 }
 
 
-@pytest.mark.parametrize("statement", THROWN_AWAY.values(), ids=THROWN_AWAY)
-def test_a_ticket_that_nobody_keeps_is_told_of(server: Server, statement: str) -> None:
-    """By default, at the line, with the remedy."""
+@pytest.mark.parametrize("statement", DISCARDED.values(), ids=DISCARDED)
+def test_discarded_ticket_warns(server: Server, statement: str) -> None:
+    """The warning is shown by default, points to the caller's line, and suggests a fix."""
     script = f"""
 import asyncio, sys, ticketing
 broker = ticketing.connect(sys.argv[1])
@@ -270,7 +270,7 @@ broker.close_sync()
     assert len(done.stderr.splitlines()) <= 2, done.stderr
 
 
-def test_a_ticket_that_was_kept_is_dropped_in_silence(server: Server) -> None:
+def test_stored_ticket_is_dropped_without_a_warning(server: Server) -> None:
     script = """
         import sys, ticketing
         broker = ticketing.connect(sys.argv[1])
@@ -285,11 +285,11 @@ def test_a_ticket_that_was_kept_is_dropped_in_silence(server: Server) -> None:
         broker.acquire_sync("kept", wait=60).release_sync()
         broker.close_sync()
     """
-    assert said(python(script, server.address)) == ""
+    assert stdout_of(python(script, server.address)) == ""
 
 
-def test_a_thrown_away_ticket_is_given_back(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
+def test_discarded_ticket_is_released(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
     before = server.held()
-    with pytest.warns(ticketing.TicketWarning, match="keeps its ticket"):
+    with pytest.warns(ticketing.TicketWarning, match="its ticket was discarded"):
         broker.acquire_sync(key, lease=250)
     eventually(lambda: server.held() == before)

@@ -1,4 +1,4 @@
-"""What the client has to tell, in Python's `logging`."""
+"""Integration with Python's `logging`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import logging
 
 import pytest
 import ticketing
-from support import Server, eventually, python, said
+from support import Server, eventually, python, stdout_of
 
 
-class Heard(logging.Handler):
+class RecordingHandler(logging.Handler):
     def __init__(self) -> None:
         super().__init__()
         self.records: list[logging.LogRecord] = []
@@ -18,35 +18,37 @@ class Heard(logging.Handler):
         self.records.append(record)
 
 
-def test_lost_connections_are_told_and_levels_obeyed(server: Server) -> None:
-    logger, heard = logging.getLogger("ticketing"), Heard()
-    logger.addHandler(heard)
+def test_connection_failures_are_logged_and_levels_respected(server: Server) -> None:
+    logger, handler = logging.getLogger("ticketing"), RecordingHandler()
+    logger.addHandler(handler)
     try:
         with ticketing.connect("127.0.0.1:1", server.address):
-            eventually(lambda: any("127.0.0.1:1" in record.getMessage() for record in heard.records))
-        assert {record.levelno for record in heard.records} == {logging.WARNING}
-        assert {record.name for record in heard.records} == {"ticketing"}
+            eventually(lambda: any("127.0.0.1:1" in record.getMessage() for record in handler.records))
+        assert {record.levelno for record in handler.records} == {logging.WARNING}
+        assert {record.name for record in handler.records} == {"ticketing"}
         logger.setLevel(logging.DEBUG)
         with ticketing.connect(server.address):
-            eventually(lambda: any("session open" in record.getMessage() for record in heard.records))
+            eventually(lambda: any("session open" in record.getMessage() for record in handler.records))
     finally:
-        logger.removeHandler(heard)
+        logger.removeHandler(handler)
         logger.setLevel(logging.NOTSET)
 
 
-def test_a_program_that_sets_up_no_logging_hears_of_warnings_only_if_it_wants() -> None:
+def test_nothing_is_printed_without_logging_config() -> None:
     script = """
         import ticketing, time
         with ticketing.connect("127.0.0.1:1") as broker:
             try:
                 broker.acquire_sync("k", wait=0)
             except ticketing.TicketNotConnected:
-                print("the end")
+                print("done")
     """
-    assert said(python(script)) == "the end\n"
+    assert stdout_of(python(script)) == "done\n"
 
 
-def test_a_handler_that_raises_or_hangs_stops_nothing(broker: ticketing.TicketBroker, server: Server) -> None:
+def test_failing_or_hanging_handler_does_not_block_the_client(
+    broker: ticketing.TicketBroker, server: Server
+) -> None:
     script = """
         import logging, sys, threading, ticketing
         raised, hung = threading.Event(), threading.Event()
@@ -56,31 +58,31 @@ def test_a_handler_that_raises_or_hangs_stops_nothing(broker: ticketing.TicketBr
                     hung.set()
                     threading.Event().wait()
                 raised.set()
-                raise RuntimeError("a handler's own trouble")
+                raise RuntimeError("handler failed")
         logging.getLogger("ticketing").addHandler(Bad())
         for _ in range(2):
             broken = ticketing.connect("127.0.0.1:1", "127.0.0.1:2")
         assert raised.wait(60) and hung.wait(60)
-        # The log is stuck for good, with more to tell than its pipe can hold.
+        # The handler is blocked permanently. Produce more records than the log pipe can buffer.
         brokers = [ticketing.connect(*(f"127.0.0.1:{port}" for port in range(1, 100))) for _ in range(10)]
         with ticketing.connect(sys.argv[1]) as broker:
             for _ in range(100):
                 broker.acquire_sync("hung-log", wait=60).release_sync()
-        print("the end", flush=True)
+        print("done", flush=True)
     """
-    assert said(python(script, server.address)) == "the end\n"
+    assert stdout_of(python(script, server.address)) == "done\n"
 
 
 @pytest.mark.parametrize("level", [logging.WARNING, logging.DEBUG])
-def test_a_handler_may_use_the_broker(broker: ticketing.TicketBroker, key: str, level: int) -> None:
+def test_handler_may_use_the_broker(broker: ticketing.TicketBroker, key: str, level: int) -> None:
     logger, used = logging.getLogger("ticketing"), []
 
-    class Using(logging.Handler):
+    class LockingHandler(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
             broker.acquire_sync(key, wait=60).release_sync()
             used.append(record)
 
-    handler = Using()
+    handler = LockingHandler()
     logger.addHandler(handler)
     logger.setLevel(level)
     try:

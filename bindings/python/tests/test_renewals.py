@@ -1,4 +1,4 @@
-"""Leases that are renewed: once, until a lock is given back, and as long as a block runs."""
+"""Lease renewal: one-off, automatic until release, and automatic for the duration of a block."""
 
 from __future__ import annotations
 
@@ -13,19 +13,20 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import PATIENCE, Server, eventually, is_free, python, said
-from test_asyncio import comes
-from test_fork import USE
+from support import PATIENCE, Server, eventually, is_free, python, stdout_of
+from test_asyncio import eventually_async
+from test_fork import FORK_PRELUDE
 from test_greenlets import IMPORTS, PATCHES
 from test_inputs import BAD_DELTAS, BAD_LEASES
 
-#: Renewals come after a third of a lease, so a short one is lost soon. With this one they may be nearly a second late.
+#: Renewal starts after a third of the lease, so a short lease makes a loss show quickly.
+#: This one tolerates a renewal that is almost a second late.
 LEASE = 2
 HOUR = 3600
-MANY = 500
+LOCK_COUNT = 500
 
 
-async def test_a_renewal_moves_the_end(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_renewal_extends_the_lease(broker: ticketing.TicketBroker, key: str) -> None:
     ticket = await broker.acquire(key, lease=10)
     token = ticket.token
     await ticket.renew(datetime.timedelta(seconds=60))
@@ -37,7 +38,7 @@ async def test_a_renewal_moves_the_end(broker: ticketing.TicketBroker, key: str)
     await ticket.release()
 
 
-async def test_what_is_refused(server: Server, key: str) -> None:
+async def test_invalid_renew_and_keep_calls_are_rejected(server: Server, key: str) -> None:
     broker = ticketing.connect(server.address)
     ticket = await broker.acquire(key, lease=250)
     for lease in BAD_LEASES + BAD_DELTAS:
@@ -46,37 +47,37 @@ async def test_what_is_refused(server: Server, key: str) -> None:
         with pytest.raises(ticketing.TicketInvalidInput):
             ticket.renew_sync(lease)
     for up_to in (-1, float("nan"), float("inf")):
-        with pytest.raises(ticketing.TicketInvalidInput, match="up_to is"):
+        with pytest.raises(ticketing.TicketInvalidInput, match="invalid up_to"):
             ticket.keep(up_to)
-        with pytest.raises(ticketing.TicketInvalidInput, match="keep is"):
+        with pytest.raises(ticketing.TicketInvalidInput, match="invalid keep"):
             broker.lock(key, keep=up_to)
-    anything: Any = ticket
+    untyped: Any = ticket
     for value in ("60", None, True, b"1"):
         with pytest.raises(TypeError, match="lease must be seconds"):
-            await anything.renew(value)
+            await untyped.renew(value)
         with pytest.raises(TypeError, match="up_to must be seconds"):
-            anything.keep(value)
+            untyped.keep(value)
     with pytest.raises(TypeError, match="keep must be seconds"):
         broker.lock(key, keep="60")  # type: ignore[call-overload]
-    for on_lost in ("stop", comes):
-        with pytest.raises(TypeError, match="on_lost must be a plain function"):
-            anything.keep(HOUR, on_lost)
-    with pytest.raises(ticketing.TicketInvalidInput, match="is not kept"):
+    for on_lost in ("stop", eventually_async):
+        with pytest.raises(TypeError, match="on_lost must be a synchronous callable"):
+            untyped.keep(HOUR, on_lost)
+    with pytest.raises(ticketing.TicketInvalidInput, match="is not auto-renewed"):
         assert ticket.kept
     kept = ticket.keep(HOUR)
     assert ticket.kept is kept and not kept.is_lost()
-    with pytest.raises(ticketing.TicketInvalidInput, match="kept already"):
+    with pytest.raises(ticketing.TicketInvalidInput, match="keep was already called"):
         ticket.keep(HOUR)
-    with pytest.raises(ticketing.TicketInvalidInput, match="timeout is"):
+    with pytest.raises(ticketing.TicketInvalidInput, match="invalid timeout"):
         kept.lost_sync(-1)
     await ticket.release()
     detached = await broker.acquire(key)
     detached.detach()
-    for over in (ticket, detached):
-        with pytest.raises(ticketing.TicketNotHeld, match="released or detached before"):
-            await over.renew(60)
-        with pytest.raises(ticketing.TicketNotHeld, match="released or detached before"):
-            over.keep(HOUR)
+    for inactive in (ticket, detached):
+        with pytest.raises(ticketing.TicketNotHeld, match="already released or detached"):
+            await inactive.renew(60)
+        with pytest.raises(ticketing.TicketNotHeld, match="already released or detached"):
+            inactive.keep(HOUR)
     last = await broker.acquire(f"{key}:closed")
     await broker.close()
     with pytest.raises(ticketing.TicketClosed):
@@ -87,35 +88,37 @@ async def test_what_is_refused(server: Server, key: str) -> None:
 
 
 @pytest.mark.parametrize("keys", [1, 2])
-def test_no_block_begins_where_the_server_renews_nothing(key: str, keys: int) -> None:
+def test_block_is_not_entered_if_renewal_is_disabled(key: str, keys: int) -> None:
     server = Server("--max-hold", "0")
-    wanted: Any = key if keys == 1 else [f"{key}:{number}" for number in range(keys)]
+    target: Any = key if keys == 1 else [f"{key}:{number}" for number in range(keys)]
     with ticketing.connect(server.address) as broker:
 
         async def in_task() -> None:
-            async with broker.lock(wanted, keep=HOUR):
-                pytest.fail("it began")
+            async with broker.lock(target, keep=HOUR):
+                pytest.fail("entered the block")
 
         def in_thread() -> None:
-            with broker.lock(wanted, keep=HOUR):
-                pytest.fail("it began")
+            with broker.lock(target, keep=HOUR):
+                pytest.fail("entered the block")
 
-        decorated = broker.lock(wanted, keep=HOUR)(lambda _ticket: pytest.fail("it began"))
+        decorated = broker.lock(target, keep=HOUR)(lambda _ticket: pytest.fail("entered the block"))
         for attempt in (lambda: asyncio.run(in_task()), in_thread, decorated):
-            with pytest.raises(ticketing.TicketUnsupported, match="renews no leases"):
+            with pytest.raises(ticketing.TicketUnsupported, match="does not support lease renewal"):
                 attempt()
             eventually(lambda: server.held() == 0)
-        # This needs no renewal.
-        with broker.lock(wanted, lease=10, keep=10) as held:
+        # No renewal is needed if `keep` does not exceed the lease.
+        with broker.lock(target, lease=10, keep=10) as held:
             assert not held.kept.is_lost()
     server.stop()
 
 
-async def test_a_loop_that_is_blocked_for_long_keeps_its_locks(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_auto_renewal_continues_while_the_loop_is_blocked(
+    broker: ticketing.TicketBroker, key: str
+) -> None:
     ticket = await broker.acquire(key, lease=LEASE)
-    kept = ticket.keep(HOUR, on_lost=lambda: pytest.fail("it is not lost"))
+    kept = ticket.keep(HOUR, on_lost=lambda: pytest.fail("unexpected on_lost call"))
     async with broker.lock(f"{key}:block", lease=LEASE, keep=HOUR) as other:
-        # A call into C that keeps the interpreter's lock, too.
+        # `PyDLL` holds the GIL during the call, so no Python thread can run.
         ctypes.PyDLL(None).sleep(LEASE + 1)
         assert ticket.remaining() > 0 and other.remaining() > 0
         await asyncio.sleep(0.1)
@@ -125,17 +128,17 @@ async def test_a_loop_that_is_blocked_for_long_keeps_its_locks(broker: ticketing
 
 
 @pytest.mark.parametrize("where", ["loop", "thread", "busy thread"])
-def test_the_loss_of_many_locks_is_reported_before_expiry(
+def test_loss_of_many_locks_is_reported_before_expiry(
     key: str, where: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Also if the first that is told fails."""
+    """The remaining callbacks run even if the first one raises."""
     server = Server()
-    left: list[float] = []
+    remaining: list[float] = []
     first = threading.Lock()
 
     def keep(ticket: ticketing.Ticket) -> ticketing.Ticket:
         def on_lost() -> None:
-            left.append(ticket.remaining())
+            remaining.append(ticket.remaining())
             if first.acquire(blocking=False):
                 raise KeyError if where == "loop" else SystemExit
 
@@ -146,87 +149,88 @@ def test_the_loss_of_many_locks_is_reported_before_expiry(
         return keep(await broker.acquire(f"{key}:{number}", lease=10))
 
     async def in_loop() -> list[ticketing.Ticket]:
-        tickets = await asyncio.gather(*(acquire(number) for number in range(MANY)))
+        tickets = await asyncio.gather(*(acquire(number) for number in range(LOCK_COUNT)))
         server.process.kill()
-        await comes(lambda: len(left) == MANY)
+        await eventually_async(lambda: len(remaining) == LOCK_COUNT)
         return tickets
 
     def in_thread() -> list[ticketing.Ticket]:
-        tickets = [keep(broker.acquire_sync(f"{key}:{number}", lease=10)) for number in range(MANY)]
+        tickets = [keep(broker.acquire_sync(f"{key}:{number}", lease=10)) for number in range(LOCK_COUNT)]
         server.process.kill()
-        # Whoever waits for another thread then waits for the interpreter, too.
-        while where == "busy thread" and len(left) < MANY and tickets[-1].remaining():
+        # Spin, so that every handoff between threads also has to wait for the GIL.
+        while where == "busy thread" and len(remaining) < LOCK_COUNT and tickets[-1].remaining():
             pass
-        eventually(lambda: len(left) == MANY)
+        eventually(lambda: len(remaining) == LOCK_COUNT)
         return tickets
 
     with ticketing.connect(server.address) as broker:
         tickets = asyncio.run(in_loop()) if where == "loop" else in_thread()
-        assert min(left) > 0
+        assert min(remaining) > 0
         assert all(ticket.kept.is_lost() and ticket.kept.lost_sync() for ticket in tickets)
         for ticket in tickets:
             ticket.detach()
-    assert len(left) == MANY
-    eventually(lambda: "on_lost failed" in caplog.text, "the log of the failure")
-    assert [record.exc_info is not None for record in caplog.records if "on_lost failed" in record.getMessage()] == [True]
+    assert len(remaining) == LOCK_COUNT
+    eventually(lambda: "on_lost callback failed" in caplog.text, "the failure to be logged")
+    failures = [record for record in caplog.records if "on_lost callback failed" in record.getMessage()]
+    assert [record.exc_info is not None for record in failures] == [True]
     server.stop()
 
 
-GIVEN_BACK: dict[str, Callable[[list[ticketing.Ticket]], object]] = {
+RELINQUISH: dict[str, Callable[[list[ticketing.Ticket]], object]] = {
     "released": lambda held: held.pop().release_sync(),
     "detached": lambda held: held.pop().detach(),
 }
 
 
-async def test_a_broker_that_is_closed_loses_the_locks_that_are_kept(server: Server, key: str) -> None:
-    told: list[str] = []
+async def test_close_reports_auto_renewed_locks_as_lost(server: Server, key: str) -> None:
+    notified: list[str] = []
     async with ticketing.TicketBroker(server.address) as broker:
         ticket = await broker.acquire(key)
-        kept = ticket.keep(HOUR, on_lost=lambda: told.append(key))
+        kept = ticket.keep(HOUR, on_lost=lambda: notified.append(key))
         waiting = asyncio.create_task(kept.lost())
         inside = asyncio.Event()
-        with_block = asyncio.create_task(sleep_under(broker, f"{key}:block", inside))
-        await comes(inside.is_set, "the block")
+        with_block = asyncio.create_task(sleep_with_lock(broker, f"{key}:block", inside))
+        await eventually_async(inside.is_set, "the block")
     assert await waiting and await kept.lost() and kept.lost_sync()
-    await comes(lambda: told == [key])
-    with pytest.raises(ticketing.TicketNotHeld, match="the broker was closed"):
+    await eventually_async(lambda: notified == [key])
+    with pytest.raises(ticketing.TicketNotHeld, match="the client was closed"):
         await with_block
     ticket.detach()
 
 
-async def sleep_under(broker: ticketing.TicketBroker, key: str, inside: asyncio.Event) -> None:
+async def sleep_with_lock(broker: ticketing.TicketBroker, key: str, inside: asyncio.Event) -> None:
     async with broker.lock(key, keep=HOUR):
         inside.set()
         await asyncio.sleep(PATIENCE)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-@pytest.mark.parametrize("give_back", GIVEN_BACK.values(), ids=GIVEN_BACK)
-async def test_a_lock_that_is_given_back_is_not_lost(
-    broker: ticketing.TicketBroker, key: str, give_back: Callable[[list[ticketing.Ticket]], object]
+@pytest.mark.parametrize("relinquish", RELINQUISH.values(), ids=RELINQUISH)
+async def test_released_or_detached_lock_is_not_lost(
+    broker: ticketing.TicketBroker, key: str, relinquish: Callable[[list[ticketing.Ticket]], object]
 ) -> None:
-    told: list[str] = []
+    notified: list[str] = []
 
     def keep(name: str) -> tuple[list[ticketing.Ticket], ticketing.Kept]:
         ticket = broker.acquire_sync(f"{key}:{name}", lease=LEASE)
-        # It leads to the ticket, as such functions do.
-        return [ticket], ticket.keep(HOUR, on_lost=lambda: told.append(ticket.key))
+        # The callback references the ticket, as real callbacks do.
+        return [ticket], ticket.keep(HOUR, on_lost=lambda: notified.append(ticket.key))
 
     held, kept = keep("loop")
     waiting = asyncio.create_task(kept.lost())
     others, other = await asyncio.to_thread(keep, "thread")
-    waiting_apart = asyncio.create_task(asyncio.to_thread(other.lost_sync))
+    waiting_in_thread = asyncio.create_task(asyncio.to_thread(other.lost_sync))
     await asyncio.sleep(0.1)
-    give_back(held)
-    give_back(others)
-    assert await waiting is await waiting_apart is kept.is_lost() is other.is_lost() is False
+    relinquish(held)
+    relinquish(others)
+    assert await waiting is await waiting_in_thread is kept.is_lost() is other.is_lost() is False
     await asyncio.sleep(LEASE + 0.5)
-    assert told == []
-    # A last renewal may have been on its way.
+    assert notified == []
+    # A final renewal may have been in flight.
     await (await broker.acquire(f"{key}:loop", wait=LEASE)).release()
 
 
-def test_a_thread_waits_for_the_loss(broker: ticketing.TicketBroker, key: str) -> None:
+def test_thread_can_wait_for_the_loss(broker: ticketing.TicketBroker, key: str) -> None:
     ticket = broker.acquire_sync(key, lease=LEASE)
     threads: list[threading.Thread] = []
     kept = ticket.keep(HOUR, on_lost=lambda: threads.append(threading.current_thread()))
@@ -240,7 +244,7 @@ def test_a_thread_waits_for_the_loss(broker: ticketing.TicketBroker, key: str) -
     ticket.detach()
 
 
-async def test_a_lock_is_kept_no_longer_than_it_should_be(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_auto_renewal_stops_at_its_limit(broker: ticketing.TicketBroker, key: str) -> None:
     start = time.monotonic()
     with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled"):
         async with broker.lock(key, lease=LEASE, keep=2 * LEASE):
@@ -248,15 +252,15 @@ async def test_a_lock_is_kept_no_longer_than_it_should_be(broker: ticketing.Tick
     assert time.monotonic() - start > LEASE
 
 
-async def test_a_block_ends_with_its_lock(broker: ticketing.TicketBroker, key: str) -> None:
-    told: list[str] = []
+async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.TicketBroker, key: str) -> None:
+    notified: list[str] = []
 
     async def work(ticket: ticketing.Ticket) -> None:
         await broker.release(key, ticket.token)
         try:
             await asyncio.sleep(PATIENCE)
         except asyncio.CancelledError:
-            told.append("cancelled")
+            notified.append("cancelled")
             raise
 
     for attempt in (work, broker.lock(key, lease=LEASE, keep=HOUR)(work)):
@@ -268,8 +272,8 @@ async def test_a_block_ends_with_its_lock(broker: ticketing.TicketBroker, key: s
                 await attempt()  # type: ignore[call-arg]
         assert error.value.key == key and error.value.token
         assert isinstance(error.value.__cause__, asyncio.CancelledError)
-    assert told == ["cancelled"] * 2
-    # The task can go on, and be cancelled as before.
+    assert notified == ["cancelled"] * 2
+    # The task continues and can still be cancelled.
     await asyncio.sleep(0)
     task = asyncio.current_task()
     assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
@@ -277,7 +281,7 @@ async def test_a_block_ends_with_its_lock(broker: ticketing.TicketBroker, key: s
         await asyncio.wait_for(asyncio.sleep(PATIENCE), 0.01)
 
 
-async def test_who_else_cancels_a_block_is_heard(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_external_cancellation_of_a_block_propagates(broker: ticketing.TicketBroker, key: str) -> None:
     async def work(is_lost: bool) -> None:
         async with broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
             if is_lost:
@@ -285,7 +289,7 @@ async def test_who_else_cancels_a_block_is_heard(broker: ticketing.TicketBroker,
             try:
                 await asyncio.sleep(PATIENCE if is_lost else 0.1)
             finally:
-                # Both come before the block is over.
+                # Both cancellations arrive before the block exits.
                 asyncio.current_task().cancel()  # type: ignore[union-attr]
                 await asyncio.sleep(0)
 
@@ -294,7 +298,7 @@ async def test_who_else_cancels_a_block_is_heard(broker: ticketing.TicketBroker,
             await asyncio.create_task(work(is_lost))
 
 
-async def test_what_a_kept_block_did_stands(
+async def test_auto_renewed_block_returns_or_raises_normally(
     broker: ticketing.TicketBroker, key: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     @broker.lock(key, lease=LEASE, keep=HOUR)
@@ -310,7 +314,7 @@ async def test_what_a_kept_block_did_stands(
     assert caplog.records == [] and await asyncio.to_thread(is_free, broker, key)
 
 
-def test_a_block_of_a_thread_can_ask(broker: ticketing.TicketBroker, key: str) -> None:
+def test_blocking_block_can_poll_for_the_loss(broker: ticketing.TicketBroker, key: str) -> None:
     @broker.lock(key, lease=LEASE, keep=HOUR)
     def sell(ticket: ticketing.Ticket) -> bool:
         return ticket.kept.lost_sync(LEASE + 1) or ticket.remaining() == 0
@@ -321,7 +325,7 @@ def test_a_block_of_a_thread_can_ask(broker: ticketing.TicketBroker, key: str) -
         eventually(ticket.kept.is_lost)
 
 
-def test_a_kept_lock_in_a_fork(server: Server) -> None:
+def test_auto_renewed_lock_across_fork(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork-kept", lease=2)
@@ -329,28 +333,28 @@ def test_a_kept_lock_in_a_fork(server: Server) -> None:
 
     def child():
         assert kept.is_lost() and kept.lost_sync() and asyncio.run(kept.lost())
-        refused(lambda: ticket.renew_sync(60))
-        refused(lambda: asyncio.run(ticket.renew(60)))
-        with ticketing.connect(sys.argv[1]) as mine:
-            own = mine.acquire_sync("fork-own", lease=2)
-            told = threading.Event()
-            own.keep(3600, on_lost=lambda: (print("own lost", flush=True), told.set()))
-            assert not is_free(mine, "fork-kept")
-            mine.release_sync("fork-own", own.token)
+        assert_forked(lambda: ticket.renew_sync(60))
+        assert_forked(lambda: asyncio.run(ticket.renew(60)))
+        with ticketing.connect(sys.argv[1]) as child_broker:
+            own = child_broker.acquire_sync("fork-own", lease=2)
+            notified = threading.Event()
+            own.keep(3600, on_lost=lambda: (print("own lost", flush=True), notified.set()))
+            assert not is_free(child_broker, "fork-kept")
+            child_broker.release_sync("fork-own", own.token)
             assert own.kept.lost_sync()
-            assert told.wait(40)
+            assert notified.wait(40)
             own.detach()
 
-    assert ended(in_child(child)) == 0
+    assert exit_code(in_child(child)) == 0
     time.sleep(3)
     assert not kept.is_lost() and ticket.remaining() > 0
     ticket.release_sync()
     broker.close_sync()
     """
-    assert said(python(body, server.address, prelude=USE)) == "own lost\n"
+    assert stdout_of(python(body, server.address, prelude=FORK_PRELUDE)) == "own lost\n"
 
 
-def test_a_fork_under_a_thread_that_waits_for_the_loss(server: Server) -> None:
+def test_fork_while_waiting_for_the_loss(server: Server) -> None:
     body = """
     import signal
     broker = ticketing.connect(sys.argv[1])
@@ -368,15 +372,15 @@ def test_a_fork_under_a_thread_that_waits_for_the_loss(server: Server) -> None:
     signal.setitimer(signal.ITIMER_REAL, 0.1)
     if kept.lost_sync():
         os._exit(7)
-    assert [ended(child) for child in children] == [7]
+    assert [exit_code(child) for child in children] == [7]
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=USE))
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
 @pytest.mark.parametrize("patch", PATCHES.values(), ids=PATCHES)
 def test_greenlets(server: Server, patch: str) -> None:
-    """Whoever is called back there may wait for something."""
+    """`on_lost` may block when it runs in a greenlet."""
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("green-kept", lease=2)
@@ -385,24 +389,24 @@ def test_greenlets(server: Server, patch: str) -> None:
     def on_lost():
         time.sleep(0.01)
         broker.acquire_sync("green-other").release_sync()
-        order.append("told")
+        order.append("notified")
 
     kept = ticket.keep(3600, on_lost)
     run(lambda: order.append(kept.lost_sync(0.5)), lambda: order.append("meanwhile"))
     assert order == ["meanwhile", False], order
     broker.release_sync("green-kept", ticket.token)
     assert kept.lost_sync(40) and kept.lost_sync()
-    while "told" not in order:
+    while "notified" not in order:
         time.sleep(0.01)
     ticket.detach()
     broker.close_sync()
     """
-    said(python(body, server.address, prelude=f"{patch}\n{IMPORTS}"))
+    stdout_of(python(body, server.address, prelude=f"{patch}\n{IMPORTS}"))
 
 
 @pytest.mark.parametrize("keep", ["asyncio.run(keep())", "keep().close(); ticket.keep(3600, on_lost)"])
-def test_the_end_of_the_interpreter_is_no_loss(server: Server, keep: str) -> None:
-    """The lock is given back, as any that is left."""
+def test_interpreter_exit_is_not_a_loss(server: Server, keep: str) -> None:
+    """The lock is released at exit, like any other that is still held."""
     body = f"""
     import asyncio, os, sys, threading, ticketing
     broker = ticketing.connect(sys.argv[1])
@@ -412,37 +416,37 @@ def test_the_end_of_the_interpreter_is_no_loss(server: Server, keep: str) -> Non
         ticket.keep(3600, on_lost)
     {keep}
     threading.Thread(target=ticket.kept.lost_sync, daemon=True).start()
-    print("the end", flush=True)
+    print("done", flush=True)
     """
     for _ in range(3):
-        assert said(python(body, server.address)) == "the end\n"
+        assert stdout_of(python(body, server.address)) == "done\n"
 
 
-def test_whoever_has_only_what_tells_of_the_loss_has_the_lock(broker: ticketing.TicketBroker, key: str) -> None:
-    """As a program does that leads as long as nothing is lost."""
+def test_kept_handle_keeps_the_ticket_alive(broker: ticketing.TicketBroker, key: str) -> None:
+    """A leader election typically stores only the `Kept` handle."""
 
     def lead() -> ticketing.Kept:
         ticket = broker.acquire_sync(key, wait=0, lease=LEASE)
         return ticket.keep(HOUR)
 
-    leads = lead()
+    leadership = lead()
     assert not is_free(broker, key)
-    assert not leads.is_lost()
+    assert not leadership.is_lost()
     with pytest.warns(ResourceWarning, match="never released"):
-        del leads
+        del leadership
     eventually(lambda: is_free(broker, key))
 
 
-def test_a_slow_on_lost_delays_no_other(key: str) -> None:
+def test_slow_on_lost_does_not_delay_others(key: str) -> None:
     server = Server()
     broker = ticketing.connect(server.address)
     # Each callback blocks until all three and the test have reached the barrier.
-    together = threading.Barrier(4, timeout=PATIENCE)
+    barrier = threading.Barrier(4, timeout=PATIENCE)
     tickets = [broker.acquire_sync(f"{key}:{number}", lease=LEASE) for number in range(3)]
     for ticket in tickets:
-        ticket.keep(HOUR, together.wait)
+        ticket.keep(HOUR, barrier.wait)
     server.stop()
-    together.wait()
+    barrier.wait()
     for ticket in tickets:
         ticket.detach()
     broker.close_sync()

@@ -1,4 +1,4 @@
-"""Several locks at once: all or none, in whatever order they are named."""
+"""Multi-key locks: all or nothing, regardless of key order."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import PATIENCE, Server, eventually, is_free, join, on_threads, python, said
+from support import PATIENCE, Server, eventually, is_free, join, on_threads, python, stdout_of
 
-#: The most that one call takes.
-MOST = 32
-#: For locks that are kept: a short lease is lost soon. With this one a renewal may be nearly a second late.
+#: Maximum number of keys per call.
+MAX_KEYS = 32
+#: A short lease makes a loss show quickly. This one tolerates a renewal that is almost a second late.
 LEASE = 2
 HOUR = 3600
 
 
 def names(key: str, count: int) -> list[str]:
-    """Keys of the test's own, and not in their order."""
+    """Keys that are unique to the test, in reverse order."""
     return [f"{key}:{number:02}" for number in reversed(range(count))]
 
 
-async def test_each_has_a_token_and_all_end_together(
+async def test_each_lock_has_a_token_and_all_are_released_together(
     broker: ticketing.TicketBroker, server: Server, key: str
 ) -> None:
-    keys = names(key, MOST)
+    keys = names(key, MAX_KEYS)
     async with await broker.acquire_all(keys, wait=5, lease=60) as held:
         assert list(held.tokens) == sorted(keys)
         assert sorted(held.tokens.values()) == list(held.tokens.values())
@@ -39,11 +39,11 @@ async def test_each_has_a_token_and_all_end_together(
         await held.renew(120)
         assert held.remaining() > 110
     assert all(is_free(broker, name) for name in keys)
-    with pytest.raises(ticketing.TicketNotHeld, match="released or detached before"):
+    with pytest.raises(ticketing.TicketNotHeld, match="already released or detached"):
         await held.release()
 
 
-def test_a_keeper_and_plain_data(broker: ticketing.TicketBroker, key: str) -> None:
+def test_keep_and_detach(broker: ticketing.TicketBroker, key: str) -> None:
     one, two = sorted(names(key, 2))
     held = broker.acquire_all_sync((name for name in (two, one)), lease=LEASE)
     kept = held.keep(60)
@@ -56,12 +56,12 @@ def test_a_keeper_and_plain_data(broker: ticketing.TicketBroker, key: str) -> No
         broker.release_sync(grant.key, grant.token)
 
 
-async def test_none_is_held_where_one_is_not_to_be_had(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_none_is_held_if_one_is_unavailable(broker: ticketing.TicketBroker, key: str) -> None:
     keys = sorted(names(key, 3))
     async with broker.lock(keys[-1]):
-        with pytest.raises(ticketing.TicketTimeout) as told:
+        with pytest.raises(ticketing.TicketTimeout) as caught:
             await broker.acquire_all(keys, wait=0)
-        assert told.value.key == keys[-1]
+        assert caught.value.key == keys[-1]
         task = asyncio.create_task(broker.acquire_all(keys, wait=60))
         while is_free(broker, keys[1]):
             await asyncio.sleep(0.01)
@@ -71,47 +71,47 @@ async def test_none_is_held_where_one_is_not_to_be_had(broker: ticketing.TicketB
         await asyncio.to_thread(eventually, lambda: is_free(broker, keys[0]) and is_free(broker, keys[1]))
 
 
-def test_those_who_name_them_in_another_order_do_not_block_each_other(
-    broker: ticketing.TicketBroker, key: str
-) -> None:
+def test_different_key_orders_do_not_deadlock(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 4)
     inside = []
 
     def work(number: int) -> None:
-        chance = random.Random(number)
+        rng = random.Random(number)
         for _ in range(20):
-            wanted = chance.sample(keys, 3)
-            with broker.acquire_all_sync(wanted, wait=60):
-                inside.append(wanted)
-                # Any two of them have two keys in common.
+            requested = rng.sample(keys, 3)
+            with broker.acquire_all_sync(requested, wait=60):
+                inside.append(requested)
+                # Any two samples share at least two keys.
                 assert len(inside) == 1
                 inside.pop()
 
     join(on_threads(8, work))
 
 
-def test_a_release_tells_of_each_that_was_not_held(broker: ticketing.TicketBroker, key: str) -> None:
+def test_release_reports_each_lock_that_was_not_held(broker: ticketing.TicketBroker, key: str) -> None:
     keys = sorted(names(key, 3))
     held = broker.acquire_all_sync(keys)
     for name in keys[1:]:
         broker.release_sync(name, held.tokens[name])
-    with pytest.raises(ticketing.TicketNotHeld) as told:
+    with pytest.raises(ticketing.TicketNotHeld) as caught:
         held.release_sync()
-    errors = (told.value, *told.value.others)
+    errors = (caught.value, *caught.value.others)
     assert [(error.key, error.token) for error in errors] == list(held.tokens.items())[1:]
     assert all(isinstance(error, ticketing.TicketNotHeld) for error in errors)
-    for other in (pickle.loads(pickle.dumps(told.value)), copy.copy(told.value)):
+    for other in (pickle.loads(pickle.dumps(caught.value)), copy.copy(caught.value)):
         assert [error.key for error in other.others] == keys[2:]
     assert is_free(broker, keys[0])
 
 
-async def test_what_is_refused(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
-    anything: Any = broker
+async def test_invalid_acquire_all_calls_are_rejected(
+    broker: ticketing.TicketBroker, server: Server, key: str
+) -> None:
+    untyped: Any = broker
     for keys, message in [
         ([], "0"),
         ([key], "1"),
-        (names(key, MOST + 1), "33"),
-        ([key, "another", key], "twice"),
+        (names(key, MAX_KEYS + 1), "33"),
+        ([key, "another", key], "duplicate key"),
         ([key, ""], "2"),
         ([key, "\ud800"], "surrogate"),
     ]:
@@ -123,11 +123,11 @@ async def test_what_is_refused(broker: ticketing.TicketBroker, server: Server, k
         broker.acquire_all_sync([key, "another"], lease=251)
     for wrong in (key, b"ab", [key, 1], None):
         with pytest.raises(TypeError):
-            anything.acquire_all_sync(wrong)
+            untyped.acquire_all_sync(wrong)
     assert is_free(broker, key)
 
 
-async def test_a_task_that_kept_them_for_too_long(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_tickets_expire_in_a_finished_task(broker: ticketing.TicketBroker, key: str) -> None:
     task = asyncio.create_task(broker.acquire_all(names(key, 2), lease=1))
     while not task.done():
         await asyncio.sleep(0.01)
@@ -136,12 +136,12 @@ async def test_a_task_that_kept_them_for_too_long(broker: ticketing.TicketBroker
     with pytest.raises(ticketing.TicketInsufficientLease):
         assert held.tokens
     with pytest.raises(ticketing.TicketInsufficientLease), held:
-        pytest.fail("it runs without the locks")
+        pytest.fail("ran without the locks")
 
 
-def test_what_nobody_keeps_is_given_back(broker: ticketing.TicketBroker, key: str) -> None:
+def test_discarded_tickets_are_released(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 2)
-    with pytest.warns(ticketing.TicketWarning, match="nothing keeps its ticket"):
+    with pytest.warns(ticketing.TicketWarning, match="its ticket was discarded"):
         broker.acquire_all_sync(keys)
     held = broker.acquire_all_sync(keys, wait=5)
     with pytest.warns(ResourceWarning, match="never released"):
@@ -153,9 +153,9 @@ def test_what_nobody_keeps_is_given_back(broker: ticketing.TicketBroker, key: st
             pickle.dumps(held)
 
 
-async def test_a_block_ends_with_the_first_that_is_lost(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_block_is_cancelled_when_any_lock_is_lost(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 3)
-    told: list[str] = []
+    events: list[str] = []
 
     async def work(held: ticketing.Tickets) -> None:
         await asyncio.sleep(1.5 * LEASE)
@@ -164,7 +164,7 @@ async def test_a_block_ends_with_the_first_that_is_lost(broker: ticketing.Ticket
         try:
             await asyncio.sleep(PATIENCE)
         except asyncio.CancelledError:
-            told.append("cancelled")
+            events.append("cancelled")
             raise
 
     async def block() -> None:
@@ -176,10 +176,10 @@ async def test_a_block_ends_with_the_first_that_is_lost(broker: ticketing.Ticket
             await attempt()
         assert all(repr(name) in str(error.value) for name in keys)
         await asyncio.to_thread(eventually, lambda: all(is_free(broker, name) for name in keys))
-    assert told == ["cancelled"] * 2
+    assert events == ["cancelled"] * 2
 
 
-def test_a_thread_can_ask_for_the_first_that_is_lost(broker: ticketing.TicketBroker, key: str) -> None:
+def test_thread_can_poll_for_the_loss_of_any_lock(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 2)
 
     @broker.lock(keys, lease=LEASE, keep=HOUR)
@@ -193,7 +193,7 @@ def test_a_thread_can_ask_for_the_first_that_is_lost(broker: ticketing.TicketBro
     assert all(is_free(broker, name) for name in keys)
 
 
-def test_blocks_of_loops_and_threads_exclude_each_other(broker: ticketing.TicketBroker, key: str) -> None:
+def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 2)
     inside = threading.Lock()
 
@@ -202,24 +202,24 @@ def test_blocks_of_loops_and_threads_exclude_each_other(broker: ticketing.Ticket
         time.sleep(0.001)
         inside.release()
 
-    async def in_loop(wanted: list[str]) -> None:
+    async def in_loop(requested: list[str]) -> None:
         for _ in range(20):
-            async with broker.lock(wanted, wait=60, keep=HOUR):
+            async with broker.lock(requested, wait=60, keep=HOUR):
                 use()
 
     def work(number: int) -> None:
-        wanted = keys if number % 2 else keys[::-1]
+        requested = keys if number % 2 else keys[::-1]
         if number < 2:
-            asyncio.run(in_loop(wanted))
+            asyncio.run(in_loop(requested))
             return
         for _ in range(20):
-            with broker.lock(wanted, wait=60, keep=HOUR):
+            with broker.lock(requested, wait=60, keep=HOUR):
                 use()
 
     join(on_threads(4, work))
 
 
-async def test_a_block_that_raises_gives_all_back(broker: ticketing.TicketBroker, key: str) -> None:
+async def test_exception_in_a_block_releases_all_locks(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 3)
     with pytest.raises(KeyError):
         async with broker.lock(keys, keep=HOUR):
@@ -233,32 +233,32 @@ async def test_a_block_that_raises_gives_all_back(broker: ticketing.TicketBroker
     with pytest.raises(KeyError):
         await asyncio.to_thread(block)
     assert all(is_free(broker, name) for name in keys)
-    with pytest.raises(ticketing.TicketNotHeld) as told:
+    with pytest.raises(ticketing.TicketNotHeld) as caught:
         async with broker.lock(keys, raise_on_release_error=True) as held:
             await broker.release(keys[0], held.tokens[keys[0]])
-    assert told.value.key == keys[0]
+    assert caught.value.key == keys[0]
 
 
-async def test_what_a_block_of_several_refuses(broker: ticketing.TicketBroker, key: str) -> None:
-    anything: Any = broker
-    for keys in ([], [key], names(key, MOST + 1), [key, "another", key], [key, ""]):
+async def test_invalid_multi_key_locks_are_rejected(broker: ticketing.TicketBroker, key: str) -> None:
+    untyped: Any = broker
+    for keys in ([], [key], names(key, MAX_KEYS + 1), [key, "another", key], [key, ""]):
         with pytest.raises(ticketing.TicketInvalidInput):
             async with broker.lock(keys):
-                pytest.fail("it runs without the locks")
+                pytest.fail("ran without the locks")
     for wrong in ([key, 1], b"ab", None, 7):
         with pytest.raises(TypeError, match="not an instance of 'str'"):
-            async with anything.lock(wrong):
-                pytest.fail("it runs without the locks")
-    with pytest.raises(ticketing.TicketInvalidInput, match="keep is"):
+            async with untyped.lock(wrong):
+                pytest.fail("ran without the locks")
+    with pytest.raises(ticketing.TicketInvalidInput, match="invalid keep"):
         broker.lock([key, "another"], keep=-1)
     one = broker.lock([key, "another"])
     async with one:
         with pytest.raises(RuntimeError, match="in use"):
             async with one:
-                pytest.fail("it is shared")
+                pytest.fail("entered a lock object that is in use")
 
 
-def test_one_text_is_one_key_and_any_iterable_several(broker: ticketing.TicketBroker, key: str) -> None:
+def test_string_is_one_key_and_other_iterables_are_several(broker: ticketing.TicketBroker, key: str) -> None:
     with broker.lock(key) as ticket:
         assert ticket.key == key
     keys = names(key, 2)
@@ -269,11 +269,11 @@ def test_one_text_is_one_key_and_any_iterable_several(broker: ticketing.TicketBr
 
     for _ in range(2):
         assert list(tokens()) == sorted(keys)
-    with pytest.warns(ticketing.TicketWarning, match=r"was never taken: write `with broker.lock\(\['a', 'b'\]\):`"):
+    with pytest.warns(ticketing.TicketWarning, match=r"was never acquired: use `with broker.lock\(\['a', 'b'\]\):`"):
         broker.lock(("a", "b"))
 
 
-def test_in_a_fork_they_are_the_parents(server: Server, key: str) -> None:
+def test_forked_child_cannot_release_the_locks(server: Server, key: str) -> None:
     script = f"""
         import os, ticketing
         broker = ticketing.connect("{server.address}")
@@ -287,4 +287,4 @@ def test_in_a_fork_they_are_the_parents(server: Server, key: str) -> None:
             print(os.waitstatus_to_exitcode(os.wait()[1]))
         broker.close_sync()
     """
-    assert said(python(script)) == "7\n"
+    assert stdout_of(python(script)) == "7\n"

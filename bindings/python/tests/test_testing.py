@@ -1,4 +1,4 @@
-"""The fixtures for pytest and the server behind them, in projects as users have them."""
+"""The pytest fixtures and their server, exercised from standalone user projects."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing
-from support import BIN, PATIENCE, block, eventually, manual_modules, python, said
+from support import BIN, PATIENCE, block, eventually, manual_modules, python, stdout_of
 from ticketing.testing import InProcessServer, Server, ServerNotInstalled, ServerNotStarted
 
 PROGRAM = str(BIN / "ticketing-server")
@@ -23,10 +23,10 @@ def program(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TICKETING_SERVER_BIN", PROGRAM)
 
 
-def serves(address: str) -> bool:
+def is_listening(address: str) -> bool:
     host, _, port = address.rpartition(":")
     try:
-        # A reset: it still listened when it was asked, and closed before it took the connection.
+        # A reset means that the server was still listening, but closed before accepting.
         with suppress(ConnectionResetError):
             socket.create_connection((host, int(port)), PATIENCE).close()
     except ConnectionRefusedError:
@@ -35,25 +35,25 @@ def serves(address: str) -> bool:
 
 
 def run_pytest(project: Path, *options: str, **files: str) -> subprocess.CompletedProcess[str]:
-    """Runs pytest in a folder with these modules, where nothing is set up."""
+    """Runs pytest in an unconfigured directory that contains the given modules."""
     for name, text in files.items():
         (project / f"{name}.py").write_text(text)
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options]
     return subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=PATIENCE, check=False)
 
 
-def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
+def test_documented_examples_run(tmp_path: Path) -> None:
     modules = manual_modules()
     assert sorted(modules) == ["conftest", "invoices", "test_invoices"]
     done = run_pytest(tmp_path, **modules)
     assert "2 passed" in done.stdout, done.stdout
 
 
-def test_the_example_of_a_server_in_the_process_runs() -> None:
-    said(python(block("docs/testing.md", "python", "InProcessServer")))
+def test_documented_in_process_example_runs() -> None:
+    stdout_of(python(block("docs/testing.md", "python", "InProcessServer")))
 
 
-def test_the_settings_of_the_manual_fail_a_test_that_drops_its_ticket(tmp_path: Path) -> None:
+def test_documented_settings_fail_a_test_that_drops_its_ticket(tmp_path: Path) -> None:
     test = "def test_job(ticketing_broker): ticketing_broker.acquire_sync('nightly')"
     assert run_pytest(tmp_path, test_job=test).returncode == 0
     (tmp_path / "pyproject.toml").write_text(block("docs/python.md", "toml", "filterwarnings"))
@@ -61,7 +61,7 @@ def test_the_settings_of_the_manual_fail_a_test_that_drops_its_ticket(tmp_path: 
     assert "1 failed" in done.stdout and "TicketWarning" in done.stdout, done.stdout
 
 
-def test_each_worker_has_its_server_and_ends_it_also_after_a_failure(tmp_path: Path) -> None:
+def test_each_worker_has_its_own_server_and_stops_it_after_a_failure(tmp_path: Path) -> None:
     test = """
 import os, pathlib
 def test_that_fails(ticketing_server):
@@ -72,10 +72,10 @@ def test_that_fails(ticketing_server):
     assert "2 failed" in done.stdout, done.stdout
     addresses = {file.read_text() for file in tmp_path.glob("*.address")}
     assert len(addresses) == 2
-    eventually(lambda: not any(map(serves, addresses)), "the end of the servers")
+    eventually(lambda: not any(map(is_listening, addresses)), "the servers to exit")
 
 
-def test_the_server_ends_when_the_tests_are_killed(tmp_path: Path) -> None:
+def test_server_exits_when_pytest_is_killed(tmp_path: Path) -> None:
     test = """
 import os, pathlib, signal
 def test_that_is_killed(ticketing_server):
@@ -84,10 +84,10 @@ def test_that_is_killed(ticketing_server):
 """
     assert run_pytest(tmp_path, test_death=test).returncode == -signal.SIGKILL
     address = (tmp_path / "address").read_text()
-    eventually(lambda: not serves(address), "the end of the server")
+    eventually(lambda: not is_listening(address), "the server to exit")
 
 
-def test_a_lock_that_a_test_leaves_is_free_for_the_next_one(tmp_path: Path) -> None:
+def test_leaked_lock_is_free_in_the_next_test(tmp_path: Path) -> None:
     test = """
 left = []
 def test_that_leaves_a_lock(ticketing_broker):
@@ -99,9 +99,7 @@ def test_that_wants_it(ticketing_broker):
     assert "2 passed" in done.stdout, done.stdout
 
 
-def test_without_an_installed_server_there_is_one_in_the_process(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_fixture_falls_back_to_an_in_process_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TICKETING_SERVER_BIN")
     monkeypatch.setenv("PATH", str(tmp_path))
     test = """
@@ -115,28 +113,28 @@ def test_lock(ticketing_broker, ticketing_server):
         Server()
 
 
-def test_a_server_that_is_named_and_not_there_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_server_binary_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TICKETING_SERVER_BIN", str(tmp_path / "none"))
     done = run_pytest(tmp_path, test_lock="def test_lock(ticketing_broker): ...")
-    assert "1 error" in done.stdout and "none cannot be run" in done.stdout, done.stdout
+    assert "1 error" in done.stdout and f"cannot run {tmp_path / 'none'}" in done.stdout, done.stdout
     assert "Traceback" not in done.stdout and "testing.py" not in done.stdout, done.stdout
 
 
-def test_a_server_in_the_process_grants_locks_until_it_is_stopped() -> None:
+def test_in_process_server_grants_locks_until_stopped() -> None:
     with InProcessServer() as one, InProcessServer() as other:
-        with ticketing.connect(one.address) as broker, ticketing.connect(other.address) as stranger:
+        with ticketing.connect(one.address) as broker, ticketing.connect(other.address) as other_broker:
             grant = broker.acquire_sync("seat:12", lease=1).detach()
             with pytest.raises(ticketing.TicketTimeout):
                 broker.try_acquire_sync("seat:12")
-            stranger.try_acquire_sync("seat:12").release_sync()
-            # Its leases end as those of any other.
+            other_broker.try_acquire_sync("seat:12").release_sync()
+            # Leases expire as on any other server.
             with broker.lock("seat:12") as ticket:
                 assert ticket.token > grant.token
-    assert not serves(one.address) and not serves(other.address)
+    assert not is_listening(one.address) and not is_listening(other.address)
     one.stop()
 
 
-def test_a_fork_leaves_the_server_of_its_parent_alone() -> None:
+def test_forked_child_does_not_stop_the_parents_server() -> None:
     body = """
     import os, ticketing
     from ticketing.testing import InProcessServer
@@ -152,10 +150,10 @@ def test_a_fork_leaves_the_server_of_its_parent_alone() -> None:
     with ticketing.connect(server.address) as broker:
         print(broker.acquire_sync("seat:12").key)
     """
-    assert said(python(body)) == "seat:12\n"
+    assert stdout_of(python(body)) == "seat:12\n"
 
 
-def test_a_project_without_locks_notices_nothing(tmp_path: Path) -> None:
+def test_plugin_does_not_import_ticketing_unless_used(tmp_path: Path) -> None:
     test = """
 import sys
 def test_modules():
@@ -166,18 +164,18 @@ def test_modules():
     assert "1 passed" in done.stdout, done.stdout
 
 
-def test_a_server_takes_flags_and_no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("TICKETING_CLIENT_SECRET", "of another server")
+def test_server_takes_flags_and_ignores_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TICKETING_CLIENT_SECRET", "secret of another server")
     with Server("--max-held", "1") as server, ticketing.connect(server.address) as broker:
         with broker.lock("a"), pytest.raises(ticketing.TicketBusy):
             broker.acquire_sync("b")
-    assert not serves(server.address)
+    assert not is_listening(server.address)
     server.stop()
 
 
-def test_a_server_that_does_not_serve_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_startup_failure_reports_the_cause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ServerNotStarted, match="unexpected argument '--no-such-flag'"):
         Server("--no-such-flag")
     monkeypatch.setenv("TICKETING_SERVER_BIN", os.fspath(tmp_path))
-    with pytest.raises(ServerNotStarted, match="cannot be run: Permission denied"):
+    with pytest.raises(ServerNotStarted, match="cannot run .*: Permission denied"):
         Server()

@@ -1,4 +1,4 @@
-"""Threads: many of them, signals, and the end of the interpreter."""
+"""Threads, signals and interpreter shutdown."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ from pathlib import Path
 import pytest
 import ticketing
 import trustme
-from support import PATIENCE, Process, Server, eventually, join, on_threads, python, said
+from support import PATIENCE, Process, Server, eventually, join, on_threads, python, stdout_of
 
 
-def test_a_storm_of_threads(broker: ticketing.TicketBroker, key: str) -> None:
+def test_many_threads_contend(broker: ticketing.TicketBroker, key: str) -> None:
     counters = [0] * 16
     done = [0] * 256
-    files = len(os.listdir("/proc/self/fd"))
-    end = time.monotonic() + 3
+    open_files = len(os.listdir("/proc/self/fd"))
+    deadline = time.monotonic() + 3
 
-    def storm(number: int) -> None:
+    def contend(number: int) -> None:
         index = number % len(counters)
-        while time.monotonic() < end or done[number] == 0:
+        while time.monotonic() < deadline or done[number] == 0:
             with broker.acquire_sync(f"{key}:{index}", wait=200):
                 seen = counters[index]
                 time.sleep(0)
                 counters[index] = seen + 1
             done[number] += 1
 
-    join(on_threads(256, storm))
+    join(on_threads(256, contend))
     assert sum(counters) == sum(done)
     assert min(done) > 0
-    assert len(os.listdir("/proc/self/fd")) <= files
+    assert len(os.listdir("/proc/self/fd")) <= open_files
 
 
-def test_signals_interrupt_no_thread_but_those_of_the_program(server: Server) -> None:
-    """Else a program that waits in C would go on waiting."""
+def test_client_threads_block_signals(server: Server) -> None:
+    """A signal delivered to a client thread would not interrupt an application that is blocked in C."""
     script = """
         import pathlib, re, sys, ticketing
         with ticketing.connect(sys.argv[1]) as broker:
             broker.acquire_sync("signals").release_sync()
             tasks = [(task / "status").read_text() for task in pathlib.Path("/proc/self/task").iterdir()]
-        # SIGTERM is the fifteenth.
+        # SIGTERM is signal 15, which is bit 14 of the mask.
         blocked = [int(re.search(r"SigBlk:\\s*(\\w+)", task)[1], 16) >> 14 & 1 for task in tasks]
         print(len(blocked) > 2, blocked.count(0))
     """
-    assert said(python(script, server.address)) == "True 1\n"
+    assert stdout_of(python(script, server.address)) == "True 1\n"
 
 
-def test_waiting_holds_no_lock_of_the_interpreter(server: Server, broker: ticketing.TicketBroker, key: str) -> None:
+def test_waiting_releases_the_gil(server: Server, broker: ticketing.TicketBroker, key: str) -> None:
     held = broker.acquire_sync(key, lease=250)
     waiting = on_threads(32, lambda _: broker.acquire_sync(key, wait=200).release_sync())
     # If a waiter held the GIL, this thread could not run while they are all queued.
@@ -62,7 +62,7 @@ def test_waiting_holds_no_lock_of_the_interpreter(server: Server, broker: ticket
 
 INTERRUPTED = """
     import os, signal, sys, threading, time, ticketing
-    # Whoever runs the tests in the background has it ignored.
+    # SIGINT is ignored if the tests run as a background job.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     broker = ticketing.connect(sys.argv[1])
     held = broker.acquire_sync("ctrl-c", lease=250)
@@ -76,22 +76,22 @@ INTERRUPTED = """
         acquire.wait_sync()
     except KeyboardInterrupt:
         print("interrupted")
-    # The release may go over the other connection, and overtake the cancel.
+    # The release may use the other connection and overtake the cancel.
     while acquire.place_sync().place != 0:
         time.sleep(0.01)
     held.release_sync()
-    # It has left the queue, so the lock is free at once.
+    # The acquire has left the queue, so the lock is free immediately.
     broker.acquire_sync("ctrl-c", wait=0, lease=1).release_sync()
     broker.close_sync()
 """
 
 
-def test_ctrl_c_ends_a_blocked_acquire(server: Server) -> None:
+def test_ctrl_c_interrupts_a_blocked_acquire(server: Server) -> None:
     """The wait and the lease outlast the script's timeout, so only the signal can end the call."""
-    assert said(python(INTERRUPTED, server.address)) == "interrupted\n"
+    assert stdout_of(python(INTERRUPTED, server.address)) == "interrupted\n"
 
 
-def test_what_a_signal_handler_raises_ends_the_acquire(broker: ticketing.TicketBroker, key: str) -> None:
+def test_signal_handler_exception_aborts_the_acquire(broker: ticketing.TicketBroker, key: str) -> None:
     class Alarm(Exception):
         pass
 
@@ -109,7 +109,7 @@ def test_what_a_signal_handler_raises_ends_the_acquire(broker: ticketing.TicketB
     broker.acquire_sync(key, wait=60).release_sync()
 
 
-def test_a_signal_handler_may_use_the_broker(broker: ticketing.TicketBroker, key: str) -> None:
+def test_signal_handler_may_use_the_broker(broker: ticketing.TicketBroker, key: str) -> None:
     held = broker.acquire_sync(key)
     before = signal.signal(signal.SIGALRM, lambda *_: held.release_sync())
     try:
@@ -122,28 +122,28 @@ def test_a_signal_handler_may_use_the_broker(broker: ticketing.TicketBroker, key
 BLOCKED_AT_EXIT = """
     import sys, threading, time, ticketing
     broker = ticketing.connect(sys.argv[1])
-    ended = []
+    errors = []
     def block(acquire):
         while True:
             try:
                 acquire.wait_sync()
             except ticketing.TicketError as error:
-                ended.append(error)
+                errors.append(error)
             acquire = broker.acquire("exit", wait=250)
     first = [broker.acquire("exit", wait=250) for _ in range(20)]
     for acquire in first:
         threading.Thread(target=block, args=[acquire], daemon=True).start()
     while any(acquire._call is None for acquire in first):
         time.sleep(0.01)
-    print("the end", flush=True)
+    print("done", flush=True)
 """
 
 
-def test_the_interpreter_ends_while_threads_wait(server: Server, broker: ticketing.TicketBroker) -> None:
+def test_interpreter_exits_while_threads_wait(server: Server, broker: ticketing.TicketBroker) -> None:
     for _ in range(5):
-        # Until the end: a thread that got the lock would be warned that it throws it away.
+        # Hold the lock until the script exits: a thread that acquired it would warn about a discarded ticket.
         with broker.lock("exit", lease=250):
-            assert said(python(BLOCKED_AT_EXIT, server.address)) == "the end\n"
+            assert stdout_of(python(BLOCKED_AT_EXIT, server.address)) == "done\n"
 
 
 LOOP_AT_EXIT = """
@@ -163,26 +163,26 @@ LOOP_AT_EXIT = """
     broker.acquire_sync("loop-exit", lease=1).detach()
     threading.Thread(target=run, daemon=True).start()
     started.wait()
-    print("the end", flush=True)
+    print("done", flush=True)
 """
 
 
-def test_the_interpreter_ends_while_a_loop_waits(server: Server) -> None:
+def test_interpreter_exits_while_a_loop_waits(server: Server) -> None:
     for _ in range(3):
-        assert said(python(LOOP_AT_EXIT, server.address)) == "the end\n"
+        assert stdout_of(python(LOOP_AT_EXIT, server.address)) == "done\n"
 
 
-def test_an_unreachable_server_does_not_hold_the_exit() -> None:
+def test_unreachable_server_does_not_delay_exit() -> None:
     script = """
         import ticketing
         brokers = [ticketing.connect("127.0.0.1:1") for _ in range(64)]
-        print("the end", flush=True)
+        print("done", flush=True)
     """
     # Waiting even one second for each broker would exceed the script's timeout.
-    assert said(python(script)) == "the end\n"
+    assert stdout_of(python(script)) == "done\n"
 
 
-def test_sys_exit_and_a_killed_process_do_not_hang(server: Server) -> None:
+def test_sys_exit_and_kill_do_not_hang(server: Server) -> None:
     script = """
         import os, sys, threading, ticketing
         broker = ticketing.connect(sys.argv[1])
@@ -198,7 +198,7 @@ def test_sys_exit_and_a_killed_process_do_not_hang(server: Server) -> None:
         assert python(script, server.address, how).returncode == code
 
 
-def test_close_from_another_thread_ends_those_who_wait(
+def test_close_from_another_thread_fails_pending_acquires(
     server: Server, broker: ticketing.TicketBroker, key: str
 ) -> None:
     closed = ticketing.connect(server.address)
@@ -212,9 +212,9 @@ def test_close_from_another_thread_ends_those_who_wait(
 
 LOADED = """
     import faulthandler, signal, sys, threading, ticketing
-    # Before the test loses its patience: where does it hang?
+    # If the script hangs, dump its stacks before the test times out.
     faulthandler.dump_traceback_later(50)
-    # As in a program for pipes: Python itself ignores it.
+    # Python ignores SIGPIPE. Restore the default, as command-line filters do.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     broker = ticketing.connect(sys.argv[1], tls=ticketing.TlsOptions(ca_file=sys.argv[2]))
     broker.wait_ready_sync(60)
@@ -233,17 +233,17 @@ LOADED = """
     for thread in threads:
         thread.join()
     broker.close_sync()
-    print("the end", flush=True)
+    print("done", flush=True)
 """
 
 
-def test_a_server_that_dies_under_load_ends_no_program(tmp_path: Path) -> None:
-    """A write to its connection would raise SIGPIPE."""
+def test_server_crash_under_load_does_not_kill_the_client(tmp_path: Path) -> None:
+    """Writing to the closed connection could raise SIGPIPE."""
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
-    own = authority.issue_cert("127.0.0.1")
-    own.private_key_pem.write_to_path(tmp_path / "key.pem")
-    own.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
+    certificate = authority.issue_cert("127.0.0.1")
+    certificate.private_key_pem.write_to_path(tmp_path / "key.pem")
+    certificate.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
     for _ in range(5):
         server = Server("--tls-cert", str(tmp_path / "cert.pem"), "--tls-key", str(tmp_path / "key.pem"))
         script = textwrap.dedent(LOADED)
@@ -252,7 +252,7 @@ def test_a_server_that_dies_under_load_ends_no_program(tmp_path: Path) -> None:
             client.find("loaded")
             time.sleep(random.random() / 2)
             server.process.kill()
-            client.find("the end")
+            client.find("done")
             assert client.process.wait(PATIENCE) == 0, client.said()
         finally:
             client.stop()

@@ -1,4 +1,4 @@
-"""The types are complete, and true."""
+"""The type annotations are complete and correct."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PACKAGE = Path(__file__).resolve().parents[1]
 
 
 def check(*command: str, cwd: Path = PACKAGE) -> None:
-    # As in an environment that is active, which is how pyright finds it.
+    # Pyright finds the virtual environment through PATH, so emulate activation.
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
         [sys.executable, "-m", *command],
@@ -26,33 +26,33 @@ def check(*command: str, cwd: Path = PACKAGE) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_mypy_is_content_with_the_package_and_its_users() -> None:
+def test_mypy_accepts_the_package_and_its_users() -> None:
     check("mypy")
 
 
-def test_the_stub_says_what_the_extension_module_has() -> None:
+def test_stub_matches_the_extension_module() -> None:
     check("mypy.stubtest", "--mypy-config-file", "pyproject.toml", "ticketing._ticketing")
 
 
-def test_pyright_is_content() -> None:
+def test_pyright_accepts_the_package() -> None:
     check("pyright")
 
 
-def test_every_public_name_has_its_types(tmp_path: Path) -> None:
-    # Elsewhere, so that it looks at what is installed.
+def test_every_public_name_is_typed(tmp_path: Path) -> None:
+    # Run outside the source tree so that pyright checks the installed package.
     check("pyright", "--ignoreexternal", "--verifytypes", "ticketing", cwd=tmp_path)
 
 
-def test_the_package_says_that_it_is_typed() -> None:
+def test_package_has_a_py_typed_marker() -> None:
     assert (Path(ticketing.__file__).parent / "py.typed").exists()
 
 
 def test_every_public_name_has_a_docstring() -> None:
     for name in ticketing.__all__:
-        thing = getattr(ticketing, name)
-        if not isinstance(thing, type):
+        obj = getattr(ticketing, name)
+        if not isinstance(obj, type):
             continue
-        assert thing.__doc__, name
-        for member, value in vars(thing).items():
+        assert obj.__doc__, name
+        for member, value in vars(obj).items():
             if not member.startswith("_") and (callable(value) or isinstance(value, property)):
                 assert value.__doc__, f"{name}.{member}"
