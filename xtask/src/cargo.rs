@@ -1,9 +1,9 @@
 //! Runs Cargo and other commands.
 
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,8 +12,18 @@ use crate::paths;
 
 /// `cargo ARGS` in the workspace root, with the same Cargo that started this program.
 pub(crate) fn command<I: IntoIterator<Item: AsRef<OsStr>>>(args: I) -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(args).current_dir(paths::root()).stdin(Stdio::null());
+    let mut command = in_workspace(cargo_program());
+    command.args(args);
+    command
+}
+
+fn cargo_program() -> OsString {
+    env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+fn in_workspace(program: OsString) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(paths::root()).stdin(Stdio::null());
     clear_package_variables(&mut command);
     command
 }
@@ -105,17 +115,24 @@ pub(crate) fn install_plugin(subcommand: &str) -> Result<()> {
 
 /// `cargo SUBCOMMAND ARGS` for a plugin that may be installed in the target directory.
 pub(crate) fn plugin(subcommand: &str, args: &[&str]) -> Result<Command> {
-    let mut plugin = command([subcommand]);
-    add_plugins_to_path(plugin.args(args))?;
+    // Not through PATH: PyO3 is rebuilt whenever that changes.
+    let installed = plugin_directories()?.map(|directory| directory.join(format!("cargo-{subcommand}")));
+    let installed = installed.into_iter().find(|program| program.is_file());
+    let mut plugin = in_workspace(installed.map_or_else(cargo_program, Into::into));
+    plugin.arg(subcommand).args(args);
     Ok(plugin)
 }
 
 /// Lets `command` find the plugins that are installed in the target directory.
 pub(crate) fn add_plugins_to_path(command: &mut Command) -> Result<()> {
-    let (path, tools) = (env::var_os("PATH").unwrap_or_default(), paths::target("tools")?);
-    let plugins = ["cargo/bin", "conda/bin"].map(|directory| tools.join(directory));
-    command.env("PATH", env::join_paths(env::split_paths(&path).chain(plugins))?);
+    let path = env::var_os("PATH").unwrap_or_default();
+    command.env("PATH", env::join_paths(env::split_paths(&path).chain(plugin_directories()?))?);
     Ok(())
+}
+
+fn plugin_directories() -> Result<[PathBuf; 2]> {
+    let tools = paths::target("tools")?;
+    Ok(["cargo/bin", "conda/bin"].map(|directory| tools.join(directory)))
 }
 
 /// The command line, for error messages.
