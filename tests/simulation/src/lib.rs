@@ -29,9 +29,9 @@
 //!
 //! A cluster-hour is one hour of virtual time for a cluster of 3 or 5 nodes with 2 to 6 clients. A
 //! run has 20 to 100 minutes of faults, followed by 20 quiet minutes in which everything must
-//! settle. Averaged over 1,000 hours, an hour has 1,860 acquires (540 granted and used, 590 timed
-//! out, 440 busy, 60 indeterminate), 2,470 log entries, 310 hand-offs, 140 expired leases, 240
-//! faults of 18 kinds, 96 epochs, 11 voter replacements and 9 snapshots.
+//! settle. Averaged over 1,000 hours, an hour has 1,540 acquires (540 granted and used, 590 timed
+//! out, 54 busy, 54 indeterminate), 2,490 log entries, 310 hand-offs, 146 expired leases, 243
+//! faults of 18 kinds, 101 epochs, 11 voter replacements and 9 snapshots.
 //!
 //! An hour takes half a CPU-second in a debug build. `cargo xtask test --all` simulates 1,000 hours
 //! on all cores.
