@@ -24,7 +24,7 @@
 //! struct Bob;
 //!
 //! impl Service for Bob {
-//!     fn me(&self) -> PeerIdentity {
+//!     fn identity(&self) -> PeerIdentity {
 //!         BOB
 //!     }
 //!     fn admit(&self, _: PeerIdentity, _: PeerIdentity) -> Result<(), Refusal> {

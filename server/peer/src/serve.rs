@@ -203,7 +203,7 @@ impl PendingConnection {
         let mut hello = Incoming::<HELLO>::new();
         let secret = &self.state.config.secret;
         let answered = accept(&mut stream, &mut hello, secret, &binding, |from, meant| {
-            let answering = self.state.service.me();
+            let answering = self.state.service.identity();
             (answering, self.authorize(&Link { from, meant, answering }))
         });
         match timeout_at(deadline, answered).await {

@@ -10,7 +10,7 @@ use crate::refusal::Refusal;
 /// cluster ID and node ID at run time.
 pub trait Service: Send + Sync + 'static {
     /// The current identity of this process.
-    fn me(&self) -> PeerIdentity;
+    fn identity(&self) -> PeerIdentity;
 
     /// Decides whether to admit a peer. The peer has authenticated, and the identities of both
     /// sides are consistent.

@@ -1,6 +1,6 @@
 //! The release that each process runs, and what it knows about its peers' releases.
 
-use ticketing_cluster::Readers;
+use ticketing_cluster::FeatureLevels;
 
 /// A process's view of the feature levels in the cluster.
 #[derive(Debug)]
@@ -9,7 +9,7 @@ pub(crate) struct Release {
     pub(crate) reads: u8,
     /// The upgrade is finished, so rollback is no longer possible.
     pub(crate) is_upgraded: bool,
-    pub(crate) readers: Readers,
+    pub(crate) levels: FeatureLevels,
     /// The level that every node supports.
     pub(crate) readable: u8,
     /// The level that may be written.
@@ -18,8 +18,8 @@ pub(crate) struct Release {
 
 impl Release {
     pub(crate) fn new(reads: u8, is_upgraded: bool) -> Self {
-        let records = Readers::FIRST;
-        Self { reads, is_upgraded, readers: Readers::default(), readable: records, records }
+        let records = FeatureLevels::FIRST;
+        Self { reads, is_upgraded, levels: FeatureLevels::default(), readable: records, records }
     }
 
     /// The initial state of the next process in the slot.
@@ -42,7 +42,7 @@ pub(crate) struct Operator {
 impl Operator {
     /// `goals` may include a rollback. If it is empty, the cluster starts with the latest release.
     pub(crate) fn new(nodes: u8, goals: &[u8]) -> Self {
-        let first = if goals.is_empty() { Readers::RENEWALS } else { Readers::FIRST };
+        let first = if goals.is_empty() { FeatureLevels::RENEWALS } else { FeatureLevels::FIRST };
         Self { goals: goals.to_vec(), installed: vec![first; usize::from(nodes)], has_gone_back: false }
     }
 
@@ -53,11 +53,11 @@ impl Operator {
 
     /// The feature level of the release that is installed in a slot.
     pub(crate) fn installed(&self, slot: u8) -> u8 {
-        self.installed.get(usize::from(slot)).copied().unwrap_or(Readers::FIRST)
+        self.installed.get(usize::from(slot)).copied().unwrap_or(FeatureLevels::FIRST)
     }
 
     pub(crate) fn install(&mut self, slot: u8, release: u8) {
-        self.has_gone_back |= release < Readers::RENEWALS;
+        self.has_gone_back |= release < FeatureLevels::RENEWALS;
         if let Some(installed) = self.installed.get_mut(usize::from(slot)) {
             *installed = release;
         }

@@ -6,7 +6,7 @@
 //!
 //! This models the gossiped step from feature level 1 to 2. The replicated level is tested in `tests/chaos`.
 
-use ticketing_cluster::Readers;
+use ticketing_cluster::FeatureLevels;
 
 use crate::events::WorldEvent;
 use crate::mutant::Mutant;
@@ -60,12 +60,12 @@ impl World {
     fn finish_upgrade(&mut self) {
         let index = self.ctx.random.index(self.nodes.len());
         let Some(node) = self.nodes.get_mut(index).filter(|node| node.runs()) else { return };
-        if node.release.readable < Readers::RENEWALS {
+        if node.release.readable < FeatureLevels::RENEWALS {
             return;
         }
         node.release.is_upgraded = true;
         // Rollback is no longer possible.
-        self.ctx.operator.goals = vec![Readers::RENEWALS];
+        self.ctx.operator.goals = vec![FeatureLevels::RENEWALS];
         let (slot, incarnation) = (node.slot, node.incarnation);
         self.agree(slot, incarnation);
         let knows = |node: &&Node| node.release.is_upgraded && self.ctx.members.is_voter(node.id);
@@ -79,10 +79,10 @@ impl World {
     /// A node polls its peers' feature levels and schedules the next poll.
     pub(crate) fn poll_feature_levels(&mut self, slot: u8, incarnation: u32) {
         let Some(node) = self.nodes.get(usize::from(slot)) else { return };
-        if !node.is_up() || node.incarnation != incarnation || node.release.reads < Readers::RENEWALS {
+        if !node.is_up() || node.incarnation != incarnation || node.release.reads < FeatureLevels::RENEWALS {
             return;
         }
-        let pause = if node.release.records < Readers::RENEWALS { INTERVAL } else { QUIET_INTERVAL };
+        let pause = if node.release.records < FeatureLevels::RENEWALS { INTERVAL } else { QUIET_INTERVAL };
         self.ctx.world_in(pause, WorldEvent::Agree(slot, incarnation));
         self.agree(slot, incarnation);
     }
@@ -98,27 +98,27 @@ impl World {
         else {
             return;
         };
-        let mut levels = vec![(id, Readers::RENEWALS)];
+        let mut levels = vec![(id, FeatureLevels::RENEWALS)];
         for other in self.nodes.iter_mut().filter(|other| other.runs() && other.slot != slot) {
             let (this, that) = (Endpoint::Node(slot), Endpoint::Node(other.slot));
             if !ctx.network.connected(this, that) || !ctx.network.connected(that, this) {
                 continue;
             }
             levels.push((other.id, other.release.reads));
-            if other.release.reads == Readers::RENEWALS {
+            if other.release.reads == FeatureLevels::RENEWALS {
                 other.release.is_upgraded |= is_upgraded;
                 is_upgraded |= other.release.is_upgraded;
             }
         }
         if let Some(node) = self.nodes.get_mut(usize::from(slot)) {
             let release = &mut node.release;
-            levels.into_iter().for_each(|(node, reads)| release.readers.heard(node, reads));
+            levels.into_iter().for_each(|(node, reads)| release.levels.record(node, reads));
             release.is_upgraded = is_upgraded;
-            release.readable = release.readers.readable(ctx.members.all());
+            release.readable = release.levels.readable(ctx.members.all());
             release.records = match ctx.plan.mutant {
                 Some(Mutant::WritesWhatItReads) => release.reads,
                 Some(Mutant::WritesBeforeTheWord) => release.readable,
-                Some(_) | None => Readers::writable(release.readable, is_upgraded),
+                Some(_) | None => FeatureLevels::writable(release.readable, is_upgraded),
             };
             node.publish_records();
         }

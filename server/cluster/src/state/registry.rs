@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{FIRST_REPLACEMENT_ID, Member, NodeId};
-use crate::types::readers::Readers;
 
 /// A feature level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster is at feature level {0}, but this release supports at most {max}: upgrade this node", max = Readers::ALL)]
+#[error("the cluster is at feature level {0}, but this release supports at most {max}: upgrade this node", max = FeatureLevels::MAX)]
 pub(crate) struct UnsupportedLevel(pub(crate) u8);
 
 /// The replacements, the next node ID and the feature level.
@@ -45,7 +45,7 @@ impl Registry {
 
     /// Raises the feature level. It never falls.
     pub(crate) fn raise_level(&mut self, level: u8) -> Result<(), UnsupportedLevel> {
-        if level > Readers::ALL {
+        if level > FeatureLevels::MAX {
             return Err(UnsupportedLevel(level));
         }
         self.level = self.level.max(level);

@@ -37,7 +37,7 @@ impl Running {
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
 
-        let leads = metrics.state == ServerState::Leader && metrics.vote.is_committed();
+        let is_leader = metrics.state == ServerState::Leader && metrics.vote.is_committed();
         let leader = metrics.current_leader.and_then(|node| {
             let member = membership.get_node(&node)?;
             Some(Leader { node, client: member.client.clone() })
@@ -46,7 +46,7 @@ impl Running {
         let votes = membership.get_joint_config().iter().all(|voters| voters.contains(&self.node));
 
         Observed {
-            leader_term: leads.then_some(metrics.vote.leader_id.term),
+            leader_term: is_leader.then_some(metrics.vote.leader_id.term),
             leader,
             has_begun,
             votes: has_begun && votes,

@@ -45,7 +45,7 @@ impl Cluster {
 }
 
 impl Running {
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.raft.server_metrics().borrow_watched().current_leader == Some(self.node)
     }
 
@@ -54,7 +54,7 @@ impl Running {
     pub(crate) async fn hand_over(&self, time: Duration, choose: impl Fn() -> Option<NodeId>) {
         let deposed = async {
             let mut metrics = self.raft.server_metrics();
-            while self.leads() && metrics.changed().await.is_ok() {}
+            while self.is_leader() && metrics.changed().await.is_ok() {}
         };
         tokio::select! {
             biased;

@@ -23,8 +23,8 @@ use crate::types::calls::{
     decode, encode, kind,
 };
 use crate::types::cluster_state::Stage;
+use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{SnapshotMeta, Types, Vote};
-use crate::types::readers::Readers;
 
 /// Larger snapshots are rejected. A million locks take a tenth of this.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
@@ -33,7 +33,7 @@ const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
 pub(crate) struct PeerService(pub(crate) Arc<Inner>);
 
 impl Service for PeerService {
-    fn me(&self) -> PeerIdentity {
+    fn identity(&self) -> PeerIdentity {
         let state = self.0.state.borrow();
         PeerIdentity {
             cluster: state.identity.unwrap_or(PeerIdentity::ANONYMOUS.cluster),
@@ -314,7 +314,7 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
         kind::RECORDS => {
             return Ok(encode(&match inner.running() {
                 Some(running) => running.records(&call.body).await,
-                None => (Readers::ALL, false),
+                None => (FeatureLevels::MAX, false),
             }));
         }
         _ => return Ok(encode(&inner.admit(decode(&call.body)?).await)),

@@ -18,7 +18,7 @@ impl Cluster {
     /// Neither does a read index, because a late heartbeat response is credited to a later heartbeat.
     pub async fn confirm_leadership(&self, max_outage: Duration) -> bool {
         let Some(running) = self.0.running() else { return false };
-        while running.leads() && running.out_of_touch() <= max_outage {
+        while running.is_leader() && running.out_of_touch() <= max_outage {
             tokio::select! {
                 written = running.raft.write_blank() => match written {
                     Ok(_) => return true,

@@ -3,7 +3,7 @@
 //! The level is replicated state and never falls. The leader raises it once every member supports the new
 //! one: automatically in a new cluster, otherwise on `finish-upgrade`, because that prevents rollback. Until the
 //! log has set a level, the cluster may contain earlier releases, and their gossiped flag applies (see
-//! [`Readers`]).
+//! [`FeatureLevels`]).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,8 +24,8 @@ use crate::storage::store::Write;
 use crate::types::calls::{decode, encode, kind};
 use crate::types::cluster_state::Stage;
 use crate::types::degradation::Degradation;
+use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{Command, Member, NodeId};
-use crate::types::readers::Readers;
 
 /// The version of this build.
 pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -45,7 +45,7 @@ const STARTUP: Duration = Duration::from_secs(3);
 /// What the members have reported about themselves.
 #[derive(Default)]
 struct Reports {
-    levels: Readers,
+    levels: FeatureLevels,
     /// A member has reported an earlier release at some point.
     has_seen_older: bool,
     releases: BTreeMap<NodeId, String>,
@@ -63,8 +63,8 @@ impl Reports {
             Some((*node, level, detail(&peer, kind::RELEASE).await, admin))
         });
         for (node, level, release, admin) in join_all(polls).await.into_iter().flatten() {
-            self.levels.heard(node, level);
-            self.has_seen_older |= level < Readers::ALL;
+            self.levels.record(node, level);
+            self.has_seen_older |= level < FeatureLevels::MAX;
             match release {
                 Some(release) => self.releases.insert(node, release),
                 None => self.releases.remove(&node),
@@ -84,12 +84,12 @@ impl Reports {
         // The flag proves that every member supported renewals, so one that is down does not disable them.
         // Founders set it without that proof, but all of them are up and can be polled.
         let is_proven = running.is_upgraded() && !running.is_founding();
-        let assumed = if is_proven { Readers::RENEWALS } else { Readers::FIRST };
+        let assumed = if is_proven { FeatureLevels::RENEWALS } else { FeatureLevels::FIRST };
         inner.update_state(|state| {
             // Read under the lock of the state, so that a stale level never overwrites a newer one.
             let level = running.replicated_level();
             state.readable = self.levels.readable_assuming(nodes(members), assumed.max(level));
-            state.records = Readers::writable(state.readable, running.is_upgraded()).max(level);
+            state.records = FeatureLevels::writable(state.readable, running.is_upgraded()).max(level);
             state.releases.clone_from(&self.releases);
             state.admins.clone_from(&self.admins);
         });
@@ -100,12 +100,12 @@ impl Reports {
 /// until it is dropped.
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut reports = Reports::default();
-    reports.levels.heard(running.node, Readers::ALL);
+    reports.levels.record(running.node, FeatureLevels::MAX);
     reports.releases.insert(running.node, RELEASE.to_owned());
     if inner.config.slots.len() == 1 {
         // A standalone server never logs a level, so that the previous release can still open its data.
         return inner.update_state(|state| {
-            (state.readable, state.records) = (Readers::ALL, Readers::ALL);
+            (state.readable, state.records) = (FeatureLevels::MAX, FeatureLevels::MAX);
             state.releases = reports.releases;
         });
     }
@@ -117,7 +117,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         let members = members(&running);
         reports.refresh(&inner, &running, &members).await;
         let is_new = running.is_founding() && !reports.has_seen_older;
-        if is_new && reports.levels.readable(nodes(&members)) >= Readers::ALL {
+        if is_new && reports.levels.readable(nodes(&members)) >= FeatureLevels::MAX {
             // Only the leader succeeds, and it tries again after the next poll.
             running.log_level().await;
         }
@@ -138,7 +138,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
                 );
             }
         }
-        let is_settled = level == Readers::ALL && readable == level;
+        let is_settled = level == FeatureLevels::MAX && readable == level;
         // Poll immediately after a leader or membership change.
         let pause = if is_settled { QUIET_INTERVAL } else { INTERVAL };
         if let Ok(Err(_stopped)) = timeout(pause, raft_changes.changed()).await {
@@ -150,7 +150,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 fn report_degradation(inner: &Inner, readable: u8, level: u8) {
     let problem = if readable < level {
         Some("a member does not support the cluster's feature level and cannot replicate: upgrade it")
-    } else if level >= Readers::RENEWALS {
+    } else if level >= FeatureLevels::RENEWALS {
         None
     } else {
         Some(
@@ -174,7 +174,7 @@ impl Cluster {
     /// A message for the operator: a member runs an earlier release or is unreachable, or there is no quorum.
     pub async fn finish_upgrade(&self) -> Result<(), String> {
         let running = self.0.running().ok_or("this process is not in a cluster")?;
-        if self.0.config.slots.len() == 1 || running.replicated_level() >= Readers::ALL {
+        if self.0.config.slots.len() == 1 || running.replicated_level() >= FeatureLevels::MAX {
             return Ok(());
         }
         // The leader checks this too, but one of an earlier release could not name the member.
@@ -191,7 +191,7 @@ impl Inner {
         if !running.log_level().await {
             return Err("a quorum has not confirmed the new feature level: run the command again".to_owned());
         }
-        self.update_state(|state| (state.readable, state.records) = (Readers::ALL, Readers::ALL));
+        self.update_state(|state| (state.readable, state.records) = (FeatureLevels::MAX, FeatureLevels::MAX));
         Ok(())
     }
 }
@@ -218,7 +218,7 @@ impl Running {
         if decode(request) == Ok(self.identity.0) {
             self.set_upgraded().await;
         }
-        (Readers::ALL, self.is_upgraded())
+        (FeatureLevels::MAX, self.is_upgraded())
     }
 
     /// Whether this process participated in `init`. Only then is the grace period known, because it
@@ -230,8 +230,8 @@ impl Running {
     /// Commits the highest level, if this node is the leader. Returns whether that level is in force.
     async fn log_level(&self) -> bool {
         let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
-        self.replicated_level() >= Readers::ALL
-            || self.leads() && self.write(term, Command::Level { level: Readers::ALL }).await
+        self.replicated_level() >= FeatureLevels::MAX
+            || self.is_leader() && self.write(term, Command::Level { level: FeatureLevels::MAX }).await
     }
 
     /// Checks that every voter and learner supports the highest level now. An earlier report is not enough:
@@ -242,7 +242,7 @@ impl Running {
         let checks = others.map(|(_, member)| async move {
             let name = inner.config.slots.get(member.slot).map_or("?", |slot| slot.name.as_str());
             match self.level_of(&inner.anonymous_peers.at_address(&member.peer)).await {
-                Some(level) if level >= Readers::ALL => Ok(()),
+                Some(level) if level >= FeatureLevels::MAX => Ok(()),
                 Some(_) => Err(format!("not every node runs this release: upgrade {name} first")),
                 None => Err(format!(
                     "cannot check the release of {name}, which is unreachable: start or replace it"
@@ -258,7 +258,7 @@ impl Running {
         let (level, is_upgraded) = match peer.call(kind::RECORDS, request, Instant::now() + TIMEOUT).await {
             Ok(response) => decode(&response).ok()?,
             // The first release does not know this call.
-            Err(CallError::Failed(_)) => (Readers::FIRST, false),
+            Err(CallError::Failed(_)) => (FeatureLevels::FIRST, false),
             Err(_) => return None,
         };
         if is_upgraded {

@@ -63,11 +63,11 @@ impl Running {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let leads = metrics.state == ServerState::Leader && metrics.vote.committed;
+        let is_leader = metrics.state == ServerState::Leader && metrics.vote.committed;
         let last_ack = metrics.heartbeat.iter().flatten();
         let matched = metrics.replication.iter().flatten();
         MembershipView {
-            leader_term: leads.then_some(metrics.current_term),
+            leader_term: is_leader.then_some(metrics.current_term),
             leader: metrics.current_leader.and_then(|id| membership.get_node(&id)).cloned(),
             membership_log_id: *metrics.membership_config.log_id(),
             is_settled: metrics.membership_config == metrics.committed_membership_config,

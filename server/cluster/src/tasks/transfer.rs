@@ -73,7 +73,7 @@ impl Inner {
     /// Transfers leadership from this node to the member `slot`, or to the best candidate.
     pub(crate) async fn hand_over_to(&self, slot: Option<u8>) -> Result<(), String> {
         let running = self.running().ok_or("this process is not in a cluster")?;
-        if !running.leads() {
+        if !running.is_leader() {
             return Err("this node is not the leader".to_owned());
         }
         let fits = |node: &u64| {
@@ -99,7 +99,7 @@ impl Inner {
         };
         info!(node, "transferring leadership");
         running.hand_over(TRANSFER_TIMEOUT, target).await;
-        if running.leads() {
+        if running.is_leader() {
             return Err(format!("no other node became the leader within {} s", TRANSFER_TIMEOUT.as_secs()));
         }
         Ok(())

@@ -66,7 +66,7 @@ pub struct ClusterState {
     /// Set while this node may decide on requests: it is the leader and has applied all entries of
     /// earlier leaders.
     pub epoch: Option<Epoch>,
-    /// The highest feature level that every member supports; see [`Readers`](crate::Readers).
+    /// The highest feature level that every member supports; see [`FeatureLevels`](crate::FeatureLevels).
     pub readable: u8,
     /// The feature level in force. It stays below `readable` until an operator finishes an upgrade.
     pub records: u8,

@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub(crate) mod cluster_state;
 pub(crate) mod config;
 pub(crate) mod degradation;
+pub(crate) mod feature_levels;
 #[cfg(feature = "raft")]
 pub(crate) mod handover;
 pub(crate) mod histogram;
@@ -12,7 +13,6 @@ pub(crate) mod histogram;
 pub(crate) mod lease_age;
 #[cfg(feature = "raft")]
 pub(crate) mod raft;
-pub(crate) mod readers;
 #[cfg(feature = "raft")]
 pub(crate) mod report;
 pub(crate) mod slots;

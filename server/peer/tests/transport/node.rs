@@ -106,7 +106,7 @@ impl State {
 struct TestService(Arc<State>);
 
 impl Service for TestService {
-    fn me(&self) -> PeerIdentity {
+    fn identity(&self) -> PeerIdentity {
         *self.0.me.lock().unwrap()
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ticketing_cluster::Readers;
+use ticketing_cluster::FeatureLevels;
 
 use crate::time::Time;
 
@@ -60,7 +60,7 @@ impl Members {
 
     /// A member that runs the previous release, if any.
     pub(crate) fn lagging(&self) -> Option<u64> {
-        self.all().find(|id| self.reads.get(id).is_none_or(|&reads| reads < Readers::RENEWALS))
+        self.all().find(|id| self.reads.get(id).is_none_or(|&reads| reads < FeatureLevels::RENEWALS))
     }
 
     pub(crate) fn place(&self, id: u64) -> Option<(u8, u32)> {

@@ -36,7 +36,7 @@ impl Node {
             state.records = records;
         });
         let epoch = self.epoch_now();
-        if let Some(epoch) = epoch.filter(|epoch| Some(epoch.term) != self.leads())
+        if let Some(epoch) = epoch.filter(|epoch| Some(epoch.term) != self.leader_term())
             && !ctx.plan.is(Mutant::DeafToDeposition)
         {
             self.end_epoch(ctx, epoch);
@@ -51,7 +51,7 @@ impl Node {
     }
 
     /// The term in which this node is the leader.
-    fn leads(&self) -> Option<u64> {
+    fn leader_term(&self) -> Option<u64> {
         self.raft.leading.is_some().then_some(self.raft.term)
     }
 
@@ -70,7 +70,7 @@ impl Node {
 
     /// Proposes an epoch if this node is the leader and has none.
     fn seek_epoch(&mut self, ctx: &mut Context) {
-        let Some(term) = self.leads() else { return };
+        let Some(term) = self.leader_term() else { return };
         if self.epoch_now().is_some() || self.server.asked || self.server.draining {
             return;
         }
@@ -97,7 +97,7 @@ impl Node {
         if !begun {
             return ctx.node_in(RETRY, self.slot, self.incarnation, NodeEvent::Leads);
         }
-        if self.leads() == Some(epoch.term) {
+        if self.leader_term() == Some(epoch.term) {
             self.begin_epoch(ctx, epoch);
         } else {
             // It may be the leader again, in a later term.

@@ -147,7 +147,7 @@ async fn a_founder_that_restarts_during_initialization_keeps_its_identity() {
 struct Older;
 
 impl Service for Older {
-    fn me(&self) -> PeerIdentity {
+    fn identity(&self) -> PeerIdentity {
         PeerIdentity::ANONYMOUS
     }
 

@@ -70,15 +70,15 @@ async fn transfer_leadership(inner: &Inner, running: &Running) {
             return;
         }
         let term = running.raft.metrics().borrow_watched().current_term;
-        let leads = || running.leads() && running.log.latest_term() <= term;
-        if leads() {
+        let is_leader = || running.is_leader() && running.log.latest_term() <= term;
+        if is_leader() {
             if !std::mem::replace(&mut is_logged, true) {
                 warn!("transferring leadership because the disk is stalled");
             }
             // It also reports a failure when the successor is elected but this node cannot save its vote.
             let _ = inner.hand_over_to(None).await;
         }
-        is_logged &= leads();
+        is_logged &= is_leader();
         // Long enough for an election to finish before the next attempt.
         sleep(2 * inner.config.timing.leader_lease()).await;
     }

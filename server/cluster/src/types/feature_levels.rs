@@ -12,18 +12,18 @@ use crate::types::cluster_state::NodeId;
 /// | 2 | renewals and replicated queues | a flag that the members gossip and store |
 /// | 3 | the level itself is replicated | a log entry |
 #[derive(Clone, Debug, Default)]
-pub struct Readers(BTreeMap<NodeId, u8>);
+pub struct FeatureLevels(BTreeMap<NodeId, u8>);
 
-impl Readers {
+impl FeatureLevels {
     /// The highest level that this build supports.
-    pub const ALL: u8 = 3;
+    pub const MAX: u8 = 3;
     /// The level of renewals and replicated queues.
     pub const RENEWALS: u8 = 2;
     /// The level of the first release, which does not report one.
     pub const FIRST: u8 = 1;
 
     /// Records a member's report. It stands until the member reports again.
-    pub fn heard(&mut self, node: NodeId, records: u8) {
+    pub fn record(&mut self, node: NodeId, records: u8) {
         self.0.insert(node, records);
     }
 
