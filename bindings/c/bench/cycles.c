@@ -1,8 +1,8 @@
 /*
- * How fast locks move from C: cycles contended|own-key THREADS CYCLES ADDRESS...
+ * Lock throughput from C. Usage: cycles contended|own-key THREADS CYCLES ADDRESS...
  *
- * The same workloads, the same check that it was a lock, and the same JSON as `ticketing bench --json`;
- * a thread where that has a task.
+ * Uses the workloads, mutual exclusion check and JSON output of `ticketing bench --json`, with one
+ * thread per task.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -15,7 +15,7 @@
 
 #include <ticketing.h>
 
-enum { CONTENDED_KEYS = 32, VISITS_A_PAUSE = 16 };
+enum { CONTENDED_KEYS = 32, VISITS_PER_YIELD = 16 };
 
 static ticketing_broker broker;
 static long keys, cycles, next_cycle, errors;
@@ -40,16 +40,16 @@ static int cycle(long number)
     if (status != TICKETING_OK) {
         return status;
     }
-    /* Loses additions as soon as two are inside at once. */
+    /* Loses updates if mutual exclusion fails. */
     seen = counters[key];
-    if (number / keys % VISITS_A_PAUSE == 0) {
+    if (number / keys % VISITS_PER_YIELD == 0) {
         sched_yield();
     }
     counters[key] = seen + 1;
     return ticketing_release(ticket);
 }
 
-static void *run(void *nothing)
+static void *run(void *unused)
 {
     long number;
     while ((number = __atomic_fetch_add(&next_cycle, 1, __ATOMIC_RELAXED)) < cycles) {
@@ -63,7 +63,7 @@ static void *run(void *nothing)
         }
         times_ns[number] = now_ns() - start;
     }
-    return nothing;
+    return unused;
 }
 
 static int by_time(const void *left, const void *right)
@@ -102,7 +102,7 @@ int main(int argc, char **argv)
     start = now_ns();
     for (i = 0; i < threads; i++) {
         if (pthread_create(&ids[i], NULL, run, NULL) != 0) {
-            fprintf(stderr, "thread %ld cannot be started\n", i);
+            fprintf(stderr, "cannot start thread %ld\n", i);
             return 1;
         }
     }
@@ -116,7 +116,7 @@ int main(int argc, char **argv)
         counted += counters[i];
     }
     qsort(times_ns, (size_t)cycles, sizeof *times_ns, by_time);
-    /* Those that were not completed are zero, and first. */
+    /* Incomplete cycles have a time of zero and sort first. */
     for (done = cycles; done > 0 && times_ns[cycles - done] == 0; done--) {
     }
     violations = done > counted ? done - counted : 0;
@@ -124,7 +124,7 @@ int main(int argc, char **argv)
     printf("{\"workload\":\"%s\",\"tasks\":%ld,\"keys\":%ld,\"cycles\":%ld,\"secs\":%.6f,\"cycles_per_sec\":%.1f,"
            "\"p50_us\":%.1f,\"p99_us\":%.1f,\"max_us\":%.1f,\"errors\":%ld,\"error\":%s,\"violations\":%ld}\n",
            argv[1], threads, keys, done, secs, (double)done / secs, QUANTILE(0.5), QUANTILE(0.99), QUANTILE(1.0),
-           errors, errors == 0 ? "null" : "\"told on stderr\"", violations);
+           errors, errors == 0 ? "null" : "\"see stderr\"", violations);
     if (errors != 0) {
         fprintf(stderr, "%s\n", first_error);
     }

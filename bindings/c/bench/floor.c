@@ -1,10 +1,10 @@
 /*
- * What threads that wait can do at best: 64 of them exchange frames with the echo server of `bench/`, of
- * the sizes that an acquire and a release have, over one connection, and nobody decides anything.
- * floor ADDRESS CYCLES
+ * Baseline for blocking clients: 64 threads exchange acquire- and release-sized frames with the
+ * echo server in `bench/` over one connection, with no lock logic.
+ * Usage: floor ADDRESS CYCLES
  *
- * As in the client, one thread reads for all, wakes those who were answered with one call, and lets them go
- * first; what they ask for leaves in one write. Linux only.
+ * As in the client, one I/O thread reads all responses, wakes their threads in a batch and yields
+ * to them, then sends their next requests in one write. Linux only.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -23,33 +23,33 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { THREADS = 64, A_WORD = 32, FRAME_BYTES = 26 };
+enum { THREADS = 64, WORD_BITS = 32, FRAME_BYTES = 26 };
 
-static int server, bell;
+static int server, waker;
 static atomic_long next_cycle;
 static long cycles;
 
-/* What is to be written. */
+/* Requests waiting to be written. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static char requests[THREADS * FRAME_BYTES];
 static size_t request_bytes;
 
-/* Who was answered, and the words on which they sleep, each on a bit of its own. */
+/* Per-thread response flags, and futex words with one wake bit per thread. */
 static atomic_int answered[THREADS];
-static atomic_uint words[THREADS / A_WORD];
+static atomic_uint words[THREADS / WORD_BITS];
 
-static void check(int is_fine, const char *what)
+static void check(int ok, const char *what)
 {
-    if (!is_fine) {
+    if (!ok) {
         perror(what);
         exit(1);
     }
 }
 
-static void ask(int thread, char op, size_t bytes)
+static void request(int thread, char op, size_t bytes)
 {
     char frame[FRAME_BYTES] = {op, (char)thread};
-    atomic_uint *word = &words[thread / A_WORD];
+    atomic_uint *word = &words[thread / WORD_BITS];
     int is_first;
     atomic_store(&answered[thread], 0);
     pthread_mutex_lock(&lock);
@@ -58,44 +58,44 @@ static void ask(int thread, char op, size_t bytes)
     request_bytes += bytes;
     pthread_mutex_unlock(&lock);
     if (is_first) {
-        check(eventfd_write(bell, 1) == 0, "eventfd");
+        check(eventfd_write(waker, 1) == 0, "eventfd");
     }
     for (;;) {
         unsigned wakes = atomic_load(word);
         if (atomic_load(&answered[thread])) {
             return;
         }
-        syscall(SYS_futex, word, FUTEX_WAIT_BITSET_PRIVATE, wakes, NULL, NULL, 1u << thread % A_WORD);
+        syscall(SYS_futex, word, FUTEX_WAIT_BITSET_PRIVATE, wakes, NULL, NULL, 1u << thread % WORD_BITS);
     }
 }
 
 static void *run(void *thread)
 {
     while (atomic_fetch_add(&next_cycle, 1) < cycles) {
-        ask((int)(long)thread, 'A', 20);
-        ask((int)(long)thread, 'R', 18);
+        request((int)(long)thread, 'A', 20);
+        request((int)(long)thread, 'R', 18);
     }
     return NULL;
 }
 
-static void take_answers(void)
+static void read_responses(void)
 {
-    static char answers[THREADS * FRAME_BYTES];
+    static char responses[THREADS * FRAME_BYTES];
     static size_t have;
-    unsigned bits[THREADS / A_WORD] = {0};
+    unsigned bits[THREADS / WORD_BITS] = {0};
     size_t at = 0, bytes, word;
-    ssize_t got = recv(server, answers + have, sizeof answers - have, 0);
+    ssize_t got = recv(server, responses + have, sizeof responses - have, 0);
     check(got > 0, "the echo server");
     have += (size_t)got;
-    while (at < have && at + (bytes = answers[at] == 'A' ? 26 : 18) <= have) {
-        int thread = answers[at + 1];
+    while (at < have && at + (bytes = responses[at] == 'A' ? 26 : 18) <= have) {
+        int thread = responses[at + 1];
         atomic_store(&answered[thread], 1);
-        bits[thread / A_WORD] |= 1u << thread % A_WORD;
+        bits[thread / WORD_BITS] |= 1u << thread % WORD_BITS;
         at += bytes;
     }
     have -= at;
-    memmove(answers, answers + at, have);
-    for (word = 0; word < THREADS / A_WORD; word++) {
+    memmove(responses, responses + at, have);
+    for (word = 0; word < THREADS / WORD_BITS; word++) {
         if (bits[word] != 0) {
             atomic_fetch_add(&words[word], 1);
             syscall(SYS_futex, &words[word], FUTEX_WAKE_BITSET_PRIVATE, INT_MAX, NULL, NULL, bits[word]);
@@ -104,25 +104,25 @@ static void take_answers(void)
     sched_yield();
 }
 
-static void *serve(void *nothing)
+static void *serve(void *unused)
 {
-    struct pollfd ready[] = {{.fd = server, .events = POLLIN}, {.fd = bell, .events = POLLIN}};
-    eventfd_t rings;
+    struct pollfd ready[] = {{.fd = server, .events = POLLIN}, {.fd = waker, .events = POLLIN}};
+    eventfd_t wakeups;
     for (;;) {
         check(poll(ready, 2, -1) > 0, "poll");
         if (ready[0].revents != 0) {
-            take_answers();
+            read_responses();
         }
         if (ready[1].revents != 0) {
-            eventfd_read(bell, &rings);
+            eventfd_read(waker, &wakeups);
         }
-        /* A socket that has so little to hold never blocks. */
+        /* So little data never fills the socket buffer, so this does not block. */
         pthread_mutex_lock(&lock);
         check(send(server, requests, request_bytes, 0) == (ssize_t)request_bytes, "send");
         request_bytes = 0;
         pthread_mutex_unlock(&lock);
     }
-    return nothing;
+    return unused;
 }
 
 int main(int argc, char **argv)
@@ -144,12 +144,12 @@ int main(int argc, char **argv)
     server = socket(AF_INET, SOCK_STREAM, 0);
     check(connect(server, (struct sockaddr *)&address, sizeof address) == 0, argv[1]);
     setsockopt(server, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-    bell = eventfd(0, EFD_NONBLOCK);
+    waker = eventfd(0, EFD_NONBLOCK);
 
     clock_gettime(CLOCK_MONOTONIC, &start);
-    check(pthread_create(&io, NULL, serve, NULL) == 0, "a thread");
+    check(pthread_create(&io, NULL, serve, NULL) == 0, "pthread_create");
     for (i = 0; i < THREADS; i++) {
-        check(pthread_create(&threads[i], NULL, run, (void *)i) == 0, "a thread");
+        check(pthread_create(&threads[i], NULL, run, (void *)i) == 0, "pthread_create");
     }
     for (i = 0; i < THREADS; i++) {
         pthread_join(threads[i], NULL);

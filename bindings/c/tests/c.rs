@@ -1,7 +1,7 @@
-//! Programs in C and C++, compiled here and run beside real servers; some of them once more under
-//! valgrind and `AddressSanitizer`, which must find nothing.
+//! Compiles C and C++ programs and runs them against real servers. Some also run under valgrind and
+//! `AddressSanitizer`, which must report nothing.
 //!
-//! `TICKETING_C_LIBS` names the folder of the built libraries; without it they are built.
+//! `TICKETING_C_LIBS` is a directory of prebuilt libraries. If it is unset, the tests build them.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, free_addr, wait_until};
-use tool::{Check, Program, output, passes};
+use tool::{Check, Program, assert_success, output};
 
 /// CI runs this test before the others, so that no compiler runs during the real-time tests.
 #[test]
@@ -35,7 +35,7 @@ fn every_test_program_compiles() {
     }
 }
 
-/// All that the header needs is in it, in the oldest C and the oldest C++.
+/// The header is self-contained and compiles under the oldest C and C++ standards.
 #[test]
 #[ignore = "requires g++"]
 fn the_header_is_c89_and_cpp() {
@@ -48,20 +48,20 @@ fn the_header_is_c89_and_cpp() {
             command.args(["-x", "c++"]);
         }
         command.args([language, "-pedantic", "-Wall", "-Wextra", "-Werror", "-fsyntax-only"]);
-        passes(command.arg("-I").arg(tool::include()).arg(&source));
+        assert_success(command.arg("-I").arg(tool::include()).arg(&source));
     }
 }
 
-/// Clients in other processes link by name: nothing but the interface may be seen of the library.
+/// Programs link by symbol name, so the library must export only its public API.
 #[test]
-fn the_library_shows_nothing_but_its_interface() {
+fn library_exports_only_public_api() {
     let mut nm = Command::new("nm");
     let symbols = output(nm.args(["-D", "--defined-only"]).arg(tool::shared_library()));
-    let shown: Vec<&str> = symbols.lines().filter_map(|line| line.split_whitespace().nth(2)).collect();
+    let exported: Vec<&str> = symbols.lines().filter_map(|line| line.split_whitespace().nth(2)).collect();
     let header = std::fs::read_to_string(tool::include().join("ticketing.h")).unwrap();
-    assert!(shown.len() > 20, "{shown:?}");
-    for symbol in shown {
-        assert!(symbol.starts_with("ticketing_"), "{symbol} is shown");
+    assert!(exported.len() > 20, "{exported:?}");
+    for symbol in exported {
+        assert!(symbol.starts_with("ticketing_"), "{symbol} is exported");
         assert!(
             header.contains(&format!(" {symbol}(")) || header.contains(&format!("*{symbol}(")),
             "{symbol}"
@@ -70,7 +70,7 @@ fn the_library_shows_nothing_but_its_interface() {
 }
 
 #[test]
-fn misuse_is_a_status() {
+fn misuse_returns_an_error_status() {
     let server = Server::start(&[]);
     for check in Check::BUILT_IN {
         Program::new("misuse.c").check(check).run(&[&server.addr().to_string()]);
@@ -78,7 +78,7 @@ fn misuse_is_a_status() {
 }
 
 #[test]
-fn locks_keep_their_promises() {
+fn lock_guarantees_hold_on_standalone_server() {
     let server = Server::start(&[]);
     for check in Check::BUILT_IN {
         Program::new("live.c").check(check).run(&[&server.addr().to_string()]);
@@ -86,7 +86,7 @@ fn locks_keep_their_promises() {
 }
 
 #[test]
-fn several_locks_are_held_together() {
+fn multi_lock_acquire_works() {
     let server = Server::start(&[]);
     for check in Check::BUILT_IN {
         Program::new("several.c").check(check).run(&[&server.addr().to_string()]);
@@ -94,17 +94,17 @@ fn several_locks_are_held_together() {
 }
 
 #[test]
-fn a_cluster_keeps_them_too() {
+fn lock_guarantees_hold_on_cluster() {
     let cluster = Cluster::start(3, false);
     let addresses = cluster.clients();
     let addresses: Vec<&str> = addresses.split(',').collect();
     Program::new("live.c").run(&addresses);
 }
 
-/// Each signal comes once, and that of a loss comes in time, however many locks are lost at once.
+/// Each callback fires once, and a loss is reported before expiry even if many locks are lost at once.
 #[test]
 #[ignore = "slow: waits for 10 s leases to expire"]
-fn a_lock_is_kept_until_it_is_given_back_or_lost() {
+fn auto_renewal_runs_until_release_or_loss() {
     run_renewals(&Check::BUILT_IN);
 }
 
@@ -130,26 +130,26 @@ fn run_renewals(checks: &[Check]) {
         (server, kept)
     };
     for (server, kept) in checks.iter().map(start).collect::<Vec<_>>() {
-        kept.wait_for("the server may go");
+        kept.wait_for("ready for server kill");
         server.kill();
-        kept.passes();
+        kept.assert_success();
     }
 }
 
 #[test]
-fn a_child_of_a_fork_is_told_at_once() {
+fn inherited_handles_fail_fast_after_fork() {
     let server = Server::start(&[]);
     Program::new("forked.c").run(&[&server.addr().to_string()]);
 }
 
 #[test]
-fn a_program_may_give_its_lock_back_when_it_exits() {
+fn release_works_in_atexit_handler() {
     let server = Server::start(&[]);
-    assert_eq!(Program::new("exits.c").run(&[&server.addr().to_string()]), "given back\n");
+    assert_eq!(Program::new("exits.c").run(&[&server.addr().to_string()]), "released\n");
 }
 
 #[test]
-fn operators_see_the_name_of_a_client() {
+fn admin_api_shows_client_name() {
     let server = Server::builder().admin().start();
     Program::new("named.c").run(&[&server.addr().to_string(), "payroll 2"]);
     let (status, lock) = server.admin_get("/locks/named");
@@ -157,28 +157,28 @@ fn operators_see_the_name_of_a_client() {
 }
 
 #[test]
-fn a_storm_of_threads_is_served() {
+fn mutual_exclusion_holds_under_thread_stress() {
     let server = Server::start(&[]);
     Program::new("storm.c").run(&["256", "3", &server.addr().to_string()]);
-    Program::new("storm.c").check(Check::Addresses).run(&["64", "1", &server.addr().to_string()]);
+    Program::new("storm.c").check(Check::Sanitizers).run(&["64", "1", &server.addr().to_string()]);
 }
 
 #[test]
-fn a_storm_survives_the_death_of_its_leader() {
+fn thread_stress_survives_leader_failover() {
     let mut cluster = Cluster::start(3, false);
     let addresses = cluster.clients();
     let mut arguments = vec!["32", "8"];
     arguments.extend(addresses.split(','));
     let storm = Program::new("storm.c").start(&arguments);
-    storm.wait_for("under way");
+    storm.wait_for("running");
     let leader = cluster.leader();
     cluster.kill(leader);
-    storm.passes();
+    storm.assert_success();
 }
 
-/// A connection that breaks raises no SIGPIPE, which ends a program that does nothing about signals.
+/// A broken connection must not raise SIGPIPE, which kills a program with default signal handling.
 #[test]
-fn a_server_that_dies_under_load_ends_no_client() {
+fn server_crash_under_load_does_not_kill_client() {
     let authority = Authority::new();
     let identity = authority.issue("server", &["localhost"]);
     let ca_file = authority.root_file();
@@ -192,22 +192,22 @@ fn a_server_that_dies_under_load_ends_no_client() {
         let mut client = Program::new("daemon.c").start(&["8", ca.unwrap_or("-"), &address]);
         client.wait_for("ready");
         for _ in 0..5 {
-            wait_until("its work", TIMEOUT, || serving.metric("ticketing_grants_total") > Some(100.0));
+            wait_until("client load", TIMEOUT, || serving.metric("ticketing_grants_total") > Some(100.0));
             let listen = serving.addr();
             serving.kill();
             serving = server(listen);
         }
-        client.end_input();
-        client.wait_for("ended in order");
-        client.passes();
+        client.close_stdin();
+        client.wait_for("stopped gracefully");
+        client.assert_success();
     }
 }
 
-/// Whoever waits for a signal gets it, though the library had threads before.
+/// Library threads started before the program sets its signal mask must not receive its signals.
 #[test]
-fn a_daemon_gets_its_signals() {
+fn daemon_receives_its_signals() {
     let server = Server::start(&[]);
-    // By its name, for which the library starts a thread.
+    // A host name makes the library start a resolver thread.
     let address = format!("localhost:{}", server.addr().port());
     let daemon = Program::new("daemon.c").start(&["2", "-", &address]);
     daemon.wait_for("ready");
@@ -216,15 +216,15 @@ fn a_daemon_gets_its_signals() {
         daemon.wait_for("reloaded");
     }
     daemon.signal("TERM");
-    daemon.wait_for("ended in order");
-    daemon.passes();
+    daemon.wait_for("stopped gracefully");
+    daemon.assert_success();
 }
 
 #[test]
 #[ignore = "requires g++"]
-fn an_exception_ends_the_process() {
+fn exception_in_callback_aborts_process() {
     let server = Server::start(&[]);
-    let (status, said) = Program::new("throwing.cpp").ends(&[&server.addr().to_string()]);
-    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(6), "{status}: {said}");
-    assert!(said.contains("foreign exception"), "{said}");
+    let (status, printed) = Program::new("throwing.cpp").run_unchecked(&[&server.addr().to_string()]);
+    assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(6), "{status}: {printed}");
+    assert!(printed.contains("foreign exception"), "{printed}");
 }

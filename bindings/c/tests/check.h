@@ -1,4 +1,4 @@
-/* What the test programs share. */
+/* Shared helpers for the test programs. */
 #ifndef CHECK_H
 #define CHECK_H
 
@@ -14,13 +14,13 @@
 #define CHECK(condition)                                                                 \
     do {                                                                                 \
         if (!(condition)) {                                                              \
-            fprintf(stderr, "%s:%d: not so: %s (last failure: %s)\n", __FILE__, __LINE__, \
+            fprintf(stderr, "%s:%d: failed: %s (last error: %s)\n", __FILE__, __LINE__,  \
                     #condition, ticketing_last_message());                               \
             abort();                                                                     \
         }                                                                                \
     } while (0)
 
-/* The status of a call, told by name if it is another one. */
+/* Asserts the status of a call, and prints both status names on a mismatch. */
 #define EXPECT(expected, call)                                                              \
     do {                                                                                    \
         int expect_status = (call);                                                         \
@@ -47,7 +47,7 @@ static void pause_ms(long ms)
     nanosleep(&time, NULL);
 }
 
-/* A broker of the servers in argv. */
+/* Opens a client for the given addresses and waits until it is ready. */
 static ticketing_broker open_broker(int count, char **addresses)
 {
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
@@ -59,20 +59,20 @@ static ticketing_broker open_broker(int count, char **addresses)
     return broker;
 }
 
-/* What a callback was told. */
-typedef struct told {
+/* Records the invocations of a callback. */
+typedef struct completion {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     int calls;
     int status;
     ticketing_ticket ticket;
-} told;
+} completion;
 
-#define TOLD_INIT { PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, -1, { 0 } }
+#define COMPLETION_INIT { PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, -1, { 0 } }
 
-static void tell(void *user_data, int status, ticketing_ticket ticket)
+static void on_complete(void *user_data, int status, ticketing_ticket ticket)
 {
-    told *to = user_data;
+    completion *to = user_data;
     pthread_mutex_lock(&to->lock);
     to->calls++;
     to->status = status;
@@ -81,8 +81,8 @@ static void tell(void *user_data, int status, ticketing_ticket ticket)
     pthread_mutex_unlock(&to->lock);
 }
 
-/* Waits for the one call of a callback. */
-static int outcome(told *of)
+/* Waits for the callback, asserts that it ran exactly once, and returns its status. */
+static int wait_for_status(completion *of)
 {
     int status;
     pthread_mutex_lock(&of->lock);
@@ -95,7 +95,7 @@ static int outcome(told *of)
     return status;
 }
 
-/* Waits until so many wait in the queue of a started acquire. */
+/* Waits until the acquire is queued and its queue has the wanted length. */
 static void wait_for_waiters(ticketing_call call, uint32_t wanted)
 {
     uint32_t place, waiters;

@@ -1,16 +1,17 @@
 /*
- * The runner of the scenario table for one case: calls come on stdin, outcomes go to stdout, and
- * the verdict to stderr. It knows no scenario and compares nothing.
+ * Conformance runner for one case. Reads calls from stdin, writes outcomes to stdout and the
+ * verdict to stderr. The scripted server holds the scenarios and checks the results.
  *
- * conformance start: calls are started and call back. conformance block: a thread for each call.
+ * conformance start: asynchronous calls with callbacks.
+ * conformance block: blocking calls, one thread each.
  */
 #include "check.h"
 #include "json.h"
 
 
-enum { MOST = 4096, TOGETHER = 32 };
+enum { MAX_CALLS = 4096, MAX_KEYS = 32 };
 
-/* One call, by its number. */
+/* One call, indexed by its ID. */
 typedef struct call {
     unsigned long id;
     char *line;
@@ -20,14 +21,14 @@ typedef struct call {
     ticketing_call call;
     ticketing_uncertain uncertain;
     struct call *of;
-    /* Of a ticket that is kept: how that ended, if it did, and who waits for it. */
-    int is_over, end;
-    struct call *waits;
+    /* For an auto-renewed ticket: whether renewal stopped, its status, and the call waiting for it. */
+    int keep_stopped, end;
+    struct call *waiter;
 } call;
 
-static call calls[MOST];
+static call calls[MAX_CALLS];
 static int blocks;
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER, ends = PTHREAD_MUTEX_INITIALIZER;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER, keep_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct {
     char *name;
@@ -106,12 +107,12 @@ static void put_domain(const ticketing_grant *grant)
     }
 }
 
-/* The lock that ends first tells how much is left. */
+/* Returns the minimum remaining lease across the ticket's locks. */
 static double remaining_ms(ticketing_ticket ticket, ticketing_grant *grants, size_t *count)
 {
     double least;
     size_t i;
-    OK(ticketing_ticket_info_all(ticket, grants, TOGETHER, count));
+    OK(ticketing_ticket_info_all(ticket, grants, MAX_KEYS, count));
     least = grants[0].remaining;
     for (i = 1; i < *count; i++) {
         least = grants[i].remaining < least ? grants[i].remaining : least;
@@ -121,7 +122,7 @@ static double remaining_ms(ticketing_ticket ticket, ticketing_grant *grants, siz
 
 static void reply_ticket(call *of)
 {
-    ticketing_grant grants[TOGETHER] = { TICKETING_GRANT_INIT };
+    ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
     size_t count, i;
     double left = remaining_ms(of->ticket, grants, &count);
     begin(of, count > 1 ? "tickets" : "ticket");
@@ -141,8 +142,8 @@ static void reply_ticket(call *of)
     end();
 }
 
-/* What became of a call that gets a ticket or only ends. */
-static void told_end(call *of, int status, ticketing_ticket ticket, const char *kind)
+/* Reports the outcome of a call: an error, a ticket, or the given kind. */
+static void reply_outcome(call *of, int status, ticketing_ticket ticket, const char *kind)
 {
     if (status == TICKETING_INDETERMINATE && of->uncertain.id == 0) {
         OK(ticketing_uncertain_keep(&of->uncertain));
@@ -160,13 +161,13 @@ static void told_end(call *of, int status, ticketing_ticket ticket, const char *
 static void released(void *of, int status, ticketing_ticket ticket)
 {
     CHECK(ticket.id == 0);
-    told_end(of, status, ticket, "released");
+    reply_outcome(of, status, ticket, "released");
 }
 
 static void renewed(void *of, int status, ticketing_ticket ticket)
 {
     CHECK(ticket.id == 0);
-    told_end(of, status, ticket, "renewed");
+    reply_outcome(of, status, ticket, "renewed");
 }
 
 static void reply_end(call *of, int status)
@@ -175,29 +176,29 @@ static void reply_end(call *of, int status)
     reply(of, status == TICKETING_OK ? "given_back" : "lost");
 }
 
-static void kept_ends(void *user_data, int status, ticketing_ticket ticket)
+static void on_keep_stopped(void *user_data, int status, ticketing_ticket ticket)
 {
-    call *of = user_data, *waits;
-    pthread_mutex_lock(&ends);
-    CHECK(!of->is_over && ticket.id == 0);
-    of->is_over = 1;
+    call *of = user_data, *waiter;
+    pthread_mutex_lock(&keep_lock);
+    CHECK(!of->keep_stopped && ticket.id == 0);
+    of->keep_stopped = 1;
     of->end = status;
-    waits = of->waits;
-    pthread_mutex_unlock(&ends);
-    if (waits != NULL) {
-        reply_end(waits, status);
+    waiter = of->waiter;
+    pthread_mutex_unlock(&keep_lock);
+    if (waiter != NULL) {
+        reply_end(waiter, status);
     }
 }
 
-/* Answers when the lock is over, which it may be already. */
+/* Replies when auto-renewal stops, or immediately if it already has. */
 static void wait_for_end(call *of)
 {
-    int is_over;
-    pthread_mutex_lock(&ends);
-    is_over = of->of->is_over;
-    of->of->waits = of;
-    pthread_mutex_unlock(&ends);
-    if (is_over) {
+    int keep_stopped;
+    pthread_mutex_lock(&keep_lock);
+    keep_stopped = of->of->keep_stopped;
+    of->of->waiter = of;
+    pthread_mutex_unlock(&keep_lock);
+    if (keep_stopped) {
         reply_end(of, of->of->end);
     }
 }
@@ -205,13 +206,13 @@ static void wait_for_end(call *of)
 static void granted(void *of, int status, ticketing_ticket ticket)
 {
     CHECK((status == TICKETING_OK) == (ticket.id != 0));
-    told_end(of, status, ticket, NULL);
+    reply_outcome(of, status, ticket, NULL);
 }
 
-static double number(const call *of, const char *name, double without)
+static double number(const call *of, const char *name, double fallback)
 {
     const char *value = json_get(of->line, name);
-    return value == NULL ? without : strtod(value + (*value == '"'), NULL);
+    return value == NULL ? fallback : strtod(value + (*value == '"'), NULL);
 }
 
 static char *text_of(const char *object, const char *name)
@@ -220,7 +221,7 @@ static char *text_of(const char *object, const char *name)
     return value == NULL ? NULL : json_text(value, NULL);
 }
 
-/* The bytes of the key, and no NUL: a read beyond them is seen by the checkers of memory. */
+/* Returns the key without a NUL, so that memory checkers detect an over-read. */
 static char *key_of(const call *of, size_t *len)
 {
     const char *hex = json_get(of->line, "key_hex");
@@ -238,7 +239,7 @@ static char *key_of(const call *of, size_t *len)
     return key;
 }
 
-/* The texts of a list. Returns how many there are. */
+/* Decodes an array of strings and returns its length. */
 static size_t list_of(const call *of, const char *name, char **texts, size_t room)
 {
     const char *list = json_get(of->line, name);
@@ -320,7 +321,7 @@ static void connections(call *of)
     char text[16384], *domain, *rest;
     size_t length;
     OK(ticketing_connections(of->broker, text, sizeof text, &length));
-    /* The table does not ask for the domain. */
+    /* Scenarios do not expect the domain field. */
     while ((domain = strstr(text, "\"domain\":")) != NULL) {
         rest = (char *)json_end(domain + strlen("\"domain\":"));
         rest += *rest == ',';
@@ -331,7 +332,7 @@ static void connections(call *of)
     end();
 }
 
-/* What waits, on a thread of its own. */
+/* Runs a blocking call on its own thread. */
 static void *block(void *argument)
 {
     call *of = argument;
@@ -344,36 +345,36 @@ static void *block(void *argument)
     options.lease = number(of, "lease", 0);
     options.min_remaining = number(of, "min_remaining", 0);
     if (strncmp(kind, "\"acquire_all", 12) == 0) {
-        char *keys[TOGETHER + 1];
-        size_t count = list_of(of, "keys", keys, TOGETHER + 1);
+        char *keys[MAX_KEYS + 1];
+        size_t count = list_of(of, "keys", keys, MAX_KEYS + 1);
         int status = ticketing_acquire_all(of->broker, (const char *const *)keys, NULL, count, &options, &ticket);
-        told_end(of, status, ticket, NULL);
+        reply_outcome(of, status, ticket, NULL);
         free_all(keys, count);
     } else if (strncmp(kind, "\"acquire", 8) == 0) {
-        told_end(of, ticketing_acquire(of->broker, key, len, &options, &ticket), ticket, NULL);
+        reply_outcome(of, ticketing_acquire(of->broker, key, len, &options, &ticket), ticket, NULL);
     } else if (strncmp(kind, "\"try", 4) == 0) {
-        told_end(of, ticketing_try_acquire(of->broker, key, len, options.lease, &ticket), ticket, NULL);
+        reply_outcome(of, ticketing_try_acquire(of->broker, key, len, options.lease, &ticket), ticket, NULL);
     } else if (strncmp(kind, "\"release\"", 9) == 0) {
-        told_end(of, ticketing_release(of->of->ticket), ticket, "released");
+        reply_outcome(of, ticketing_release(of->of->ticket), ticket, "released");
     } else if (strncmp(kind, "\"release_token", 14) == 0) {
         uint64_t token = strtoull(json_get(of->line, "token") + 1, NULL, 10);
-        told_end(of, ticketing_release_token(of->broker, key, len, token), ticket, "released");
+        reply_outcome(of, ticketing_release_token(of->broker, key, len, token), ticket, "released");
     } else if (strncmp(kind, "\"renew", 6) == 0) {
-        told_end(of, ticketing_renew(of->of->ticket, options.lease), ticket, "renewed");
+        reply_outcome(of, ticketing_renew(of->of->ticket, options.lease), ticket, "renewed");
     } else if (strncmp(kind, "\"lost", 5) == 0) {
         int status;
         while ((status = ticketing_is_lost(of->of->ticket)) == TICKETING_OK) {
             pause_ms(2);
         }
-        /* A ticket that was given back is none any more. */
+        /* A released ticket's handle is stale. */
         reply_end(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status);
     } else if (strncmp(kind, "\"verify", 7) == 0) {
         of->uncertain = of->of->uncertain;
-        told_end(of, ticketing_verify(of->of->uncertain, number(of, "timeout", 0), &ticket), ticket, NULL);
+        reply_outcome(of, ticketing_verify(of->of->uncertain, number(of, "timeout", 0), &ticket), ticket, NULL);
     } else if (strncmp(kind, "\"wait_ready", 11) == 0) {
-        told_end(of, ticketing_wait_ready(of->broker, number(of, "timeout", 0)), ticket, "ready");
+        reply_outcome(of, ticketing_wait_ready(of->broker, number(of, "timeout", 0)), ticket, "ready");
     } else if (strncmp(kind, "\"close", 6) == 0) {
-        told_end(of, ticketing_broker_close(of->broker), ticket, "done");
+        reply_outcome(of, ticketing_broker_close(of->broker), ticket, "done");
     } else {
         uint32_t place, waiters;
         int status = ticketing_place(of->of->call, &place, &waiters);
@@ -390,14 +391,14 @@ static void *block(void *argument)
     return NULL;
 }
 
-static void on_a_thread(call *of)
+static void spawn_blocking(call *of)
 {
     pthread_t thread;
     CHECK(pthread_create(&thread, NULL, block, of) == 0);
     pthread_detach(thread);
 }
 
-/* What can be started, in the order in which it comes. */
+/* Starts a call asynchronously, preserving input order. Returns 0 if it has no such form. */
 static int begin_call(call *of, const char *kind)
 {
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
@@ -408,8 +409,8 @@ static int begin_call(call *of, const char *kind)
     options.lease = number(of, "lease", 0);
     options.min_remaining = number(of, "min_remaining", 0);
     if (strncmp(kind, "\"acquire_all", 12) == 0) {
-        char *keys[TOGETHER + 1];
-        size_t count = list_of(of, "keys", keys, TOGETHER + 1);
+        char *keys[MAX_KEYS + 1];
+        size_t count = list_of(of, "keys", keys, MAX_KEYS + 1);
         status = ticketing_acquire_all_start(of->broker, (const char *const *)keys, NULL, count, &options, granted, of,
                                              &of->call);
         free_all(keys, count);
@@ -436,7 +437,7 @@ static int begin_call(call *of, const char *kind)
     return 1;
 }
 
-static void call_one(call *of)
+static void dispatch(call *of)
 {
     const char *kind = json_get(of->line, "call");
     char *name = text_of(of->line, "broker");
@@ -456,12 +457,12 @@ static void call_one(call *of)
         ticketing_ticket_free(of->of->ticket);
         reply(of, "done");
     } else if (strncmp(kind, "\"detach", 7) == 0) {
-        ticketing_grant grants[TOGETHER] = { TICKETING_GRANT_INIT };
+        ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
         size_t count;
-        OK(ticketing_ticket_detach_all(of->of->ticket, grants, TOGETHER, &count));
+        OK(ticketing_ticket_detach_all(of->of->ticket, grants, MAX_KEYS, &count));
         reply(of, "done");
     } else if (strncmp(kind, "\"remaining", 10) == 0) {
-        ticketing_grant grants[TOGETHER] = { TICKETING_GRANT_INIT };
+        ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
         size_t count;
         double left = remaining_ms(of->of->ticket, grants, &count);
         begin(of, "remaining");
@@ -469,20 +470,20 @@ static void call_one(call *of)
         end();
     } else if (strncmp(kind, "\"keep", 5) == 0) {
         double up_to = number(of, "up_to", 0);
-        told_end(of, ticketing_keep(of->of->ticket, up_to, blocks ? NULL : kept_ends, of->of), none, "done");
+        reply_outcome(of, ticketing_keep(of->of->ticket, up_to, blocks ? NULL : on_keep_stopped, of->of), none, "done");
     } else if (!blocks && strncmp(kind, "\"lost", 5) == 0) {
         wait_for_end(of);
     } else if (strncmp(kind, "\"cancel", 7) == 0) {
         if (blocks) {
             reply(of, "inexpressible");
         } else {
-            ticketing_cancel(of->of->call); /* it may be over */
+            ticketing_cancel(of->of->call); /* it may have completed */
             reply(of, "done");
         }
     } else if (blocks && strncmp(kind, "\"place", 6) == 0) {
         reply(of, "inexpressible");
     } else if (blocks || !begin_call(of, kind)) {
-        on_a_thread(of);
+        spawn_blocking(of);
     }
 }
 
@@ -500,18 +501,18 @@ int main(int argc, char **argv)
             break;
         }
         id = strtoul(json_get(line, "id"), NULL, 10);
-        CHECK(id < MOST);
+        CHECK(id < MAX_CALLS);
         of = &calls[id];
         of->id = id;
         of->line = strdup(line);
         of->of = json_get(line, "of") ? &calls[strtoul(json_get(line, "of"), NULL, 10)] : NULL;
         of->start = now();
-        call_one(of);
+        dispatch(of);
     }
     for (i = 0; brokers[i].name != NULL; i++) {
         ticketing_broker_free(brokers[i].broker);
     }
-    /* Threads of calls that nobody waited for may still look at theirs. */
+    /* Skip cleanup, because threads of abandoned calls may still be using their state. */
     fflush(NULL);
     _exit(0);
 }

@@ -1,10 +1,10 @@
 /*
- * A daemon as they are written: daemon THREADS CA|- ADDRESS...
+ * A typical daemon. Usage: daemon THREADS CA|- ADDRESS...
  *
- * It has a broker before it thinks of signals. Then it blocks those that it wants, reads SIGTERM
- * from a signalfd, and lets the handler of SIGHUP run only where it waits. SIGPIPE is left alone:
- * nothing that it does itself raises one. Meanwhile its threads work, whatever comes of that. It
- * ends with SIGTERM, or with its input.
+ * It opens the client before setting up signals. It then blocks the signals it handles, reads
+ * SIGTERM from a signalfd, and lets the SIGHUP handler run only inside ppoll. SIGPIPE keeps its
+ * default action, because the program itself never raises it. Worker threads acquire and release in
+ * a loop, ignoring errors. It exits on SIGTERM or at the end of stdin.
  */
 #define _GNU_SOURCE
 #include "check.h"
@@ -28,7 +28,7 @@ static void reload(int signal)
     reloads++;
 }
 
-static void *works(void *number)
+static void *worker(void *number)
 {
     char key[32];
     sprintf(key, "daemon:%ld", (long)(intptr_t)number % 4);
@@ -43,7 +43,7 @@ static void *works(void *number)
     return NULL;
 }
 
-static void opens(int count, char **addresses, const char *ca)
+static void open_client(int count, char **addresses, const char *ca)
 {
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
     options.addresses = (const char *const *)addresses;
@@ -61,29 +61,29 @@ int main(int argc, char **argv)
     int count = atoi(argv[1]), i;
     pthread_t *threads = calloc((size_t)count, sizeof *threads);
     struct sigaction on_hangup;
-    struct pollfd ends[2] = { { -1, POLLIN, 0 }, { STDIN_FILENO, POLLIN, 0 } };
-    sigset_t mine, while_waiting;
+    struct pollfd fds[2] = { { -1, POLLIN, 0 }, { STDIN_FILENO, POLLIN, 0 } };
+    sigset_t handled, while_waiting;
 
-    opens(argc - 3, argv + 3, argv[2]);
+    open_client(argc - 3, argv + 3, argv[2]);
 
     main_thread = pthread_self();
-    sigemptyset(&mine);
-    sigaddset(&mine, SIGTERM);
-    ends[0].fd = signalfd(-1, &mine, SFD_CLOEXEC);
-    sigaddset(&mine, SIGHUP);
-    CHECK(pthread_sigmask(SIG_BLOCK, &mine, &while_waiting) == 0);
+    sigemptyset(&handled);
+    sigaddset(&handled, SIGTERM);
+    fds[0].fd = signalfd(-1, &handled, SFD_CLOEXEC);
+    sigaddset(&handled, SIGHUP);
+    CHECK(pthread_sigmask(SIG_BLOCK, &handled, &while_waiting) == 0);
     memset(&on_hangup, 0, sizeof on_hangup);
     on_hangup.sa_handler = reload;
     sigaction(SIGHUP, &on_hangup, NULL);
     sigaddset(&while_waiting, SIGTERM);
 
     for (i = 0; i < count; i++) {
-        CHECK(pthread_create(&threads[i], NULL, works, (void *)(intptr_t)i) == 0);
+        CHECK(pthread_create(&threads[i], NULL, worker, (void *)(intptr_t)i) == 0);
     }
     puts("ready");
     fflush(stdout);
 
-    while (ppoll(ends, 2, NULL, &while_waiting) < 0) {
+    while (ppoll(fds, 2, NULL, &while_waiting) < 0) {
         CHECK(errno == EINTR && reloads > 0);
         puts("reloaded");
         fflush(stdout);
@@ -95,6 +95,6 @@ int main(int argc, char **argv)
     }
     OK(ticketing_broker_free(broker));
     free(threads);
-    puts("ended in order");
+    puts("stopped gracefully");
     return 0;
 }

@@ -1,31 +1,31 @@
-/* Ends what it has begun in a handler of atexit, as old programs do: exits ADDRESS */
+/* Cleans up in an atexit handler, as legacy programs do. Usage: exits ADDRESS */
 #include "check.h"
 
-static ticketing_broker broker, nowhere;
+static ticketing_broker broker, disconnected;
 static ticketing_ticket ticket;
 
-static void end(void)
+static void cleanup(void)
 {
     ticketing_ticket next;
     OK(ticketing_release(ticket));
     OK(ticketing_acquire(broker, "exits", 5, NULL, &next));
     OK(ticketing_ticket_free(next));
-    /* There is no session to ask, so this one waits for its time. */
-    EXPECT(TICKETING_NOT_CONNECTED, ticketing_wait_ready(nowhere, 0.1));
-    OK(ticketing_broker_free(nowhere));
+    /* This client never connects, so the call waits for its full timeout. */
+    EXPECT(TICKETING_NOT_CONNECTED, ticketing_wait_ready(disconnected, 0.1));
+    OK(ticketing_broker_free(disconnected));
     OK(ticketing_broker_free(broker));
-    puts("given back");
+    puts("released");
 }
 
 int main(int argc, char **argv)
 {
-    static const char *nobody[] = { "127.0.0.1:1" };
+    static const char *dead_address[] = { "127.0.0.1:1" };
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
-    options.addresses = nobody;
+    options.addresses = dead_address;
     options.address_count = 1;
-    OK(ticketing_broker_open(&options, &nowhere));
+    OK(ticketing_broker_open(&options, &disconnected));
     broker = open_broker(argc - 1, argv + 1);
     OK(ticketing_acquire(broker, "exits", 5, NULL, &ticket));
-    atexit(end);
+    atexit(cleanup);
     exit(0);
 }

@@ -1,4 +1,4 @@
-/* A child gets a clear status at once, and a broker of its own: forked ADDRESS... */
+/* After fork, inherited handles fail fast and a new client works. Usage: forked ADDRESS... */
 #include "check.h"
 
 #include <sys/wait.h>
@@ -6,8 +6,8 @@
 static ticketing_broker broker;
 static volatile int stop;
 
-/* Keeps the tables of handles busy, so that a fork finds their locks held. */
-static void *busy(void *nothing)
+/* Keeps the handle tables busy, so that forks happen while their mutexes are held. */
+static void *busy(void *unused)
 {
     while (!stop) {
         ticketing_ticket ticket;
@@ -16,7 +16,7 @@ static void *busy(void *nothing)
         OK(ticketing_acquire(broker, key, strlen(key), NULL, &ticket));
         OK(ticketing_release(ticket));
     }
-    return nothing;
+    return unused;
 }
 
 static int child(ticketing_ticket held, ticketing_call call, int count, char **addresses)
@@ -26,13 +26,13 @@ static int child(ticketing_ticket held, ticketing_call call, int count, char **a
     ticketing_grant grant = TICKETING_GRANT_INIT;
     alarm(30); /* a hang is a failure */
     EXPECT(TICKETING_FORKED, ticketing_acquire(broker, "k", 1, NULL, &ticket));
-    EXPECT(TICKETING_FORKED, ticketing_acquire_start(broker, "k", 1, NULL, tell, NULL, NULL));
+    EXPECT(TICKETING_FORKED, ticketing_acquire_start(broker, "k", 1, NULL, on_complete, NULL, NULL));
     EXPECT(TICKETING_FORKED, ticketing_release(held));
     EXPECT(TICKETING_FORKED, ticketing_ticket_info(held, &grant));
     EXPECT(TICKETING_FORKED, ticketing_ticket_check(held));
     EXPECT(TICKETING_FORKED, ticketing_renew(held, 10));
-    EXPECT(TICKETING_FORKED, ticketing_renew_start(held, 10, tell, NULL, NULL));
-    EXPECT(TICKETING_FORKED, ticketing_keep(held, 10, tell, NULL));
+    EXPECT(TICKETING_FORKED, ticketing_renew_start(held, 10, on_complete, NULL, NULL));
+    EXPECT(TICKETING_FORKED, ticketing_keep(held, 10, on_complete, NULL));
     EXPECT(TICKETING_FORKED, ticketing_is_lost(held));
     EXPECT(TICKETING_FORKED, ticketing_ticket_free(held));
     EXPECT(TICKETING_FORKED, ticketing_cancel(call));
@@ -53,7 +53,7 @@ static ticketing_call call;
 static char **servers;
 static int server_count;
 
-static void has_a_child(void)
+static void fork_and_check(void)
 {
     int status;
     pid_t pid = fork();
@@ -64,45 +64,45 @@ static void has_a_child(void)
     CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
 }
 
-/* The child has no connections that a call which waits would hold up. */
-static void forks(void *user_data, int status, ticketing_ticket ticket)
+/* A child forked in a callback may block, because it has no connections to stall. */
+static void fork_in_callback(void *user_data, int status, ticketing_ticket ticket)
 {
-    has_a_child();
-    tell(user_data, status, ticket);
+    fork_and_check();
+    on_complete(user_data, status, ticket);
 }
 
 int main(int argc, char **argv)
 {
     enum { THREADS = 4, FORKS = 20 };
     pthread_t threads[THREADS];
-    told told = TOLD_INIT;
-    struct told in_callback = TOLD_INIT;
+    completion result = COMPLETION_INIT;
+    completion in_callback = COMPLETION_INIT;
     int i;
     servers = argv + 1;
     server_count = argc - 1;
     broker = open_broker(argc - 1, argv + 1);
     OK(ticketing_acquire(broker, "held", 4, NULL, &held));
     OK(ticketing_keep(held, 3600, NULL, NULL));
-    OK(ticketing_acquire_start(broker, "held", 4, NULL, tell, &told, &call));
+    OK(ticketing_acquire_start(broker, "held", 4, NULL, on_complete, &result, &call));
     wait_for_waiters(call, 1);
     for (i = 0; i < THREADS; i++) {
         pthread_create(&threads[i], NULL, busy, NULL);
     }
     for (i = 0; i < FORKS; i++) {
-        has_a_child();
+        fork_and_check();
     }
-    OK(ticketing_acquire_start(broker, "forks", 5, NULL, forks, &in_callback, NULL));
-    OK(outcome(&in_callback));
+    OK(ticketing_acquire_start(broker, "forks", 5, NULL, fork_in_callback, &in_callback, NULL));
+    OK(wait_for_status(&in_callback));
     OK(ticketing_release(in_callback.ticket));
     stop = 1;
     for (i = 0; i < THREADS; i++) {
         pthread_join(threads[i], NULL);
     }
-    /* The parent has noticed nothing. */
+    /* The parent is unaffected. */
     OK(ticketing_is_lost(held));
     OK(ticketing_release(held));
-    OK(outcome(&told));
-    OK(ticketing_release(told.ticket));
+    OK(wait_for_status(&result));
+    OK(ticketing_release(result.ticket));
     OK(ticketing_broker_free(broker));
     puts("ok");
     return 0;

@@ -1,11 +1,11 @@
-/* The little JSON that the runner of the scenario table reads: one object a line. */
+/* Minimal JSON parser for the conformance runner: one object per line. */
 #ifndef JSON_H
 #define JSON_H
 
 #include <stdlib.h>
 #include <string.h>
 
-/* Where a value ends. */
+/* Returns a pointer just past a value. */
 static const char *json_end(const char *at)
 {
     if (*at == '"') {
@@ -51,7 +51,7 @@ static unsigned json_hex(const char *digits, int count)
     return (unsigned)strtoul(text, NULL, 16);
 }
 
-/* The bytes of a text, with a NUL behind them, to be freed. */
+/* Decodes a string into a NUL-terminated buffer, which the caller frees. */
 static char *json_text(const char *value, size_t *len)
 {
     const char *end = json_end(value) - 1;
@@ -69,7 +69,7 @@ static char *json_text(const char *value, size_t *len)
         case 'b': *to++ = '\b'; break;
         case 'f': *to++ = '\f'; break;
         case 'u':
-            /* Only control characters are written so. */
+            /* Only control characters are escaped this way. */
             code = json_hex(value + 1, 4);
             if (code > 0x7f) {
                 abort();

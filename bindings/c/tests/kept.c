@@ -1,11 +1,11 @@
-/* Locks whose leases are renewed: kept ADDRESS. Its server goes away when that is asked for. */
+/* Lease renewal. Usage: kept ADDRESS. The harness kills the server when prompted. */
 #include "check.h"
 
 enum { LOCKS = 300, THREADS = 6 };
 
 typedef struct lock {
     ticketing_ticket ticket;
-    told end;
+    completion end;
 } lock;
 
 static lock locks[LOCKS];
@@ -27,103 +27,103 @@ static double remaining(ticketing_ticket ticket)
     return grant.remaining;
 }
 
-/* Each of them kept, with a function to tell its end. */
-static void take_all(ticketing_broker from, const char *name, ticketing_done told)
+/* Acquires and auto-renews all locks, with a callback for each. */
+static void take_all(ticketing_broker from, const char *name, ticketing_done callback)
 {
     int i;
     for (i = 0; i < LOCKS; i++) {
-        lock fresh = { { 0 }, TOLD_INIT };
+        lock fresh = { { 0 }, COMPLETION_INIT };
         char key[32];
         sprintf(key, "%s:%d", name, i);
         locks[i] = fresh;
         locks[i].ticket = take(from, key, 10);
-        OK(ticketing_keep(locks[i].ticket, 3600, told, &locks[i].end));
+        OK(ticketing_keep(locks[i].ticket, 3600, callback, &locks[i].end));
     }
 }
 
 static void renews(void)
 {
     ticketing_ticket ticket = take(broker, "renews", 5);
-    told done = TOLD_INIT;
+    completion done = COMPLETION_INIT;
     OK(ticketing_renew(ticket, 59.5));
     CHECK(remaining(ticket) > 30);
-    OK(ticketing_renew_start(ticket, 200, tell, &done, NULL));
-    OK(outcome(&done));
+    OK(ticketing_renew_start(ticket, 200, on_complete, &done, NULL));
+    OK(wait_for_status(&done));
     CHECK(done.ticket.id == 0 && remaining(ticket) > 100);
-    /* Never earlier. */
+    /* A renewal never shortens the lease. */
     OK(ticketing_renew(ticket, 1));
     CHECK(remaining(ticket) > 100);
     OK(ticketing_release(ticket));
 }
 
-/* By the broker's thread, whatever this one does. */
+/* The I/O thread renews, whatever this thread is doing. */
 static void outlasts_its_lease(void)
 {
-    ticketing_ticket told_one = take(broker, "told", 3), asked = take(broker, "asked", 3), none;
-    told end = TOLD_INIT;
-    OK(ticketing_keep(told_one, 3600, tell, &end));
-    OK(ticketing_keep(asked, 3600, NULL, NULL));
+    ticketing_ticket notified = take(broker, "notified", 3), polled = take(broker, "polled", 3), none;
+    completion end = COMPLETION_INIT;
+    OK(ticketing_keep(notified, 3600, on_complete, &end));
+    OK(ticketing_keep(polled, 3600, NULL, NULL));
     pause_ms(5000);
-    EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(broker, "told", 4, 1, &none));
-    OK(ticketing_is_lost(told_one));
-    OK(ticketing_is_lost(asked));
-    CHECK(end.calls == 0 && remaining(asked) > 0);
-    OK(ticketing_release(told_one));
-    OK(outcome(&end));
-    OK(ticketing_release(asked));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_is_lost(asked));
+    EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(broker, "notified", 8, 1, &none));
+    OK(ticketing_is_lost(notified));
+    OK(ticketing_is_lost(polled));
+    CHECK(end.calls == 0 && remaining(polled) > 0);
+    OK(ticketing_release(notified));
+    OK(wait_for_status(&end));
+    OK(ticketing_release(polled));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_is_lost(polled));
 }
 
-/* As many ways to end a ticket as there are threads that try, all at once. */
-static void *ends_all(void *way)
+/* Threads race to release, free or detach each ticket. */
+static void *dispose_all(void *method)
 {
     int i;
     for (i = 0; i < LOCKS; i++) {
         ticketing_grant grant = TICKETING_GRANT_INIT;
-        int status = (intptr_t)way % 3 == 0 ? ticketing_release(locks[i].ticket)
-                   : (intptr_t)way % 3 == 1 ? ticketing_ticket_free(locks[i].ticket)
+        int status = (intptr_t)method % 3 == 0 ? ticketing_release(locks[i].ticket)
+                   : (intptr_t)method % 3 == 1 ? ticketing_ticket_free(locks[i].ticket)
                                             : ticketing_ticket_detach(locks[i].ticket, &grant);
         CHECK(status == TICKETING_OK || status == TICKETING_STALE_HANDLE);
     }
     return NULL;
 }
 
-static void ends_once(void)
+static void callback_runs_once(void)
 {
     pthread_t threads[THREADS];
     int i;
-    take_all(broker, "once", tell);
+    take_all(broker, "once", on_complete);
     for (i = 0; i < THREADS; i++) {
-        CHECK(pthread_create(&threads[i], NULL, ends_all, (void *)(intptr_t)i) == 0);
+        CHECK(pthread_create(&threads[i], NULL, dispose_all, (void *)(intptr_t)i) == 0);
     }
     for (i = 0; i < THREADS; i++) {
         pthread_join(threads[i], NULL);
     }
     for (i = 0; i < LOCKS; i++) {
-        OK(outcome(&locks[i].end));
+        OK(wait_for_status(&locks[i].end));
     }
 }
 
-static void *frees(void *of)
+static void *free_broker(void *of)
 {
     OK(ticketing_broker_free(*(ticketing_broker *)of));
     return NULL;
 }
 
-/* While other threads give locks back, their broker is freed. */
-static void ends_with_its_broker(char **addresses)
+/* The client is freed while another thread releases its locks. */
+static void lost_when_broker_is_freed(char **addresses)
 {
     ticketing_broker other = open_broker(1, addresses);
     pthread_t thread;
     int i, lost = 0;
-    take_all(other, "broker", tell);
-    CHECK(pthread_create(&thread, NULL, frees, &other) == 0);
+    take_all(other, "broker", on_complete);
+    CHECK(pthread_create(&thread, NULL, free_broker, &other) == 0);
     for (i = 0; i < LOCKS; i += 2) {
         OK(ticketing_ticket_free(locks[i].ticket));
     }
     pthread_join(thread, NULL);
     for (i = 0; i < LOCKS; i++) {
-        /* All have come when the free returns. */
+        /* Every callback has run by the time ticketing_broker_free returns. */
         CHECK(locks[i].end.calls == 1);
         CHECK(locks[i].end.status == TICKETING_LOST || (i % 2 == 0 && locks[i].end.status == TICKETING_OK));
         lost += locks[i].end.status == TICKETING_LOST;
@@ -134,25 +134,25 @@ static void ends_with_its_broker(char **addresses)
     EXPECT(TICKETING_CLOSED, ticketing_release(locks[1].ticket));
 }
 
-/* In time, so that what the lock protects can be stopped. */
-static void is_lost(void *user_data, int status, ticketing_ticket ticket)
+/* A loss is reported before expiry, so that the protected work can stop. */
+static void on_lost(void *user_data, int status, ticketing_ticket ticket)
 {
     lock *of = (lock *)((char *)user_data - offsetof(lock, end));
     CHECK(ticket.id == 0 && remaining(of->ticket) > 0);
     CHECK(strstr(ticketing_last_message(), "lost") != NULL);
     EXPECT(TICKETING_LOST, ticketing_is_lost(of->ticket));
     EXPECT(TICKETING_WOULD_DEADLOCK, ticketing_renew(of->ticket, 10));
-    tell(user_data, status, ticket);
+    on_complete(user_data, status, ticket);
 }
 
-static void loses_its_server(void)
+static void lost_when_server_dies(void)
 {
     int i;
-    take_all(broker, "server", is_lost);
-    puts("the server may go");
+    take_all(broker, "server", on_lost);
+    puts("ready for server kill");
     fflush(stdout);
     for (i = 0; i < LOCKS; i++) {
-        EXPECT(TICKETING_LOST, outcome(&locks[i].end));
+        EXPECT(TICKETING_LOST, wait_for_status(&locks[i].end));
     }
 }
 
@@ -162,9 +162,9 @@ int main(int argc, char **argv)
     broker = open_broker(argc - 1, argv + 1);
     renews();
     outlasts_its_lease();
-    ends_once();
-    ends_with_its_broker(argv + 1);
-    loses_its_server();
+    callback_runs_once();
+    lost_when_broker_is_freed(argv + 1);
+    lost_when_server_dies();
     OK(ticketing_broker_free(broker));
     for (i = 0; i < LOCKS; i++) {
         CHECK(locks[i].end.calls == 1);

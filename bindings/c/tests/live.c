@@ -1,51 +1,51 @@
-/* What a lock promises, by the functions of C: live ADDRESS... */
+/* Lock guarantees through the C API. Usage: live ADDRESS... */
 #include "check.h"
 
 static ticketing_broker broker;
 
-/* FIFO, places, cancel, and a release by token of another handle's ticket. */
+/* FIFO order, queue positions, cancellation, and release of a detached ticket by token. */
 static void queue(void)
 {
     enum { WAITERS = 8 };
     ticketing_ticket held, none;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     ticketing_call calls[WAITERS];
-    told tolds[WAITERS];
+    completion results[WAITERS];
     uint64_t last;
     int i;
 
     OK(ticketing_acquire(broker, "queue", 5, NULL, &held));
     EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(broker, "queue", 5, 10, &none));
     for (i = 0; i < WAITERS; i++) {
-        told fresh = TOLD_INIT;
-        tolds[i] = fresh;
-        OK(ticketing_acquire_start(broker, "queue", 5, NULL, tell, &tolds[i], &calls[i]));
+        completion fresh = COMPLETION_INIT;
+        results[i] = fresh;
+        OK(ticketing_acquire_start(broker, "queue", 5, NULL, on_complete, &results[i], &calls[i]));
         wait_for_waiters(calls[i], (uint32_t)i + 1);
     }
     OK(ticketing_cancel(calls[3]));
-    EXPECT(TICKETING_CANCELLED, outcome(&tolds[3]));
+    EXPECT(TICKETING_CANCELLED, wait_for_status(&results[3]));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(calls[3]));
-    CHECK(tolds[3].ticket.id == 0);
+    CHECK(results[3].ticket.id == 0);
     OK(ticketing_ticket_detach(held, &grant));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_release(held));
     OK(ticketing_release_token(broker, grant.key, strlen(grant.key), grant.token));
     last = grant.token;
     for (i = 0; i < WAITERS; i++) {
-        told done = TOLD_INIT;
+        completion done = COMPLETION_INIT;
         if (i == 3) {
             continue;
         }
-        OK(outcome(&tolds[i]));
-        OK(ticketing_ticket_info(tolds[i].ticket, &grant));
+        OK(wait_for_status(&results[i]));
+        OK(ticketing_ticket_info(results[i].ticket, &grant));
         CHECK(grant.token > last && grant.has_domain);
         CHECK(grant.remaining > 0 && grant.remaining <= 60);
         last = grant.token;
-        OK(ticketing_release_start(tolds[i].ticket, tell, &done, NULL));
-        OK(outcome(&done));
+        OK(ticketing_release_start(results[i].ticket, on_complete, &done, NULL));
+        OK(wait_for_status(&done));
     }
 }
 
-/* The lease ends a lock, and its holder is told at the release. */
+/* A lease expires, and the release reports that to the former holder. */
 static void lease(void)
 {
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
@@ -62,7 +62,7 @@ static void lease(void)
     OK(ticketing_release(second));
 }
 
-/* A ticket that is freed is given back. */
+/* Freeing a ticket releases its lock. */
 static void freed(void)
 {
     ticketing_ticket first, second;
@@ -72,37 +72,37 @@ static void freed(void)
     OK(ticketing_release(second));
 }
 
-static told lease_is_over = TOLD_INIT;
+static completion lease_expired = COMPLETION_INIT;
 
-/* Keeps the thread of the broker busy for longer than the lease of whoever comes next. */
-static void is_slow(void *user_data, int status, ticketing_ticket ticket)
+/* Stalls the I/O thread for longer than the next waiter's lease. */
+static void slow_callback(void *user_data, int status, ticketing_ticket ticket)
 {
-    tell(user_data, status, ticket);
-    OK(outcome(&lease_is_over));
+    on_complete(user_data, status, ticket);
+    OK(wait_for_status(&lease_expired));
 }
 
-/* A ticket whose lease ran down on its way is none, and its lock is given back. */
+/* A grant whose lease runs short before delivery is rejected and released. */
 static void late(int count, char **addresses)
 {
     ticketing_broker other = open_broker(count, addresses);
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
-    told slow = TOLD_INIT, next = TOLD_INIT;
+    completion slow = COMPLETION_INIT, next = COMPLETION_INIT;
     ticketing_call call;
     ticketing_ticket ticket;
     ticketing_error error = TICKETING_ERROR_INIT;
 
     OK(ticketing_acquire(other, "late", 4, NULL, &ticket));
     options.lease = 1;
-    OK(ticketing_acquire_start(broker, "late", 4, &options, tell, &next, &call));
+    OK(ticketing_acquire_start(broker, "late", 4, &options, on_complete, &next, &call));
     wait_for_waiters(call, 1);
-    OK(ticketing_acquire_start(broker, "slow", 4, NULL, is_slow, &slow, NULL));
-    OK(outcome(&slow));
+    OK(ticketing_acquire_start(broker, "slow", 4, NULL, slow_callback, &slow, NULL));
+    OK(wait_for_status(&slow));
     OK(ticketing_release(ticket));
-    /* Whoever stands behind it has the lock when that lease is over. */
+    /* The next waiter is granted the lock once that lease expires. */
     OK(ticketing_acquire(other, "late", 4, NULL, &ticket));
-    tell(&lease_is_over, TICKETING_OK, ticket);
+    on_complete(&lease_expired, TICKETING_OK, ticket);
     OK(ticketing_release(ticket));
-    EXPECT(TICKETING_INSUFFICIENT_LEASE, outcome(&next));
+    EXPECT(TICKETING_INSUFFICIENT_LEASE, wait_for_status(&next));
     CHECK(next.ticket.id == 0);
     OK(ticketing_release(slow.ticket));
     OK(ticketing_broker_free(other));
@@ -120,7 +120,7 @@ static void late(int count, char **addresses)
     OK(ticketing_release(ticket));
 }
 
-/* What tickets of a broker still hold is free when it has ended; what was detached is not. */
+/* Closing a client releases the locks of its tickets, but not detached locks. */
 static void closes_while_holding(int count, char **addresses)
 {
     enum { LOCKS = 100 };
@@ -145,8 +145,8 @@ static void closes_while_holding(int count, char **addresses)
     OK(ticketing_release_token(broker, grant.key, strlen(grant.key), grant.token));
 }
 
-/* Tells the status of an acquire that waits for ever. */
-static void *waits(void *from)
+/* Blocks in a long acquire and returns its status. */
+static void *blocking_acquire(void *from)
 {
     ticketing_ticket ticket;
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
@@ -154,32 +154,32 @@ static void *waits(void *from)
     return (void *)(intptr_t)ticketing_acquire(*(ticketing_broker *)from, "held", 4, &options, &ticket);
 }
 
-/* Freed while threads wait and calls are under way: each ends, each callback comes once. */
-static void free_under_way(int count, char **addresses)
+/* Freeing a client unblocks every thread and invokes each pending callback once. */
+static void free_with_pending_calls(int count, char **addresses)
 {
     enum { THREADS = 16, CALLS = 200 };
     ticketing_broker other = open_broker(count, addresses);
     ticketing_ticket held;
     pthread_t threads[THREADS];
-    static told tolds[CALLS];
+    static completion results[CALLS];
     ticketing_call calls[CALLS];
     int i;
     OK(ticketing_acquire(broker, "held", 4, NULL, &held));
     for (i = 0; i < THREADS; i++) {
-        CHECK(pthread_create(&threads[i], NULL, waits, &other) == 0);
+        CHECK(pthread_create(&threads[i], NULL, blocking_acquire, &other) == 0);
     }
     for (i = 0; i < CALLS; i++) {
-        told fresh = TOLD_INIT;
-        tolds[i] = fresh;
-        OK(ticketing_acquire_start(other, "held", 4, NULL, tell, &tolds[i], &calls[i]));
+        completion fresh = COMPLETION_INIT;
+        results[i] = fresh;
+        OK(ticketing_acquire_start(other, "held", 4, NULL, on_complete, &results[i], &calls[i]));
     }
     wait_for_waiters(calls[CALLS - 1], CALLS + THREADS);
     OK(ticketing_broker_free(other));
     for (i = 0; i < CALLS; i++) {
-        /* All have come when the free returns. */
-        CHECK(tolds[i].calls == 1);
-        CHECK(tolds[i].status == TICKETING_CLOSED || tolds[i].status == TICKETING_INDETERMINATE);
-        CHECK(tolds[i].ticket.id == 0);
+        /* Every callback has run by the time ticketing_broker_free returns. */
+        CHECK(results[i].calls == 1);
+        CHECK(results[i].status == TICKETING_CLOSED || results[i].status == TICKETING_INDETERMINATE);
+        CHECK(results[i].ticket.id == 0);
         EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(calls[i]));
     }
     for (i = 0; i < THREADS; i++) {
@@ -190,26 +190,26 @@ static void free_under_way(int count, char **addresses)
     OK(ticketing_release(held));
 }
 
-/* Cancels race with grants: each callback comes once, and no lock is lost. */
+/* Cancels race with grants: each callback runs once, and no lock leaks. */
 static void cancel_races(void)
 {
     enum { ROUNDS = 500 };
     ticketing_ticket ticket;
     int i, granted = 0;
     for (i = 0; i < ROUNDS; i++) {
-        told told = TOLD_INIT;
+        completion result = COMPLETION_INIT;
         ticketing_call call;
         int status;
-        OK(ticketing_acquire_start(broker, "race", 4, NULL, tell, &told, &call));
+        OK(ticketing_acquire_start(broker, "race", 4, NULL, on_complete, &result, &call));
         if (i % 3 == 0) {
             pause_ms(0);
         }
         status = ticketing_cancel(call);
         CHECK(status == TICKETING_OK || status == TICKETING_STALE_HANDLE);
-        status = outcome(&told);
+        status = wait_for_status(&result);
         if (status == TICKETING_OK) {
             granted++;
-            OK(ticketing_release(told.ticket));
+            OK(ticketing_release(result.ticket));
         } else {
             CHECK(status == TICKETING_CANCELLED);
         }
@@ -219,8 +219,8 @@ static void cancel_races(void)
     printf("%d of %d were granted before they were cancelled\n", granted, ROUNDS);
 }
 
-/* All servers in one text, as a setting has them. */
-static void one_text(int count, char **addresses)
+/* All addresses in one comma-separated string, as in a configuration value. */
+static void comma_separated_addresses(int count, char **addresses)
 {
     char text[1024] = "", *list[1];
     int i;
@@ -234,14 +234,14 @@ static void one_text(int count, char **addresses)
 int main(int argc, char **argv)
 {
     broker = open_broker(argc - 1, argv + 1);
-    one_text(argc - 1, argv + 1);
+    comma_separated_addresses(argc - 1, argv + 1);
     queue();
     lease();
     freed();
     late(argc - 1, argv + 1);
     closes_while_holding(argc - 1, argv + 1);
     cancel_races();
-    free_under_way(argc - 1, argv + 1);
+    free_with_pending_calls(argc - 1, argv + 1);
     OK(ticketing_broker_free(broker));
     puts("ok");
     return 0;

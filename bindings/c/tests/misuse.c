@@ -1,11 +1,11 @@
-/* Every mistake is a status: misuse ADDRESS */
+/* Every misuse of the API returns an error status. Usage: misuse ADDRESS */
 #include "check.h"
 
 #include <glob.h>
 #include <math.h>
 #include <limits.h>
 
-/* An address that nobody answers at is enough for what is refused before it is sent. */
+/* These calls are rejected before anything is sent. */
 static void null_and_zero(ticketing_broker broker)
 {
     ticketing_broker no_broker = { 0 };
@@ -17,7 +17,7 @@ static void null_and_zero(ticketing_broker broker)
     const char *null_address[1] = { NULL };
     uint32_t number;
     size_t length;
-    told told = TOLD_INIT;
+    completion result = COMPLETION_INIT;
 
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_broker_open(NULL, &broker));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_broker_open(&options, NULL));
@@ -38,23 +38,23 @@ static void null_and_zero(ticketing_broker broker)
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire(broker, "k", 1, NULL, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_try_acquire(no_broker, "k", 1, 1, &ticket));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_try_acquire(broker, "k", 1, 1, NULL));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_start(no_broker, "k", 1, NULL, tell, &told, NULL));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_start(broker, "k", 1, NULL, NULL, &told, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_start(no_broker, "k", 1, NULL, on_complete, &result, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_start(broker, "k", 1, NULL, NULL, &result, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release(no_ticket));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release_start(no_ticket, tell, &told, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release_start(no_ticket, on_complete, &result, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release_token(broker, NULL, 3, 1));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release_token_start(broker, "k", 1, 1, NULL, &told, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_release_token_start(broker, "k", 1, 1, NULL, &result, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_info(no_ticket, &grant));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_check(no_ticket));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_renew(no_ticket, 10));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_renew_start(no_ticket, 10, tell, &told, NULL));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_keep(no_ticket, 10, tell, &told));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_renew_start(no_ticket, 10, on_complete, &result, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_keep(no_ticket, 10, on_complete, &result));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_is_lost(no_ticket));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_detach(no_ticket, &grant));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_cancel(no_call));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_place(no_call, &number, &number));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_verify(no_uncertain, 1, &ticket));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_verify_start(no_uncertain, 1, tell, &told, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_verify_start(no_uncertain, 1, on_complete, &result, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_uncertain_keep(NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_last_error(NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_wait_ready(no_broker, 1));
@@ -64,18 +64,18 @@ static void null_and_zero(ticketing_broker broker)
     OK(ticketing_broker_free(no_broker));
     OK(ticketing_ticket_free(no_ticket));
     OK(ticketing_uncertain_free(no_uncertain));
-    CHECK(told.calls == 0);
+    CHECK(result.calls == 0);
 }
 
 static void stale(int count, char **addresses)
 {
     ticketing_broker broker = open_broker(count, addresses);
-    ticketing_ticket ticket, made_up = { 0xdeadbeefdeadbeefULL };
-    ticketing_broker made_up_broker = { UINT64_MAX };
-    ticketing_call made_up_call = { INT64_MAX };
-    ticketing_uncertain made_up_uncertain = { UINT64_MAX - 1 };
+    ticketing_ticket ticket, bogus = { 0xdeadbeefdeadbeefULL };
+    ticketing_broker bogus_broker = { UINT64_MAX };
+    ticketing_call bogus_call = { INT64_MAX };
+    ticketing_uncertain bogus_uncertain = { UINT64_MAX - 1 };
     ticketing_grant grant = TICKETING_GRANT_INIT;
-    told told = TOLD_INIT;
+    completion result = COMPLETION_INIT;
 
     OK(ticketing_acquire(broker, "stale", 5, NULL, &ticket));
     OK(ticketing_release(ticket));
@@ -84,42 +84,42 @@ static void stale(int count, char **addresses)
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_info(ticket, &grant));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_check(ticket));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_detach(ticket, &grant));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_release_start(ticket, tell, &told, NULL));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_release_start(ticket, on_complete, &result, NULL));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_renew(ticket, 10));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_renew_start(ticket, 10, tell, &told, NULL));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_keep(ticket, 10, tell, &told));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_renew_start(ticket, 10, on_complete, &result, NULL));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_keep(ticket, 10, on_complete, &result));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_is_lost(ticket));
     OK(ticketing_acquire(broker, "stale", 5, NULL, &ticket));
     OK(ticketing_ticket_free(ticket));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_free(ticket));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_release(made_up));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(made_up_call));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_uncertain_free(made_up_uncertain));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_broker_free(made_up_broker));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_release(bogus));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(bogus_call));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_uncertain_free(bogus_uncertain));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_broker_free(bogus_broker));
 
     /* A handle of another kind. */
     ticket.id = broker.id;
     EXPECT(TICKETING_STALE_HANDLE, ticketing_release(ticket));
 
-    /* A ticket outlives the handle of its broker, but not its lock: that was given back. */
+    /* A ticket handle outlives its client, but its lock is released. */
     OK(ticketing_acquire(broker, "outlives", 8, NULL, &ticket));
     OK(ticketing_broker_close(broker));
     OK(ticketing_broker_close(broker));
-    EXPECT(TICKETING_CLOSED, ticketing_acquire(broker, "k", 1, NULL, &made_up));
-    EXPECT(TICKETING_CLOSED, ticketing_acquire_start(broker, "k", 1, NULL, tell, &told, NULL));
+    EXPECT(TICKETING_CLOSED, ticketing_acquire(broker, "k", 1, NULL, &bogus));
+    EXPECT(TICKETING_CLOSED, ticketing_acquire_start(broker, "k", 1, NULL, on_complete, &result, NULL));
     OK(ticketing_broker_free(broker));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_broker_free(broker));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_broker_close(broker));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_acquire(broker, "k", 1, NULL, &made_up));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_acquire(broker, "k", 1, NULL, &bogus));
     OK(ticketing_ticket_info(ticket, &grant));
     CHECK(grant.remaining == 0 && strcmp(grant.key, "outlives") == 0);
     EXPECT(TICKETING_CLOSED, ticketing_renew(ticket, 10));
-    EXPECT(TICKETING_CLOSED, ticketing_renew_start(ticket, 10, tell, &told, NULL));
-    EXPECT(TICKETING_CLOSED, ticketing_keep(ticket, 10, tell, &told));
+    EXPECT(TICKETING_CLOSED, ticketing_renew_start(ticket, 10, on_complete, &result, NULL));
+    EXPECT(TICKETING_CLOSED, ticketing_keep(ticket, 10, on_complete, &result));
     EXPECT(TICKETING_CLOSED, ticketing_keep(ticket, 10, NULL, NULL));
     EXPECT(TICKETING_CLOSED, ticketing_release(ticket));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_release(ticket));
-    CHECK(told.calls == 0);
+    CHECK(result.calls == 0);
 }
 
 static void keys(ticketing_broker broker)
@@ -127,7 +127,7 @@ static void keys(ticketing_broker broker)
     ticketing_ticket ticket;
     char *exact = malloc(3);
     char long_key[129];
-    memcpy(exact, "abc", 3); /* and no NUL: a read beyond it is seen */
+    memcpy(exact, "abc", 3); /* no NUL, so an over-read is detected */
     OK(ticketing_acquire(broker, exact, 3, NULL, &ticket));
     OK(ticketing_release(ticket));
     free(exact);
@@ -152,14 +152,14 @@ static void keys(ticketing_broker broker)
 
 static void times(ticketing_broker broker)
 {
-    static const double never[] = { -1, -0.001, 1e300, 256 };
+    static const double invalid[] = { -1, -0.001, 1e300, 256 };
     const double leases[] = { 0, 250.1, 251, 1e300, -1, (double)NAN, (double)INFINITY };
-    told told = TOLD_INIT;
+    completion result = COMPLETION_INIT;
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_ticket ticket;
     size_t i;
     for (i = 0; i < 6; i++) {
-        double bad = i < 4 ? never[i] : i == 4 ? (double)NAN : (double)INFINITY;
+        double bad = i < 4 ? invalid[i] : i == 4 ? (double)NAN : (double)INFINITY;
         ticketing_acquire_options wait = options, lease = options, least = options;
         wait.wait = lease.lease = least.min_remaining = bad;
         EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "k", 1, &wait, &ticket));
@@ -174,20 +174,20 @@ static void times(ticketing_broker broker)
         EXPECT(TICKETING_INVALID_INPUT, ticketing_renew(ticket, leases[i]));
         CHECK(strstr(ticketing_last_message(), "lease") != NULL);
     }
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_renew_start(ticket, 10, NULL, &told, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_renew_start(ticket, 10, NULL, &result, NULL));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_is_lost(ticket));
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, (double)NAN, tell, &told));
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, -1, tell, &told));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, (double)NAN, on_complete, &result));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, -1, on_complete, &result));
     OK(ticketing_keep(ticket, 1e300, NULL, NULL));
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, 10, tell, &told));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, 10, on_complete, &result));
     CHECK(strstr(ticketing_last_message(), "keep was already called") != NULL);
     OK(ticketing_release(ticket));
-    CHECK(told.calls == 0);
+    CHECK(result.calls == 0);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_wait_ready(broker, (double)NAN));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_wait_ready(broker, -1));
 }
 
-/* A broker is ready with its first connection, and the text about them changes with each. */
+/* A client is ready after its first connection, but the status JSON changes until all are up. */
 static void wait_until_all_lead(ticketing_broker broker)
 {
     char text[4096];
@@ -202,7 +202,7 @@ static void wait_until_all_lead(ticketing_broker broker)
 
 static void sizes(ticketing_broker broker, char *address)
 {
-    /* What a later version of the header could have. */
+    /* A struct from a hypothetical later header version. */
     struct larger {
         ticketing_acquire_options known;
         double more;
@@ -237,7 +237,7 @@ static void sizes(ticketing_broker broker, char *address)
     options.tls = 1;
     EXPECT(TICKETING_TLS, ticketing_broker_open(&options, &other));
     CHECK(other.id == 0);
-    /* A program of the first release brings a smaller struct. */
+    /* A program built against the first release passes a smaller struct. */
     options.tls = 0;
     options.ca_file = NULL;
     options.size = offsetof(ticketing_broker_options, only_configured);
@@ -269,16 +269,16 @@ static void sizes(ticketing_broker broker, char *address)
     CHECK(strcmp(ticketing_version(), TICKETING_VERSION) == 0);
 }
 
-/* What may be called in a callback, and what may not. */
-typedef struct inside {
+/* Which functions are allowed in a callback. */
+typedef struct callback_context {
     ticketing_broker broker;
-    told done;
-    told second;
-} inside;
+    completion done;
+    completion second;
+} callback_context;
 
-static void calls_back_in(void *user_data, int status, ticketing_ticket ticket)
+static void call_api_in_callback(void *user_data, int status, ticketing_ticket ticket)
 {
-    inside *in = user_data;
+    callback_context *in = user_data;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     ticketing_ticket other;
     ticketing_uncertain uncertain;
@@ -296,33 +296,33 @@ static void calls_back_in(void *user_data, int status, ticketing_ticket ticket)
     OK(ticketing_is_lost(ticket));
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_connections(in->broker, NULL, 0, &length));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_uncertain_keep(&uncertain));
-    /* The ticket is still there, and starting is fine. */
-    OK(ticketing_acquire_start(in->broker, "second", 6, NULL, tell, &in->second, NULL));
-    OK(ticketing_release_start(ticket, tell, &in->done, NULL));
+    /* The ticket is still valid, and non-blocking calls are allowed. */
+    OK(ticketing_acquire_start(in->broker, "second", 6, NULL, on_complete, &in->second, NULL));
+    OK(ticketing_release_start(ticket, on_complete, &in->done, NULL));
 }
 
-static void closes(void *user_data, int status, ticketing_ticket ticket)
+static void close_in_callback(void *user_data, int status, ticketing_ticket ticket)
 {
-    inside *in = user_data;
+    callback_context *in = user_data;
     OK(status);
     OK(ticketing_ticket_free(ticket));
     OK(ticketing_broker_close(in->broker));
     OK(ticketing_broker_free(in->broker));
-    tell(&in->done, status, ticket);
+    on_complete(&in->done, status, ticket);
 }
 
 static void callbacks(int count, char **addresses)
 {
-    inside in = { { 0 }, TOLD_INIT, TOLD_INIT };
-    inside last = { { 0 }, TOLD_INIT, TOLD_INIT };
+    callback_context in = { { 0 }, COMPLETION_INIT, COMPLETION_INIT };
+    callback_context last = { { 0 }, COMPLETION_INIT, COMPLETION_INIT };
     in.broker = open_broker(count, addresses);
-    OK(ticketing_acquire_start(in.broker, "first", 5, NULL, calls_back_in, &in, NULL));
-    OK(outcome(&in.done));
-    OK(outcome(&in.second));
+    OK(ticketing_acquire_start(in.broker, "first", 5, NULL, call_api_in_callback, &in, NULL));
+    OK(wait_for_status(&in.done));
+    OK(wait_for_status(&in.second));
     OK(ticketing_release(in.second.ticket));
     last.broker = in.broker;
-    OK(ticketing_acquire_start(in.broker, "first", 5, NULL, closes, &last, NULL));
-    OK(outcome(&last.done));
+    OK(ticketing_acquire_start(in.broker, "first", 5, NULL, close_in_callback, &last, NULL));
+    OK(wait_for_status(&last.done));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_broker_free(in.broker));
 }
 
@@ -338,7 +338,7 @@ static void errors(ticketing_broker broker)
     EXPECT(TICKETING_NOT_HELD, ticketing_release_token(broker, "nobody", 6, 9007199254740993ULL));
     OK(ticketing_last_error(&error));
     CHECK(error.token == 9007199254740993ULL);
-    /* A program of the first release brings a smaller struct. */
+    /* A program built against the first release passes a smaller struct. */
     error.size = offsetof(ticketing_error, others);
     error.others = 7;
     OK(ticketing_last_error(&error));
@@ -349,7 +349,7 @@ static void errors(ticketing_broker broker)
     CHECK(ticketing_strerror(INT_MIN) != NULL && ticketing_strerror(INT_MAX) != NULL);
 }
 
-static void *no_failure_yet(void *nothing)
+static void *no_failure_yet(void *unused)
 {
     ticketing_error error = TICKETING_ERROR_INIT;
     ticketing_uncertain uncertain;
@@ -357,11 +357,11 @@ static void *no_failure_yet(void *nothing)
     OK(ticketing_last_error(&error));
     CHECK(error.status == TICKETING_OK && error.key == NULL && error.message[0] == '\0');
     EXPECT(TICKETING_INVALID_INPUT, ticketing_uncertain_keep(&uncertain));
-    return nothing;
+    return unused;
 }
 
-/* A broker that a callback has closed ends in the background, with a lock and memory to give back. */
-static void wait_until_alone(void)
+/* A client closed from a callback releases its lock and memory in the background. */
+static void wait_for_background_threads(void)
 {
     glob_t threads;
     size_t count;
@@ -389,7 +389,7 @@ int main(int argc, char **argv)
     pthread_create(&thread, NULL, no_failure_yet, NULL);
     pthread_join(thread, NULL);
     OK(ticketing_broker_free(broker));
-    wait_until_alone();
+    wait_for_background_threads();
     puts("ok");
     return 0;
 }

@@ -1,4 +1,4 @@
-/* Leaves a lock behind that was acquired under a name: named ADDRESS NAME */
+/* Acquires a lock under a client name and leaves it held. Usage: named ADDRESS NAME */
 #include "check.h"
 
 int main(int argc, char **argv)

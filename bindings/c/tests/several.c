@@ -1,7 +1,7 @@
-/* Several locks at once: several ADDRESS... */
+/* Multi-lock acquire. Usage: several ADDRESS... */
 #include "check.h"
 
-enum { MOST = 32 };
+enum { MAX_KEYS = 32 };
 
 static ticketing_broker broker;
 
@@ -24,34 +24,34 @@ static void wait_until_free(const char *key)
     }
 }
 
-/* As many as there can be, in the order of their names, whatever the order in which they are named. */
-static void all_of_them(void)
+/* The maximum number of keys is acquired in byte order, whatever the argument order. */
+static void max_keys_in_byte_order(void)
 {
-    char names[MOST][8];
-    const char *keys[MOST];
-    ticketing_grant grants[MOST + 1] = { TICKETING_GRANT_INIT }, grant = TICKETING_GRANT_INIT;
+    char names[MAX_KEYS][8];
+    const char *keys[MAX_KEYS];
+    ticketing_grant grants[MAX_KEYS + 1] = { TICKETING_GRANT_INIT }, grant = TICKETING_GRANT_INIT;
     ticketing_ticket ticket;
     size_t count, i;
-    for (i = 0; i < MOST; i++) {
-        sprintf(names[i], "all:%02d", MOST - 1 - (int)i);
+    for (i = 0; i < MAX_KEYS; i++) {
+        sprintf(names[i], "all:%02d", MAX_KEYS - 1 - (int)i);
         keys[i] = names[i];
     }
-    OK(ticketing_acquire_all(broker, keys, NULL, MOST, NULL, &ticket));
+    OK(ticketing_acquire_all(broker, keys, NULL, MAX_KEYS, NULL, &ticket));
     CHECK(!is_free("all:00") && !is_free("all:31"));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_info(ticket, &grant));
     CHECK(strstr(ticketing_last_message(), "32 locks") != NULL);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach(ticket, &grant));
-    EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_ticket_info_all(ticket, grants, MOST - 1, &count));
-    CHECK(count == MOST && grants[0].token == 0);
+    EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_ticket_info_all(ticket, grants, MAX_KEYS - 1, &count));
+    CHECK(count == MAX_KEYS && grants[0].token == 0);
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_ticket_info_all(ticket, NULL, 0, &count));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_info_all(ticket, NULL, MOST, &count));
-    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_info_all(ticket, grants, MOST, NULL));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_info_all(ticket, NULL, MAX_KEYS, &count));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_ticket_info_all(ticket, grants, MAX_KEYS, NULL));
     OK(ticketing_renew(ticket, 120));
     OK(ticketing_ticket_check(ticket));
-    OK(ticketing_ticket_info_all(ticket, grants, MOST + 1, &count));
-    CHECK(count == MOST && grants[MOST].token == 0);
-    for (i = 0; i < MOST; i++) {
-        CHECK(strcmp(grants[i].key, names[MOST - 1 - i]) == 0);
+    OK(ticketing_ticket_info_all(ticket, grants, MAX_KEYS + 1, &count));
+    CHECK(count == MAX_KEYS && grants[MAX_KEYS].token == 0);
+    for (i = 0; i < MAX_KEYS; i++) {
+        CHECK(strcmp(grants[i].key, names[MAX_KEYS - 1 - i]) == 0);
         CHECK(grants[i].remaining > 100 && grants[i].has_domain && grants[i].size == sizeof grant);
         CHECK(i == 0 || grants[i].token > grants[i - 1].token);
     }
@@ -60,36 +60,36 @@ static void all_of_them(void)
     CHECK(is_free("all:00") && is_free("all:31"));
 }
 
-/* Keys with lengths, as plain data, and kept. */
-static void as_data(void)
+/* Explicit key lengths, auto-renewal and detach. */
+static void keep_and_detach(void)
 {
     const char *keys[] = { "data:2 and more", "data:1" };
     size_t lens[] = { 6, 6 }, count;
     ticketing_grant grants[2] = { TICKETING_GRANT_INIT };
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_ticket ticket;
-    told lost = TOLD_INIT;
+    completion lost = COMPLETION_INIT;
     options.lease = 3;
     OK(ticketing_acquire_all(broker, keys, lens, 2, &options, &ticket));
-    OK(ticketing_keep(ticket, 60, tell, &lost));
+    OK(ticketing_keep(ticket, 60, on_complete, &lost));
     pause_ms(3200);
     OK(ticketing_is_lost(ticket));
     OK(ticketing_ticket_detach_all(ticket, grants, 2, &count));
-    OK(outcome(&lost));
+    OK(wait_for_status(&lost));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_detach_all(ticket, grants, 2, &count));
     OK(ticketing_release_token(broker, "data:1", 6, grants[0].token));
     OK(ticketing_release_token(broker, "data:2", 6, grants[1].token));
 }
 
 /* All or none. */
-static void or_none(void)
+static void all_or_none(void)
 {
     const char *keys[] = { "none:1", "none:2", "none:3" };
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_error error = TICKETING_ERROR_INIT;
     ticketing_ticket held, ticket;
     ticketing_call call;
-    told done = TOLD_INIT, second = TOLD_INIT;
+    completion done = COMPLETION_INIT, second = COMPLETION_INIT;
     uint32_t place, waiters;
     OK(ticketing_acquire(broker, keys[2], 6, NULL, &held));
     options.wait = 0;
@@ -98,25 +98,25 @@ static void or_none(void)
     OK(ticketing_last_error(&error));
     CHECK(strcmp(error.key, keys[2]) == 0 && error.others == 0);
 
-    OK(ticketing_acquire_all_start(broker, keys, NULL, 3, NULL, tell, &done, &call));
+    OK(ticketing_acquire_all_start(broker, keys, NULL, 3, NULL, on_complete, &done, &call));
     while (is_free(keys[1])) {
         pause_ms(1);
     }
     EXPECT(TICKETING_INVALID_INPUT, ticketing_place(call, &place, &waiters));
     OK(ticketing_cancel(call));
-    EXPECT(TICKETING_CANCELLED, outcome(&done));
+    EXPECT(TICKETING_CANCELLED, wait_for_status(&done));
     wait_until_free(keys[0]);
     wait_until_free(keys[1]);
 
-    OK(ticketing_acquire_all_start(broker, keys, NULL, 3, NULL, tell, &second, NULL));
+    OK(ticketing_acquire_all_start(broker, keys, NULL, 3, NULL, on_complete, &second, NULL));
     OK(ticketing_release(held));
-    OK(outcome(&second));
+    OK(wait_for_status(&second));
     OK(ticketing_ticket_free(second.ticket));
     wait_until_free(keys[0]);
     wait_until_free(keys[2]);
 }
 
-/* A release tells of each lock that was not held any more. */
+/* A release reports every lock that was no longer held. */
 static void not_held(void)
 {
     const char *keys[] = { "not:1", "not:2", "not:3" };
@@ -140,14 +140,14 @@ static void not_held(void)
     EXPECT(TICKETING_INVALID_INPUT, ticketing_last_other(SIZE_MAX, &error));
 }
 
-/* What is wrong is refused, and nothing is read beyond what was said. */
-static void refused(void)
+/* Invalid arguments are rejected without out-of-bounds reads. */
+static void invalid_arguments(void)
 {
     const char *twice[] = { "a", "b", "a" }, *missing[] = { "a", NULL }, *empty[] = { "a", "" };
     const char *broken[] = { "a", "\xff" };
     size_t huge[] = { 1, SIZE_MAX };
     ticketing_ticket ticket;
-    told done = TOLD_INIT;
+    completion done = COMPLETION_INIT;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, NULL, NULL, 0, NULL, &ticket));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, 1, NULL, &ticket));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, 33, NULL, &ticket));
@@ -163,19 +163,19 @@ static void refused(void)
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all(broker, missing, NULL, 2, NULL, &ticket));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all(broker, twice, NULL, 2, NULL, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all_start(broker, twice, NULL, 2, NULL, NULL, NULL, NULL));
-    OK(ticketing_acquire_all_start(broker, twice, NULL, 3, NULL, tell, &done, NULL));
-    EXPECT(TICKETING_INVALID_INPUT, outcome(&done));
+    OK(ticketing_acquire_all_start(broker, twice, NULL, 3, NULL, on_complete, &done, NULL));
+    EXPECT(TICKETING_INVALID_INPUT, wait_for_status(&done));
     CHECK(is_free("a") && is_free("b"));
 }
 
 int main(int argc, char **argv)
 {
     broker = open_broker(argc - 1, argv + 1);
-    all_of_them();
-    as_data();
-    or_none();
+    max_keys_in_byte_order();
+    keep_and_detach();
+    all_or_none();
     not_held();
-    refused();
+    invalid_arguments();
     OK(ticketing_broker_free(broker));
     return 0;
 }

@@ -1,8 +1,9 @@
 /*
- * Many threads, few keys, one broker: storm THREADS SECONDS ADDRESS...
+ * Many threads contend for a few keys through one client.
+ * Usage: storm THREADS SECONDS ADDRESS...
  *
- * Behind each lock a counter that loses additions as soon as two are inside. Whatever is not
- * certain (a leader that was killed) is cleared up by verify.
+ * Each lock guards a counter that loses updates if mutual exclusion fails. Indeterminate acquires
+ * (after a leader is killed) are resolved with verify.
  */
 #include "check.h"
 
@@ -13,8 +14,8 @@ static double until;
 static volatile long counters[KEYS];
 static long added[KEYS];
 static uint64_t tokens[KEYS];
-static pthread_mutex_t sums = PTHREAD_MUTEX_INITIALIZER;
-static long uncertain_ones, refused_ones;
+static pthread_mutex_t stats_lock = PTHREAD_MUTEX_INITIALIZER;
+static long verified, rejected;
 
 static int get(const char *key, ticketing_ticket *ticket)
 {
@@ -28,9 +29,9 @@ static int get(const char *key, ticketing_ticket *ticket)
         status = ticketing_verify(uncertain, 30, ticket);
     } while (status == TICKETING_INDETERMINATE);
     OK(ticketing_uncertain_free(uncertain));
-    pthread_mutex_lock(&sums);
-    uncertain_ones++;
-    pthread_mutex_unlock(&sums);
+    pthread_mutex_lock(&stats_lock);
+    verified++;
+    pthread_mutex_unlock(&stats_lock);
     return status;
 }
 
@@ -48,9 +49,9 @@ static void *cycles(void *seed)
         if (status != TICKETING_OK) {
             CHECK(status == TICKETING_BUSY || status == TICKETING_TIMEOUT || status == TICKETING_NOT_CONNECTED
                   || status == TICKETING_NOT_ACQUIRED);
-            pthread_mutex_lock(&sums);
-            refused_ones++;
-            pthread_mutex_unlock(&sums);
+            pthread_mutex_lock(&stats_lock);
+            rejected++;
+            pthread_mutex_unlock(&stats_lock);
             pause_ms(20);
             continue;
         }
@@ -65,7 +66,7 @@ static void *cycles(void *seed)
         counters[key] = seen + 1;
         __atomic_fetch_add(&added[key], 1, __ATOMIC_RELAXED);
         status = ticketing_release(ticket);
-        /* Its answer may have been lost with the leader. */
+        /* The response may have been lost in a failover. */
         CHECK(status == TICKETING_OK || status == TICKETING_RELEASE_UNCONFIRMED);
     }
     return NULL;
@@ -84,7 +85,7 @@ int main(int argc, char **argv)
     while (__atomic_load_n(&added[0], __ATOMIC_RELAXED) < WARM && now() < until) {
         pause_ms(1);
     }
-    puts("under way");
+    puts("running");
     fflush(stdout);
     for (i = 0; i < threads; i++) {
         pthread_join(ids[i], NULL);
@@ -96,6 +97,6 @@ int main(int argc, char **argv)
     CHECK(sum > 0);
     OK(ticketing_broker_free(broker));
     free(ids);
-    printf("ok: %ld cycles, %ld cleared up, %ld refused\n", sum, uncertain_ones, refused_ones);
+    printf("ok: %ld cycles, %ld verified, %ld rejected\n", sum, verified, rejected);
     return 0;
 }

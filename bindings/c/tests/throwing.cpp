@@ -1,4 +1,4 @@
-// An exception that leaves a callback ends the process, and unwinds nothing of the library.
+// An exception that escapes a callback aborts the process without unwinding through the library.
 #include <cstdio>
 #include <cstdlib>
 #include <stdexcept>
@@ -21,6 +21,6 @@ int main(int argc, char **argv)
     }
     ticketing_acquire_start(broker, "k", 1, NULL, throws, NULL, NULL);
     ticketing_broker_free(broker);
-    std::puts("the exception was lost");
+    std::puts("the exception was swallowed");
     return 0;
 }

@@ -1,26 +1,26 @@
-//! Every program of the documentation is compiled and run.
+//! Compiles and runs every C example in the documentation.
 
 use std::fs;
 
 use ticketing_test_support::Server;
 
-use crate::tool::{Program, folder};
+use crate::tool::{Program, crate_dir};
 
-/// The blocks of C in a page.
+/// Returns the C code blocks of a page.
 fn programs(page: &str) -> Vec<String> {
-    let text = fs::read_to_string(folder().join("../..").join(page)).unwrap();
+    let text = fs::read_to_string(crate_dir().join("../..").join(page)).unwrap();
     let blocks = text.split("```c\n").skip(1);
     blocks.map(|block| block.split("```").next().unwrap().to_owned()).collect()
 }
 
 #[test]
-fn the_programs_of_the_documentation_run() {
+fn documentation_examples_run() {
     let server = Server::start(&[]);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let programs = programs("docs/c.md");
-    assert!(!programs.is_empty(), "the page has no C");
+    assert!(!programs.is_empty(), "the page has no C examples");
     for (number, program) in programs.iter().enumerate() {
-        // What is no whole program is part of one.
+        // Wrap a fragment in a complete program.
         let program = if program.contains("int main") {
             program.replace("127.0.0.1:5225", &server.addr().to_string())
         } else {
@@ -30,7 +30,7 @@ fn the_programs_of_the_documentation_run() {
             let (outside, inside) = program.split_once("/* … */\n").unwrap_or(("", program));
             format!("{head}{outside}{body}{inside}{tail}")
         };
-        let source = folder.path().join(format!("{number}.c"));
+        let source = directory.path().join(format!("{number}.c"));
         fs::write(&source, program).unwrap();
         Program::new(source).run(&[&server.addr().to_string()]);
     }

@@ -1,4 +1,4 @@
-//! The library is installed outside the tree and used from there, as its users do.
+//! Installs the library outside the source tree and builds against it, as a user would.
 
 use std::fs;
 use std::path::Path;
@@ -7,18 +7,18 @@ use std::process::Command;
 use tempfile::TempDir;
 use ticketing_test_support::Server;
 
-use crate::tool::{folder, libs, output, passes, tests};
+use crate::tool::{assert_success, crate_dir, libs, output, tests};
 
-/// Into a folder such as distributions have for each architecture.
+/// A multiarch-style library directory.
 const LIBDIR: &str = "lib/some-machine";
 
 fn install() -> TempDir {
     let prefix = tempfile::tempdir().unwrap();
     let mut make = Command::new("make");
-    make.arg("--silent").arg("-C").arg(folder()).arg("install");
+    make.arg("--silent").arg("-C").arg(crate_dir()).arg("install");
     make.arg(format!("PREFIX={}", prefix.path().display())).arg(format!("LIBS={}", libs().display()));
     make.arg(format!("LIBDIR={}", prefix.path().join(LIBDIR).display()));
-    passes(&mut make);
+    assert_success(&mut make);
     prefix
 }
 
@@ -30,7 +30,7 @@ fn pkg_config(prefix: &Path, arguments: &[&str]) -> Vec<String> {
 
 #[test]
 #[ignore = "requires pkg-config and readelf"]
-fn a_program_is_compiled_with_pkg_config() {
+fn builds_with_pkg_config() {
     let (prefix, server) = (install(), Server::start(&[]));
     let address = server.addr().to_string();
     let program = prefix.path().join("program");
@@ -38,15 +38,16 @@ fn a_program_is_compiled_with_pkg_config() {
 
     let mut gcc = Command::new("gcc");
     gcc.arg(tests().join("live.c")).arg("-pthread").arg("-o").arg(&program);
-    passes(gcc.args(pkg_config(prefix.path(), &["--cflags", "--libs", "ticketing"])));
-    passes(Command::new(&program).env("LD_LIBRARY_PATH", prefix.path().join(LIBDIR)).arg(&address));
+    assert_success(gcc.args(pkg_config(prefix.path(), &["--cflags", "--libs", "ticketing"])));
+    assert_success(Command::new(&program).env("LD_LIBRARY_PATH", prefix.path().join(LIBDIR)).arg(&address));
 
-    // It needs no shared library of ours, though there is one; and none at all where it is asked for.
-    for how in [&[][..], &["-static"], &["-static-pie"]] {
+    // The static package must not link our shared library, although it is installed. With `-static`, the
+    // program must need no shared library at all.
+    for link_flags in [&[][..], &["-static"], &["-static-pie"]] {
         let mut gcc = Command::new("gcc");
-        gcc.args(how).arg(tests().join("live.c")).arg("-pthread").arg("-o").arg(&program);
-        passes(gcc.args(pkg_config(prefix.path(), &["--cflags", "--libs", "ticketing-static"])));
-        passes(Command::new(&program).arg(&address));
+        gcc.args(link_flags).arg(tests().join("live.c")).arg("-pthread").arg("-o").arg(&program);
+        assert_success(gcc.args(pkg_config(prefix.path(), &["--cflags", "--libs", "ticketing-static"])));
+        assert_success(Command::new(&program).arg(&address));
     }
     let needed = output(Command::new("readelf").arg("--dynamic").arg(&program));
     assert!(!needed.contains("NEEDED"), "{needed}");
@@ -54,7 +55,7 @@ fn a_program_is_compiled_with_pkg_config() {
 
 #[test]
 #[ignore = "requires cmake"]
-fn a_program_is_compiled_with_cmake() {
+fn builds_with_cmake() {
     let (prefix, server) = (install(), Server::start(&[]));
     let source = prefix.path().join("source");
     fs::create_dir(&source).unwrap();
@@ -75,9 +76,9 @@ fn a_program_is_compiled_with_cmake() {
     let mut configure = Command::new("cmake");
     configure.arg("-S").arg(&source).arg("-B").arg(&build);
     let config = prefix.path().join(LIBDIR).join("cmake/ticketing");
-    passes(configure.arg(format!("-Dticketing_DIR={}", config.display())));
-    passes(Command::new("cmake").arg("--build").arg(&build));
+    assert_success(configure.arg(format!("-Dticketing_DIR={}", config.display())));
+    assert_success(Command::new("cmake").arg("--build").arg(&build));
     for program in ["live", "live_static"] {
-        passes(Command::new(build.join(program)).arg(server.addr().to_string()));
+        assert_success(Command::new(build.join(program)).arg(server.addr().to_string()));
     }
 }

@@ -1,5 +1,5 @@
-//! The whole table of scenarios, played by a program in C: once by calls that call back, once
-//! by calls that block. `CONFORMANCE_ONLY=text` plays only the cases with that in their name.
+//! Runs the conformance scenarios through a C program, once with callbacks and once with blocking calls.
+//! `CONFORMANCE_ONLY=text` selects the cases whose name contains `text`.
 
 use std::fmt::Write as _;
 use std::io::Read as _;
@@ -11,36 +11,36 @@ use std::{env, fs, io, thread};
 use serde_json::{Value, json};
 use ticketing_test_support::binary;
 
-use crate::tool::{Program, folder, output};
+use crate::tool::{Program, crate_dir, output};
 
-/// Most of the time of a case is spent waiting.
-const AT_ONCE: usize = 30;
+/// Cases spend most of their time waiting.
+const CONCURRENCY: usize = 30;
 
 #[test]
 #[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
-fn calls_that_call_back_keep_every_promise_of_the_table() {
-    play_the_table("c", "start");
+fn callback_api_passes_conformance() {
+    run_scenarios("c", "start");
 }
 
 #[test]
 #[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
-fn calls_that_block_keep_every_promise_of_the_table() {
-    play_the_table("c-blocking", "block");
+fn blocking_api_passes_conformance() {
+    run_scenarios("c-blocking", "block");
 }
 
-fn play_the_table(language: &str, form: &str) {
+fn run_scenarios(language: &str, form: &str) {
     let server = binary("ticketing-conformance", "ticketing-scripted-server");
-    let table = folder().join("../../tests/conformance/scenarios");
+    let table = crate_dir().join("../../tests/conformance/scenarios");
     let only = env::var("CONFORMANCE_ONLY").unwrap_or_default();
     let names = output(Command::new(&server).arg("list").arg(&table));
     let names: Vec<&str> = names.lines().filter(|name| name.contains(&only)).collect();
     let program = Program::new("conformance.c");
     let runner = program.command();
 
-    let play = |name: &str| -> Value {
+    let run_case = |name: &str| -> Value {
         let mut scripted = Command::new(&server);
-        // Once it has its verdict the server reads no more, and an outcome may come yet: it is read by
-        // nobody then, but the runner, which does nothing about signals, is not ended for it.
+        // The server stops reading after its verdict. Keep the read end open so that a late outcome does not
+        // kill the runner with SIGPIPE.
         let (read, outcomes) = io::pipe().unwrap();
         scripted.arg("play").arg(&table).arg(name).stdin(read.try_clone().unwrap()).stdout(Stdio::piped());
         let mut scripted = scripted.spawn().unwrap();
@@ -50,21 +50,21 @@ fn play_the_table(language: &str, form: &str) {
         let mut runner = runner.spawn().unwrap();
         let mut verdict = String::new();
         runner.stderr.take().unwrap().read_to_string(&mut verdict).unwrap();
-        let ended = runner.wait().unwrap();
+        let status = runner.wait().unwrap();
         let _ = (scripted.kill(), scripted.wait());
         drop(read);
         let verdict = verdict.trim_end();
         serde_json::from_str(verdict).unwrap_or_else(
-            |_| json!({ "end": "failed", "why": format!("no verdict; the runner: {ended}, {verdict}") }),
+            |_| json!({ "end": "failed", "why": format!("no verdict from the runner: {status}, {verdict}") }),
         )
     };
     let next = AtomicUsize::new(0);
     let results = Mutex::new((String::new(), Vec::new()));
     thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some(name) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let verdict = play(name);
+                    let verdict = run_case(name);
                     let line = json!({ "case": name, "end": verdict["end"], "why": verdict["why"] });
                     let (lines, failed) = &mut *results.lock().unwrap();
                     writeln!(lines, "{line}").unwrap();

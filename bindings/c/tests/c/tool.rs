@@ -1,4 +1,4 @@
-//! Compiles and runs programs in C.
+//! Compiles and runs C programs.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
@@ -6,19 +6,19 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::{env, fs};
 
-pub(crate) fn folder() -> &'static Path {
+pub(crate) fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 pub(crate) fn tests() -> PathBuf {
-    folder().join("tests")
+    crate_dir().join("tests")
 }
 
 pub(crate) fn include() -> PathBuf {
-    folder().join("include")
+    crate_dir().join("include")
 }
 
-/// Where the libraries are.
+/// Returns the library directory, building the libraries unless `TICKETING_C_LIBS` is set.
 pub(crate) fn libs() -> &'static Path {
     static LIBS: OnceLock<PathBuf> = OnceLock::new();
     LIBS.get_or_init(|| {
@@ -27,10 +27,10 @@ pub(crate) fn libs() -> &'static Path {
         }
         let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let here = env::current_exe().unwrap();
-        let profile = here.ancestors().find(|folder| folder.join(".fingerprint").is_dir()).unwrap();
+        let profile = here.ancestors().find(|directory| directory.join(".fingerprint").is_dir()).unwrap();
         let mut build = Command::new(cargo);
-        build.current_dir(folder()).args(["build", "--quiet", "--package", "ticketing-c", "--target-dir"]);
-        passes(build.arg(profile.parent().unwrap()));
+        build.current_dir(crate_dir()).args(["build", "--quiet", "--package", "ticketing-c", "--target-dir"]);
+        assert_success(build.arg(profile.parent().unwrap()));
         profile.to_owned()
     })
 }
@@ -40,11 +40,11 @@ pub(crate) fn shared_library() -> PathBuf {
 }
 
 #[track_caller]
-pub(crate) fn passes(command: &mut Command) {
+pub(crate) fn assert_success(command: &mut Command) {
     let _ = output(command);
 }
 
-/// What a command that must succeed writes.
+/// Runs a command, asserts that it succeeds, and returns its stdout.
 #[track_caller]
 pub(crate) fn output(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -53,27 +53,27 @@ pub(crate) fn output(command: &mut Command) -> String {
     out.into_owned()
 }
 
-/// What looks at the memory meanwhile.
+/// The memory checker to run a program under.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Check {
     Nothing,
     Valgrind,
-    /// `AddressSanitizer`, with its search for leaks, and that for undefined behaviour.
-    Addresses,
+    /// `AddressSanitizer` with leak detection, plus `UndefinedBehaviorSanitizer`.
+    Sanitizers,
 }
 
 impl Check {
     /// The checks that need only the compiler.
-    pub(crate) const BUILT_IN: [Self; 2] = [Self::Nothing, Self::Addresses];
+    pub(crate) const BUILT_IN: [Self; 2] = [Self::Nothing, Self::Sanitizers];
 }
 
-/// A program of the folder of tests.
+/// A test program.
 pub(crate) struct Program {
     source: PathBuf,
     check: Check,
 }
 
-/// One that runs.
+/// A running test program.
 pub(crate) struct Running {
     child: Child,
     output: std::cell::RefCell<BufReader<ChildStdout>>,
@@ -97,7 +97,7 @@ impl Program {
         } else {
             self.source.with_extension("build")
         };
-        let sanitized = self.check == Check::Addresses;
+        let sanitized = self.check == Check::Sanitizers;
         let name = self.source.file_name().unwrap();
         let program = directory.join(name).with_extension(if sanitized { "asan" } else { "plain" });
         fs::create_dir_all(&directory).unwrap();
@@ -122,7 +122,9 @@ impl Program {
             compiler.arg("-fsanitize=address,undefined").arg("-fno-sanitize-recover=all");
         }
         compiler.arg("-I").arg(include()).arg("-I").arg(tests()).arg(&self.source).arg("-o").arg(&output);
-        passes(compiler.arg(shared_library()).arg("-lm").arg(format!("-Wl,-rpath,{}", directory.display())));
+        assert_success(
+            compiler.arg(shared_library()).arg("-lm").arg(format!("-Wl,-rpath,{}", directory.display())),
+        );
         fs::rename(output, &program).unwrap();
         program
     }
@@ -146,11 +148,11 @@ impl Program {
         output(self.command().args(arguments))
     }
 
-    /// How it ends, and what it says on its way.
-    pub(crate) fn ends(&self, arguments: &[&str]) -> (ExitStatus, String) {
+    /// Returns the exit status, and stdout followed by stderr.
+    pub(crate) fn run_unchecked(&self, arguments: &[&str]) -> (ExitStatus, String) {
         let output = self.command().args(arguments).stdin(Stdio::null()).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        (output.status, said.into_owned())
+        let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        (output.status, printed.into_owned())
     }
 
     pub(crate) fn start(self, arguments: &[&str]) -> Running {
@@ -162,29 +164,29 @@ impl Program {
 }
 
 impl Running {
-    /// Sends it a signal, by its name in a shell.
+    /// Sends a signal by name, such as `TERM`.
     #[track_caller]
     pub(crate) fn signal(&self, name: &str) {
-        passes(Command::new("sh").arg("-c").arg(format!("kill -{name} {}", self.child.id())));
+        assert_success(Command::new("sh").arg("-c").arg(format!("kill -{name} {}", self.child.id())));
     }
 
-    pub(crate) fn end_input(&mut self) {
+    pub(crate) fn close_stdin(&mut self) {
         self.child.stdin = None;
     }
 
     #[track_caller]
     pub(crate) fn wait_for(&self, line: &str) {
-        let mut said = String::new();
-        self.output.borrow_mut().read_line(&mut said).unwrap();
-        assert_eq!(said.trim_end(), line);
+        let mut printed = String::new();
+        self.output.borrow_mut().read_line(&mut printed).unwrap();
+        assert_eq!(printed.trim_end(), line);
     }
 
     #[track_caller]
-    pub(crate) fn passes(mut self) {
-        let mut said = String::new();
-        self.output.borrow_mut().read_to_string(&mut said).unwrap();
+    pub(crate) fn assert_success(mut self) {
+        let mut printed = String::new();
+        self.output.borrow_mut().read_to_string(&mut printed).unwrap();
         let status = self.child.wait().unwrap();
-        assert!(status.success(), "{status}: {said}");
-        eprintln!("{said}");
+        assert!(status.success(), "{status}: {printed}");
+        eprintln!("{printed}");
     }
 }

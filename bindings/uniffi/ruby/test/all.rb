@@ -1,9 +1,9 @@
 # frozen_string_literal: true
 
-# Runs all tests, against the gem that is installed: `cargo xtask test` sets that up.
+# Runs all tests against the installed gem. `cargo xtask test` installs it.
 #
-# Most tests wait for a lease or a timeout, so the files run concurrently. Each has its own process,
-# because some tests hold the GVL, disable the garbage collector or count file descriptors.
+# Most tests wait for a lease or a timeout, so the files run concurrently. Each has its own process, because
+# some tests hold the GVL, disable the garbage collector or count file descriptors.
 
 require 'open3'
 require 'rbconfig'

@@ -7,13 +7,13 @@ require 'ticketing'
 
 REPOSITORY = File.expand_path('../../../..', __dir__)
 
-# Where cargo put what it built.
-BUILT = ENV.fetch('TICKETING_BIN_DIR') { File.join(REPOSITORY, 'target/debug') }
+# Directory of the binaries that cargo built.
+BIN_DIR = ENV.fetch('TICKETING_BIN_DIR') { File.join(REPOSITORY, 'target/debug') }
 
-# To wait for a thread raises what went wrong in it.
+# Joining a thread re-raises its exception.
 Thread.report_on_exception = false
 
-# A child process that ends with its test, and whose lines can be waited for.
+# A child process that is stopped after the test and whose output can be awaited.
 class Child
   attr_reader :lines, :pid
 
@@ -27,16 +27,16 @@ class Child
 
   def line(pattern)
     Support.until("#{pattern.inspect} from a child:\n#{@lines.join}") do
-      # Before the look: its last line may come in between.
+      # Check before scanning, because the last line may arrive in between.
       ended = !@reader.alive?
       found = @lines.lazy.filter_map { |line| line.match(pattern) }.first
-      raise "it ended:\n#{@lines.join}" if found.nil? && ended
+      raise "child exited:\n#{@lines.join}" if found.nil? && ended
 
       found
     end
   end
 
-  # Waits for its end; its status.
+  # Waits for the process to exit and returns its status.
   def status
     @reader.join
     @status ||= Process.wait2(@pid).last
@@ -50,17 +50,17 @@ class Child
   end
 end
 
-# What the tests share: real servers, and waiting for conditions.
+# Shared helpers for starting real servers and polling for conditions.
 module Support
-  # Generous: other work may fill the machine.
-  PATIENCE_SECS = 60
+  # Generous, because the machine may be loaded.
+  TIMEOUT_SECS = 60
 
   def self.until(what)
-    deadline = now + PATIENCE_SECS
+    deadline = now + TIMEOUT_SECS
     loop do
       seen = yield
       return seen if seen
-      raise "never came: #{what}" if now > deadline
+      raise "timed out waiting for #{what}" if now > deadline
 
       sleep 0.01
     end
@@ -71,10 +71,10 @@ module Support
   end
 
   def self.binary(name)
-    File.join(BUILT, name)
+    File.join(BIN_DIR, name)
   end
 
-  # A server alone: its process and its address.
+  # Starts a standalone server and returns its process and address.
   def serve(*args, env: {})
     server = child(env, Support.binary('ticketing-server'), '--listen', '127.0.0.1:0', *args)
     [server, server.line(/listening.*?(127\.0\.0\.1:\d+)/)[1]]
@@ -84,11 +84,11 @@ module Support
     serve.last
   end
 
-  # A cluster of three: its process, and pairs of addresses and process numbers.
+  # Starts a three-node cluster and returns an [address, PID] pair per node.
   def start_cluster
     cluster = Child.new(Support.binary('ticketing-server'), 'dev', '--nodes', '3')
-    # It ends its nodes when it is asked to end, but not when it is killed.
-    at_end { cluster.stop('TERM') }
+    # It stops its nodes on SIGTERM, but not on SIGKILL.
+    on_teardown { cluster.stop('TERM') }
     cluster.line(/Take a lock/)
     cluster.lines.filter_map { |line| line.match(/node \w+ +clients (\S+) .*process (\d+)/) }
            .map { |found| [found[1], Integer(found[2])] }
@@ -96,23 +96,23 @@ module Support
 
   def child(*command, **options)
     process = Child.new(*command, **options)
-    at_end { process.stop }
+    on_teardown { process.stop }
     process
   end
 
-  # A broker that is closed at the end; at a server of its own, if no address is given.
+  # Returns a client that is closed on teardown. Starts a server if no address is given.
   def connect(*addresses, **settings)
     addresses = [start_server] if addresses.empty?
     broker = Ticketing::Broker.new(*addresses, **settings)
-    at_end { broker.close }
+    on_teardown { broker.close }
     broker
   end
 
-  def at_end(&block)
-    (@at_end ||= []) << block
+  def on_teardown(&block)
+    (@on_teardown ||= []) << block
   end
 
   def teardown
-    (@at_end ||= []).reverse_each(&:call)
+    (@on_teardown ||= []).reverse_each(&:call)
   end
 end

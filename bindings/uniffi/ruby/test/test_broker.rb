@@ -5,11 +5,11 @@ require 'net/http'
 
 require_relative 'support'
 
-# What a program sees of a broker, with a real server.
+# The client API against a real server.
 class BrokerTest < Minitest::Test
   include Support
 
-  def test_a_lock_is_acquired_and_released
+  def test_acquire_and_release
     broker = connect
     ticket = broker.acquire('seat:12', wait: 5, lease: 10)
     assert_equal 'seat:12', ticket.key
@@ -26,7 +26,7 @@ class BrokerTest < Minitest::Test
     following.release
   end
 
-  def test_a_lock_that_is_held_is_not_got
+  def test_try_acquire_of_held_lock_times_out
     broker = connect
     held = broker.acquire('k')
     [-> { broker.try_acquire('k', lease: 3) }, -> { broker.acquire('k', wait: 0) }].each do |attempt|
@@ -38,7 +38,7 @@ class BrokerTest < Minitest::Test
     held.release
   end
 
-  def test_a_ticket_is_over_once
+  def test_ticket_is_released_or_detached_only_once
     broker = connect
     ticket = broker.acquire('k')
     ticket.release
@@ -57,7 +57,7 @@ class BrokerTest < Minitest::Test
     broker.acquire('k').release
   end
 
-  def test_a_block_gives_back_whatever_happens_in_it
+  def test_block_releases_on_every_exit_path
     broker = connect
     assert_equal 7, broker.acquire('k') { 7 }
     assert_raises(ZeroDivisionError) { broker.acquire('k') { 1 / 0 } }
@@ -68,25 +68,25 @@ class BrokerTest < Minitest::Test
     broker.try_acquire('k').release
   end
 
-  def test_what_the_block_came_to_stands_whatever_its_release_says
+  def test_failed_release_preserves_block_outcome
     broker = connect
-    over = ->(ticket) { broker.release('k', ticket.token) || :sold }
+    release_early = ->(ticket) { broker.release('k', ticket.token) || :sold }
     failing = ->(ticket) { broker.release('k', ticket.token) || (1 / 0) }
-    %i[acquire try_acquire].each do |way|
-      _, said = capture_io { assert_equal :sold, broker.public_send(way, 'k', &over) }
-      assert_match(/ticketing: .* lock "k": .*not held/, said)
-      _, said = capture_io { assert_raises(ZeroDivisionError) { broker.public_send(way, 'k', &failing) } }
-      assert_match(/release failed after the block raised an exception: lock "k": .*not held/, said)
+    %i[acquire try_acquire].each do |call|
+      _, stderr = capture_io { assert_equal :sold, broker.public_send(call, 'k', &release_early) }
+      assert_match(/ticketing: .* lock "k": .*not held/, stderr)
+      _, stderr = capture_io { assert_raises(ZeroDivisionError) { broker.public_send(call, 'k', &failing) } }
+      assert_match(/release failed after the block raised an exception: lock "k": .*not held/, stderr)
 
       strict = { raise_on_release_error: true }
-      assert_silent { assert_raises(Ticketing::NotHeld) { broker.public_send(way, 'k', **strict, &over) } }
-      capture_io { assert_raises(ZeroDivisionError) { broker.public_send(way, 'k', **strict, &failing) } }
+      assert_silent { assert_raises(Ticketing::NotHeld) { broker.public_send(call, 'k', **strict, &release_early) } }
+      capture_io { assert_raises(ZeroDivisionError) { broker.public_send(call, 'k', **strict, &failing) } }
     end
   end
 
-  def test_a_ticket_is_not_handed_out_too_late
+  def test_late_grant_raises_insufficient_lease
     broker = connect
-    # It keeps the lock of the interpreter, as many extensions do.
+    # Holds the GVL, as many extensions do.
     busy = Module.new do
       extend FFI::Library
       ffi_lib FFI::Library::LIBC
@@ -94,17 +94,17 @@ class BrokerTest < Minitest::Test
     end
     entered = -> { broker.acquire('k', lease: 60, min_remaining: 59) { :entered } }
     [entered, -> { broker.acquire('k', lease: 1) }].each do |attempt|
-      # It ends while nobody here can run.
+      # The lease expires while no Ruby thread can run.
       broker.acquire('k', lease: 1).detach
       waiting = Thread.new { assert_raises(Ticketing::InsufficientLease, &attempt) }
-      Support.until('it waits') { waiting.status == 'sleep' }
+      Support.until('the waiter to block') { waiting.status == 'sleep' }
       busy.usleep(3_000_000)
       assert_equal 'k', waiting.value.key
     end
     broker.acquire('k').release
   end
 
-  def test_a_lease_that_ends_hands_the_lock_on
+  def test_lease_expiry_grants_next_waiter
     broker = connect
     short = broker.acquire('k', lease: 1)
     following = broker.acquire('k', wait: 30)
@@ -114,19 +114,19 @@ class BrokerTest < Minitest::Test
     following.release
   end
 
-  def test_a_queue_is_first_come_first_served_and_can_be_left
+  def test_queue_is_fifo_and_cancel_leaves_it
     broker = connect
     held = broker.acquire('k')
     waiting = Array.new(10) do |index|
       acquire = broker.begin_acquire('k', wait: 100)
-      Support.until("place #{index + 1}") { acquire.place.place == index + 1 }
+      Support.until("queue position #{index + 1}") { acquire.place.place == index + 1 }
       acquire
     end
     assert_equal 10, waiting.first.place.waiters
     waiting[4].cancel
     error = assert_raises(Ticketing::Cancelled) { waiting[4].ticket }
     assert_equal :cancelled, error.kind
-    Support.until('it left') { waiting[5].place.place == 5 }
+    Support.until('the waiter to leave') { waiting[5].place.place == 5 }
     order = Queue.new
     threads = waiting.each_with_index.reject { |_, index| index == 4 }.map do |acquire, index|
       Thread.new { acquire.ticket.tap { order << index }.release }
@@ -136,7 +136,7 @@ class BrokerTest < Minitest::Test
     assert_equal [0, 1, 2, 3, 5, 6, 7, 8, 9], Array.new(order.size) { order.pop }
   end
 
-  def test_a_ticket_is_taken_once_and_one_that_nobody_took_is_given_back
+  def test_ticket_is_taken_once_and_cancel_releases_unclaimed_grant
     broker = connect
     acquire = broker.begin_acquire('k')
     acquire.ticket.release
@@ -144,13 +144,13 @@ class BrokerTest < Minitest::Test
     acquire.cancel
 
     acquire = broker.begin_acquire('k')
-    Support.until('it is held') { held?(broker, 'k') }
+    Support.until('the grant') { held?(broker, 'k') }
     acquire.cancel
     assert_raises(Ticketing::Cancelled) { acquire.ticket }
     broker.acquire('k').release
   end
 
-  def test_what_belongs_to_a_process_is_not_marshalled
+  def test_process_local_objects_cannot_be_marshalled
     broker = connect
     ticket = broker.acquire('k')
     [broker, ticket, broker.begin_acquire('k')].each do |bound|
@@ -166,12 +166,12 @@ class BrokerTest < Minitest::Test
     assert_raises(Ticketing::InvalidInput) { copy.verify }
   end
 
-  def test_close_ends_what_waits
+  def test_close_fails_pending_acquires
     address = start_server
     broker = connect(address)
     held = broker.acquire('k')
     waiting = broker.begin_acquire('k', wait: 200)
-    Support.until('it waits') { waiting.place.place == 1 }
+    Support.until('the waiter to block') { waiting.place.place == 1 }
     closing = Thread.new { broker.close }
     error = assert_raises(Ticketing::Error) { waiting.ticket }
     assert_includes %i[closed indeterminate], error.kind
@@ -187,29 +187,29 @@ class BrokerTest < Minitest::Test
     assert_raises(Ticketing::Closed) { opened.acquire('k') }
   end
 
-  def test_one_text_may_name_several_servers
+  def test_comma_separated_addresses
     address = start_server
     broker = connect("#{address}, 127.0.0.1:1")
     broker.acquire('k').release
     assert_equal [address, '127.0.0.1:1'], broker.connections.map(&:address)
   end
 
-  def test_connections_are_told
+  def test_connections_reports_status
     broker = connect
     broker.wait_ready(60)
     connections = broker.connections
     assert connections.any?(&:open)
     assert_match(/\A[0-9a-f]{32}\z/, connections.find(&:open).domain)
 
-    # A port that is ours, and refuses.
-    deaf = Addrinfo.tcp('127.0.0.1', 0).bind
-    at_end { deaf.close }
-    nobody = connect(deaf.local_address.inspect_sockaddr)
-    assert_raises(Ticketing::NotConnected) { nobody.wait_ready(0.3) }
-    assert_match(/connect/, Support.until('a cause') { nobody.connections.first.last_error })
+    # Bound but not listening, so connections are refused.
+    closed_port = Addrinfo.tcp('127.0.0.1', 0).bind
+    on_teardown { closed_port.close }
+    unreachable = connect(closed_port.local_address.inspect_sockaddr)
+    assert_raises(Ticketing::NotConnected) { unreachable.wait_ready(0.3) }
+    assert_match(/connect/, Support.until('a connection error') { unreachable.connections.first.last_error })
   end
 
-  def test_operators_see_the_name_of_a_broker
+  def test_admin_api_shows_client_name
     server, address = serve('--admin', '127.0.0.1:0')
     admin = server.line(/listening.*admin=(\S+)/)[1]
     connect(address, client_name: 'payroll 2').acquire('k') do
@@ -218,7 +218,7 @@ class BrokerTest < Minitest::Test
     end
   end
 
-  def test_a_wrong_secret_is_an_error_of_its_own
+  def test_wrong_secret_raises_auth
     secret = 'a secret of 16+ bytes'
     _, address = serve(env: { 'TICKETING_CLIENT_SECRET' => secret })
     right = connect(address, secret: secret)

@@ -6,18 +6,17 @@ require 'open3'
 
 require_relative 'support'
 
-# Runs the table of scenarios that the client of every language runs. It knows nothing about any of
-# them: a scripted server tells which calls to make, and judges both ends.
-# `CONFORMANCE_ONLY=text` plays only the cases with that in their name.
+# Runs the conformance scenarios shared by all clients. A scripted server dictates the calls and checks both
+# the wire traffic and the outcomes. `CONFORMANCE_ONLY=text` selects the cases whose name contains `text`.
 class ConformanceTest < Minitest::Test
   SERVER = Support.binary('ticketing-scripted-server')
   TABLE = File.join(REPOSITORY, 'tests/conformance/scenarios')
 
-  # Cases that run at the same time, each in a process of its own: of the threads of one process only
-  # one runs at a time, for up to 100 ms, and the table has upper limits, too.
-  AT_A_TIME = 32
+  # Each concurrent case gets its own process. Threads would share the GVL in slices of up to 100 ms, which
+  # could break the scenarios' upper time bounds.
+  CONCURRENCY = 32
 
-  # What the calls of one case leave behind.
+  # The objects created by the calls of one case.
   class Session
     def initialize
       @brokers = {}
@@ -26,7 +25,7 @@ class ConformanceTest < Minitest::Test
       @errors = {}
     end
 
-    # Begins what a line says. What is left to wait for is the block that it returns.
+    # Starts a call and returns a lambda that waits for its outcome.
     def call(call)
       broker = @brokers[call['broker']]
       case call['call']
@@ -35,7 +34,7 @@ class ConformanceTest < Minitest::Test
         -> { { kind: 'done' } }
       when 'acquire', 'try_acquire' then acquire(broker, call)
       when 'acquire_all'
-        acquire = @acquires[call['id']] = broker.begin_acquire_all(call['keys'], **wishes(call))
+        acquire = @acquires[call['id']] = broker.begin_acquire_all(call['keys'], **acquire_options(call))
         -> { outcome(call) { acquire.tickets } }
       when 'cancel'
         @acquires.fetch(call['of']).cancel
@@ -79,7 +78,7 @@ class ConformanceTest < Minitest::Test
         -> { { kind: 'connections', connections: seen } }
       when 'close'
         -> { broker.close && nil || { kind: 'done' } }
-      else raise "an unknown call: #{call['call']}"
+      else raise "unknown call: #{call['call']}"
       end
     end
 
@@ -100,17 +99,17 @@ class ConformanceTest < Minitest::Test
                                                 client_name: call['client_name'])
     end
 
-    # `try_acquire` waits at once, since Ruby has no handle for it; it never enters a queue.
+    # `try_acquire` has no non-blocking form in Ruby, so it runs in the lambda. It never queues.
     def acquire(broker, call)
       if call['call'] == 'try_acquire'
         begin_try = -> { broker.try_acquire(key(call), lease: seconds(call['lease'])) }
         return -> { outcome(call, &begin_try) }
       end
-      acquire = @acquires[call['id']] = broker.begin_acquire(key(call), **wishes(call))
+      acquire = @acquires[call['id']] = broker.begin_acquire(key(call), **acquire_options(call))
       -> { outcome(call) { acquire.ticket } }
     end
 
-    def wishes(call)
+    def acquire_options(call)
       %w[wait lease min_remaining].to_h { |name| [name.to_sym, seconds(call[name])] }
     end
 
@@ -145,15 +144,15 @@ class ConformanceTest < Minitest::Test
     end
   end
 
-  def test_every_promise_of_the_table_is_kept
+  def test_all_scenarios_pass
     list, status = Open3.capture2(SERVER, 'list', TABLE)
     assert status.success?
     cases = list.lines(chomp: true).select { |name| name.include?(ENV.fetch('CONFORMANCE_ONLY', '')) }
-    verdicts = play_all(cases)
+    verdicts = run_all(cases)
 
-    folder = File.join(BUILT, '../conformance')
-    FileUtils.mkdir_p(folder)
-    file = File.join(folder, 'ruby.jsonl')
+    directory = File.join(BIN_DIR, '../conformance')
+    FileUtils.mkdir_p(directory)
+    file = File.join(directory, 'ruby.jsonl')
     File.write(file, cases.map { |name| "#{{ case: name, **verdicts[name].slice(:end, :why) }.to_json}\n" }.join)
     system(SERVER, 'report', file)
 
@@ -164,21 +163,21 @@ class ConformanceTest < Minitest::Test
 
   private
 
-  def play_all(cases)
+  def run_all(cases)
     queue = Queue.new(cases).close
     verdicts = {}
-    players = Array.new(AT_A_TIME) do
+    workers = Array.new(CONCURRENCY) do
       Thread.new do
         while (name = queue.pop)
           verdicts[name] = in_a_process { play(name) }
         end
       end
     end
-    players.each(&:join)
+    workers.each(&:join)
     verdicts
   end
 
-  # What a block returns in a fork.
+  # Runs the block in a forked process and returns its result.
   def in_a_process
     reader, writer = IO.pipe(binmode: true)
     pid = fork do
@@ -191,9 +190,9 @@ class ConformanceTest < Minitest::Test
     Marshal.load(reader.read).tap { Process.wait(pid) }
   end
 
-  # Plays one case; its verdict.
+  # Runs one case and returns its verdict.
   def play(name)
-    verdict = { end: 'failed', why: 'the scripted server ended without a verdict' }
+    verdict = { end: 'failed', why: 'the scripted server exited without a verdict' }
     session = Session.new
     Open3.popen2(SERVER, 'play', TABLE, name) do |input, output, _|
       output.each_line do |line|
@@ -209,19 +208,19 @@ class ConformanceTest < Minitest::Test
 
   def answer(call, session, input)
     start = Support.now
-    told = lambda do |outcome|
+    report_outcome = lambda do |outcome|
       reply = { id: call['id'], elapsed_ms: (Support.now - start) * 1000, **outcome }
       input.write("#{reply.to_json}\n")
     rescue Errno::EPIPE, IOError
-      # After its verdict the server reads no more.
+      # The server stops reading after its verdict.
     end
     waiting = session.call(call)
-    Thread.new { told.call(failing { waiting.call }) }
+    Thread.new { report_outcome.call(capture_errors { waiting.call }) }
   rescue Ticketing::Error => e
-    told.call(failing { raise e })
+    report_outcome.call(capture_errors { raise e })
   end
 
-  def failing
+  def capture_errors
     yield
   rescue Ticketing::Error => e
     others = e.others.map { |other| other.token.to_s }

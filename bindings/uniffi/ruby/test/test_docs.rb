@@ -5,7 +5,7 @@ require 'tempfile'
 
 require_relative 'support'
 
-# Every example of the documentation is run as it stands.
+# Runs every Ruby example in the documentation.
 class DocsTest < Minitest::Test
   include Support
 

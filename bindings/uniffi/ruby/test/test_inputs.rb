@@ -4,11 +4,11 @@ require 'socket'
 
 require_relative 'support'
 
-# What is refused before a byte is sent, and numbers that must stay exact.
+# Client-side input validation and integer precision.
 class InputsTest < Minitest::Test
   include Support
 
-  # A server that says nothing; nothing can be acquired at it.
+  # A listener that never responds, so no acquire can succeed.
   def setup
     @listener = TCPServer.new('127.0.0.1', 0)
     @broker = connect("127.0.0.1:#{@listener.addr[1]}")
@@ -19,7 +19,7 @@ class InputsTest < Minitest::Test
     @listener.close
   end
 
-  def refuse
+  def assert_invalid
     error = assert_raises(Ticketing::InvalidInput) { yield }
     assert_equal :invalid_input, error.kind
     refute_empty error.message
@@ -28,9 +28,9 @@ class InputsTest < Minitest::Test
 
   def test_keys
     ['', 'k' * 129, 'two words', "two\nlines", "bad \xFF utf-8", "\xFF".b].each do |key|
-      refuse { @broker.acquire(key) }
-      refuse { @broker.try_acquire(key) }
-      refuse { @broker.release(key, 1) }
+      assert_invalid { @broker.acquire(key) }
+      assert_invalid { @broker.try_acquire(key) }
+      assert_invalid { @broker.release(key, 1) }
     end
     [nil, 7, :symbol, ['k']].each do |key|
       assert_raises(TypeError) { @broker.acquire(key) }
@@ -40,14 +40,14 @@ class InputsTest < Minitest::Test
 
   def test_times
     [256, 1e300, 10**400, -1, -0.001, Float::NAN, Float::INFINITY, -Float::INFINITY].each do |wait|
-      refuse { @broker.acquire('k', wait: wait) }
+      assert_invalid { @broker.acquire('k', wait: wait) }
     end
     [0, 0.0, 251, 250.5, 1e300, -1, Float::NAN, Float::INFINITY].each do |lease|
-      refuse { @broker.acquire('k', lease: lease) }
-      refuse { @broker.try_acquire('k', lease: lease) }
+      assert_invalid { @broker.acquire('k', lease: lease) }
+      assert_invalid { @broker.try_acquire('k', lease: lease) }
     end
-    [-1, Float::NAN, 30, 10**20].each { |left| refuse { @broker.acquire('k', lease: 30, min_remaining: left) } }
-    [-1, Float::NAN, Float::INFINITY].each { |timeout| refuse { @broker.wait_ready(timeout) } }
+    [-1, Float::NAN, 30, 10**20].each { |left| assert_invalid { @broker.acquire('k', lease: 30, min_remaining: left) } }
+    [-1, Float::NAN, Float::INFINITY].each { |timeout| assert_invalid { @broker.wait_ready(timeout) } }
     ['10', :ten, [1], true].each do |time|
       assert_raises(TypeError) { @broker.acquire('k', wait: time) }
       assert_raises(TypeError) { @broker.acquire('k', lease: time) }
@@ -56,18 +56,18 @@ class InputsTest < Minitest::Test
   end
 
   def test_tokens
-    [-1, 2**64, 10**30].each { |token| refuse { @broker.release('k', token) } }
+    [-1, 2**64, 10**30].each { |token| assert_invalid { @broker.release('k', token) } }
     [1.0, '1', nil, 1r].each { |token| assert_raises(TypeError) { @broker.release('k', token) } }
   end
 
   def test_settings
-    refuse { Ticketing::Broker.new }
-    refuse { Ticketing::Broker.new('no port') }
-    refuse { Ticketing::Broker.new("bad \xFF:1") }
-    refuse { Ticketing::Broker.new('127.0.0.1:1', max_pending: 0) }
-    refuse { Ticketing::Broker.new('127.0.0.1:1', max_pending: -1) }
-    refuse { Ticketing::Broker.new('127.0.0.1:1', max_pending: 2**32) }
-    refuse { Ticketing::Broker.new('127.0.0.1:1', expect_domain: 'abc') }
+    assert_invalid { Ticketing::Broker.new }
+    assert_invalid { Ticketing::Broker.new('no port') }
+    assert_invalid { Ticketing::Broker.new("bad \xFF:1") }
+    assert_invalid { Ticketing::Broker.new('127.0.0.1:1', max_pending: 0) }
+    assert_invalid { Ticketing::Broker.new('127.0.0.1:1', max_pending: -1) }
+    assert_invalid { Ticketing::Broker.new('127.0.0.1:1', max_pending: 2**32) }
+    assert_invalid { Ticketing::Broker.new('127.0.0.1:1', expect_domain: 'abc') }
     assert_raises(Ticketing::Tls) { Ticketing::Broker.new('127.0.0.1:1', tls: { ca_file: '/nonexistent.pem' }) }
     assert_raises(TypeError) { Ticketing::Broker.new(5225) }
     assert_raises(TypeError) { Ticketing::Broker.new('127.0.0.1:1', secret: 7) }

@@ -4,19 +4,19 @@ require 'rbconfig'
 
 require_relative 'support'
 
-# Several locks at once: all or none, in whatever order they are named.
+# Multi-lock acquire: all or none, regardless of argument order.
 class SeveralTest < Minitest::Test
   include Support
 
-  # The most that one call takes.
-  MOST = 32
+  # Maximum number of keys per call.
+  MAX_KEYS = 32
 
-  # Not in their order.
+  # Deliberately unsorted.
   KEYS = %w[c a b].freeze
 
-  def test_each_has_a_token_and_all_end_together
+  def test_locks_have_own_tokens_and_are_released_together
     broker = connect
-    keys = Array.new(MOST) { |number| format('k%02d', number) }
+    keys = Array.new(MAX_KEYS) { |number| format('k%02d', number) }
     result = broker.acquire_all(keys.reverse, wait: 5, lease: 60) do |held|
       assert_equal keys, held.tokens.keys
       assert_equal held.tokens.values.sort, held.tokens.values
@@ -36,7 +36,7 @@ class SeveralTest < Minitest::Test
     assert_nil result.give_back
   end
 
-  def test_a_keeper_and_plain_data
+  def test_keep_and_detach
     broker = connect
     held = broker.acquire_all(KEYS.each, lease: 3)
     kept = held.keep(60)
@@ -52,7 +52,7 @@ class SeveralTest < Minitest::Test
     grants.each { |grant| broker.release(grant.key, grant.token) }
   end
 
-  def test_a_block_has_them_kept
+  def test_keep_option_auto_renews_during_block
     broker = connect
     kept = broker.acquire_all(KEYS, lease: 3, keep: 3600) do |held|
       sleep 3.2
@@ -62,7 +62,7 @@ class SeveralTest < Minitest::Test
     refute kept.lost
   end
 
-  def test_the_loss_of_one_is_told
+  def test_loss_of_one_lock_is_reported
     broker = connect
     held = broker.acquire_all(KEYS, lease: 3)
     kept = held.keep(3600)
@@ -71,58 +71,58 @@ class SeveralTest < Minitest::Test
     assert_raises(Ticketing::NotHeld) { held.release }
   end
 
-  def test_none_is_held_where_one_is_not_to_be_had
+  def test_failed_acquire_releases_partial_grants
     broker = connect
     broker.acquire('c') do
       error = assert_raises(Ticketing::Timeout) { broker.acquire_all(KEYS, wait: 0) { flunk } }
       assert_equal ['c', []], [error.key, error.others]
-      Support.until('none is held') { free?(broker, 'a') && free?(broker, 'b') }
+      Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
 
       waiting = broker.begin_acquire_all(KEYS, wait: 60)
-      Support.until('two are held') { !free?(broker, 'b') }
+      Support.until('two grants') { !free?(broker, 'b') }
       waiting.cancel
       assert_raises(Ticketing::Cancelled) { waiting.tickets }
-      Support.until('it gave them back') { free?(broker, 'a') && free?(broker, 'b') }
+      Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
     end
   end
 
-  def test_whoever_is_interrupted_holds_none
+  def test_interrupt_releases_partial_grants
     broker = connect
-    # It would give back what was forgotten.
+    # The GC would release a leaked lock and hide the bug.
     GC.disable
     broker.acquire('c') do
       assert_raises(Timeout::Error) { Timeout.timeout(0.3) { broker.acquire_all(KEYS, wait: 200, lease: 250) } }
-      Support.until('none is held') { free?(broker, 'a') && free?(broker, 'b') }
+      Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
     end
   ensure
     GC.enable
   end
 
-  def test_tickets_are_taken_once_and_what_nobody_took_is_given_back
+  def test_tickets_are_taken_once_and_cancel_releases_unclaimed_grants
     broker = connect
     acquire = broker.begin_acquire_all(KEYS)
     acquire.tickets.release
     assert_raises(Ticketing::InvalidInput) { acquire.tickets }
 
     acquire = broker.begin_acquire_all(KEYS)
-    Support.until('they are held') { !free?(broker, 'c') }
+    Support.until('all grants') { !free?(broker, 'c') }
     acquire.cancel
     assert_raises(Ticketing::Cancelled) { acquire.tickets }
     broker.acquire_all(KEYS).release
   end
 
-  def test_those_who_name_them_in_another_order_do_not_block_each_other
+  def test_different_key_orders_do_not_deadlock
     broker = connect
     inside = []
     threads = Array.new(8) do |number|
-      chance = Random.new(number)
+      rng = Random.new(number)
       Thread.new do
         20.times do
-          wanted = %w[a b c d].sample(3, random: chance)
+          wanted = %w[a b c d].sample(3, random: rng)
           broker.acquire_all(wanted, wait: 60) do
             inside << wanted
             Thread.pass
-            # Any two of them have two keys in common.
+            # Any two key sets overlap.
             assert_equal 1, inside.size
             inside.pop
           end
@@ -132,7 +132,7 @@ class SeveralTest < Minitest::Test
     threads.each(&:join)
   end
 
-  def test_a_failure_tells_of_each_lock_that_was_not_held
+  def test_error_reports_every_lock_not_held
     broker = connect
     held = broker.acquire_all(KEYS)
     %w[b c].each { |key| broker.release(key, held.tokens[key]) }
@@ -147,24 +147,26 @@ class SeveralTest < Minitest::Test
     assert free?(broker, 'a')
   end
 
-  def test_what_the_block_came_to_stands_whatever_its_release_says
+  def test_failed_release_preserves_block_outcome
     broker = connect
-    over = lambda do |held|
+    release_early = lambda do |held|
       held.tokens.each { |key, token| broker.release(key, token) }
       :sold
     end
-    _, said = capture_io { assert_equal :sold, broker.acquire_all(KEYS, &over) }
-    KEYS.each { |key| assert_match(/ticketing: .* lock "#{key}": .*not held/, said) }
+    _, stderr = capture_io { assert_equal :sold, broker.acquire_all(KEYS, &release_early) }
+    KEYS.each { |key| assert_match(/ticketing: .* lock "#{key}": .*not held/, stderr) }
     assert_silent do
-      error = assert_raises(Ticketing::NotHeld) { broker.acquire_all(KEYS, raise_on_release_error: true, &over) }
+      error = assert_raises(Ticketing::NotHeld) do
+        broker.acquire_all(KEYS, raise_on_release_error: true, &release_early)
+      end
       assert_equal 2, error.others.size
     end
   end
 
-  def test_what_is_refused
+  def test_invalid_arguments_are_rejected
     broker = connect
-    [[[], '0'], [['k'], '1'], [Array.new(MOST + 1, &:to_s), '33'], [%w[k another k], 'duplicate key'], [['k', ''], '2'],
-     [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
+    [[[], '0'], [['k'], '1'], [Array.new(MAX_KEYS + 1, &:to_s), '33'], [%w[k another k], 'duplicate key'],
+     [['k', ''], '2'], [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
       error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
       assert_includes error.message, message
     end
@@ -179,21 +181,21 @@ class SeveralTest < Minitest::Test
     end
   end
 
-  def test_tickets_are_not_handed_out_too_late
+  def test_late_grant_raises_insufficient_lease
     broker = connect
     acquire = broker.begin_acquire_all(KEYS, lease: 60, min_remaining: 58)
-    Support.until('they are held') { !free?(broker, 'c') }
+    Support.until('all grants') { !free?(broker, 'c') }
     sleep 1.8
     assert_raises(Ticketing::InsufficientLease) { acquire.tickets }
-    # They are given back in the background, long before their leases end.
+    # The locks are released in the background, long before their leases expire.
     broker.acquire_all(KEYS, wait: 20).release
   end
 
-  def test_what_nobody_keeps_is_given_back_with_a_warning
+  def test_collected_tickets_are_released_with_warning
     program = child(RbConfig.ruby, '-e', <<~RUBY, start_server)
       require 'ticketing'
       broker = Ticketing::Broker.new(ARGV[0])
-      # On a stack of its own, since the collector takes what it finds there for a reference.
+      # Use a separate stack, because the conservative GC treats stale stack values as references.
       Thread.new { broker.acquire_all(%w[b a], lease: 250) && nil }.join
       begin
         GC.start
@@ -208,7 +210,7 @@ class SeveralTest < Minitest::Test
     assert_empty rest
   end
 
-  def test_in_a_fork_they_are_the_parents
+  def test_inherited_tickets_raise_forked
     broker = connect
     held = broker.acquire_all(KEYS, lease: 200, keep: 3600)
     acquire = broker.begin_acquire_all(KEYS, wait: 200)
@@ -223,11 +225,11 @@ class SeveralTest < Minitest::Test
       end
       writer.puts kinds.uniq.join(' '), held.remaining
       writer.close
-      # What it inherited is finalized at its end.
+      # Inherited objects are finalized when the child exits.
     end
     writer.close
-    assert_equal "Ticketing::Forked\n0.0\n", Timeout.timeout(Support::PATIENCE_SECS) { reader.read }
-    assert_predicate Timeout.timeout(Support::PATIENCE_SECS) { Process.wait2(pid).last }, :success?
+    assert_equal "Ticketing::Forked\n0.0\n", Timeout.timeout(Support::TIMEOUT_SECS) { reader.read }
+    assert_predicate Timeout.timeout(Support::TIMEOUT_SECS) { Process.wait2(pid).last }, :success?
     assert_operator held.remaining, :>, 0
     refute_predicate held.kept, :lost?
     acquire.cancel

@@ -10,7 +10,7 @@ require_relative 'support'
 class ThreadsTest < Minitest::Test
   include Support
 
-  def test_a_lock_excludes
+  def test_mutual_exclusion
     address = start_server
     brokers = Array.new(2) { connect(address) }
     counter = 0
@@ -36,43 +36,43 @@ class ThreadsTest < Minitest::Test
     broker = connect
     held = broker.acquire('k')
     waiting = Thread.new { broker.acquire('k', wait: 200).release }
-    # This thread gets on only if the other one lets it.
-    Support.until('it waits') { probe(broker) == 2 }
+    # This thread makes progress only if the waiter releases the GVL.
+    Support.until('the waiter to block') { probe(broker) == 2 }
     assert_predicate waiting, :alive?
     held.release
     waiting.join
   end
 
-  def test_whoever_is_interrupted_leaves_the_queue
+  def test_interrupted_waiter_leaves_queue
     broker = connect
     held = broker.acquire('k')
     assert_raises(Timeout::Error) { Timeout.timeout(0.3) { broker.acquire('k', wait: 200) } }
 
     killed = Thread.new { broker.acquire('k', wait: 200) }
     raised = Thread.new { broker.acquire('k', wait: 200) { flunk } }
-    Support.until('both wait') { probe(broker) == 3 }
+    Support.until('both waiters to queue') { probe(broker) == 3 }
     killed.kill
     raised.raise(IOError, 'enough')
     assert_raises(IOError) { raised.join }
     assert_nil killed.value
-    Support.until('both left') { probe(broker) == 1 }
+    Support.until('both waiters to leave') { probe(broker) == 1 }
     held.release
     broker.try_acquire('k').release
   end
 
-  def test_interruptions_at_any_moment_lose_no_lock
+  def test_interrupt_at_any_point_leaks_no_lock
     broker = connect
-    # What is lost would come back with the collector, and else only with the end of its lease.
+    # The GC would release a leaked lock and hide the bug.
     GC.disable
-    [[:acquire, 'k'], [:acquire_all, %w[j k]]].each do |way|
+    [[:acquire, 'k'], [:acquire_all, %w[j k]]].each do |call|
       moments = (0..).find do |moment|
         interrupted = Thread.new do
-          interrupt_at(moment) { broker.public_send(*way, lease: 250, keep: 250) { nil } }
+          interrupt_at(moment) { broker.public_send(*call, lease: 250, keep: 250) { nil } }
         end.value
-        broker.acquire('k', wait: Support::PATIENCE_SECS).release
+        broker.acquire('k', wait: Support::TIMEOUT_SECS).release
         !interrupted
       rescue Ticketing::Timeout
-        flunk "lost by an interruption at moment #{moment} of #{way}"
+        flunk "lock leaked by an interrupt at step #{moment} of #{call}"
       end
       assert_operator moments, :>, 10
     end
@@ -80,7 +80,7 @@ class ThreadsTest < Minitest::Test
     GC.enable
   end
 
-  def test_descriptors_do_not_wait_for_the_collector
+  def test_descriptors_are_closed_without_gc
     skip 'needs /proc' unless File.directory?('/proc/self/fd')
     broker = connect
     broker.acquire('k').release
@@ -95,14 +95,14 @@ class ThreadsTest < Minitest::Test
     GC.enable
   end
 
-  def test_a_signal_ends_the_waiting
+  def test_signal_interrupts_acquire
     address = start_server
     holder = connect(address)
-    # The collector would give a ticket back.
+    # Detach, or the GC would release the lock.
     holder.acquire('k', lease: 250).detach
     program = child(RbConfig.ruby, '-e', <<~RUBY, address)
       require 'ticketing'
-      # What runs in the background inherits that it is ignored.
+      # Background processes inherit an ignored SIGINT.
       trap('INT', 'DEFAULT')
       broker = Ticketing::Broker.new(ARGV[0])
       broker.wait_ready(60)
@@ -115,16 +115,16 @@ class ThreadsTest < Minitest::Test
       end
     RUBY
     program.line(/waiting/)
-    Support.until('it waits') { probe(holder) == 2 }
+    Support.until('the waiter to block') { probe(holder) == 2 }
     Process.kill('INT', program.pid)
     program.line(/interrupted/)
     assert_predicate program.status, :success?
   end
 
-  def test_a_program_ends_while_a_thread_waits
+  def test_program_exits_while_thread_waits
     address = start_server
     holder = connect(address)
-    # The collector would give a ticket back.
+    # Detach, or the GC would release the lock.
     holder.acquire('k', lease: 250).detach
     program = child(RbConfig.ruby, '-e', <<~RUBY, address)
       require 'ticketing'
@@ -139,15 +139,15 @@ class ThreadsTest < Minitest::Test
     assert_predicate program.status, :success?
   end
 
-  # A write to its connection would raise SIGPIPE.
-  def test_a_server_that_dies_under_load_ends_no_program
-    Dir.mktmpdir do |folder|
-      certificate, key = certify(folder)
+  # Writing to the broken connection must not raise SIGPIPE.
+  def test_server_crash_under_load_does_not_kill_client
+    Dir.mktmpdir do |directory|
+      certificate, key = self_signed_certificate(directory)
       3.times do
         server, address = serve('--tls-cert', certificate, '--tls-key', key)
         program = child(RbConfig.ruby, '-e', <<~'RUBY', address, certificate)
           require 'ticketing'
-          # As in a program for pipes: Ruby itself makes an error of it.
+          # Restore the default action, as pipeline tools do. Ruby normally raises EPIPE instead.
           trap('PIPE', 'SYSTEM_DEFAULT')
           broker = Ticketing::Broker.new(ARGV[0], tls: { ca_file: ARGV[1] })
           broker.wait_ready(60)
@@ -170,11 +170,11 @@ class ThreadsTest < Minitest::Test
     end
   end
 
-  def test_a_fork_is_told_so_and_harms_nobody
+  def test_child_raises_forked_and_parent_is_unaffected
     broker = connect
     ticket = broker.acquire('k', lease: 200, keep: 3600)
     acquire = broker.begin_acquire('k', wait: 200)
-    Support.until('it waits') { acquire.place.place == 1 }
+    Support.until('the waiter to block') { acquire.place.place == 1 }
     reader, writer = IO.pipe
     ended = nil
     pid = fork do
@@ -188,12 +188,12 @@ class ThreadsTest < Minitest::Test
       end
       writer.puts kinds.uniq.join(' '), ticket.remaining, ticket.kept.lost?
       writer.close
-      # What it inherited is finalized at its end.
+      # Inherited objects are finalized when the child exits.
     end
-    at_end { Process.kill('KILL', pid) && Process.wait(pid) unless ended }
+    on_teardown { Process.kill('KILL', pid) && Process.wait(pid) unless ended }
     writer.close
-    assert_equal "Ticketing::Forked\n0.0\ntrue\n", Timeout.timeout(Support::PATIENCE_SECS) { reader.read }
-    ended = Timeout.timeout(Support::PATIENCE_SECS) { Process.wait2(pid).last }
+    assert_equal "Ticketing::Forked\n0.0\ntrue\n", Timeout.timeout(Support::TIMEOUT_SECS) { reader.read }
+    ended = Timeout.timeout(Support::TIMEOUT_SECS) { Process.wait2(pid).last }
     assert_predicate ended, :success?
 
     assert_operator ticket.remaining, :>, 0
@@ -203,12 +203,12 @@ class ThreadsTest < Minitest::Test
     acquire.ticket.release
   end
 
-  def test_one_that_is_collected_is_given_back_with_a_warning
+  def test_collected_ticket_is_released_with_warning
     address = start_server
     program = child(RbConfig.ruby, '-e', <<~'RUBY', address)
       require 'ticketing'
       broker = Ticketing::Broker.new(ARGV[0])
-      # Each on a stack of its own, since the collector takes what it finds there for a reference.
+      # Use separate stacks, because the conservative GC treats stale stack values as references.
       Thread.new { broker.acquire('lost', lease: 250, keep: 3600) && nil }.join
       Thread.new { broker.acquire('released').release }.join
       Thread.new { broker.acquire('detached').detach && nil }.join
@@ -219,19 +219,19 @@ class ThreadsTest < Minitest::Test
         retry
       end
       GC.start
-      $stderr.puts 'given back'
+      $stderr.puts 'released'
       $kept = broker.acquire('kept')
     RUBY
     assert_predicate program.status, :success?, program.lines.join
     warning, *rest = program.lines
     assert_match(/ticketing: lock "lost" was released mid-lease.*`broker.acquire\("lost"\) \{/, warning)
-    assert_equal ["given back\n"], rest
+    assert_equal ["released\n"], rest
   end
 
   private
 
-  # The files of a certificate for this machine, which nobody but itself vouches for, and of its key.
-  def certify(folder)
+  # Writes a self-signed certificate for 127.0.0.1 and its key, and returns their paths.
+  def self_signed_certificate(directory)
     key = OpenSSL::PKey::EC.generate('prime256v1')
     certificate = OpenSSL::X509::Certificate.new
     certificate.version = 2
@@ -244,14 +244,14 @@ class ThreadsTest < Minitest::Test
     certificate.add_extension(extensions.create_extension('subjectAltName', 'IP:127.0.0.1'))
     certificate.sign(key, OpenSSL::Digest.new('SHA256'))
     { 'cert.pem' => certificate, 'key.pem' => key }.map do |name, part|
-      path = File.join(folder, name)
+      path = File.join(directory, name)
       File.write(path, part.to_pem, perm: 0o600)
       path
     end
   end
 
-  # Runs the block, with an exception from outside when so many methods and blocks of the gem have
-  # returned: that is when Ruby looks. Says whether it came to that.
+  # Runs the block and injects an asynchronous exception after +moment+ method or block returns in the gem,
+  # which is where Ruby checks for interrupts. Returns whether the exception was injected.
   def interrupt_at(moment)
     returns = 0
     trace = TracePoint.new(:return, :b_return) do |event|
@@ -266,13 +266,13 @@ class ThreadsTest < Minitest::Test
     true
   end
 
-  # The place that somebody who comes now gets.
+  # Returns the queue position that a new waiter would get.
   def probe(broker)
     acquire = broker.begin_acquire('k', wait: 200)
-    place = Support.until('a place') { acquire.place.place.nonzero? }
+    place = Support.until('a queue position') { acquire.place.place.nonzero? }
     acquire.cancel
-    # What comes next may take the other connection, and overtake the cancel.
-    Support.until('the probe left') { acquire.place.place.zero? }
+    # The next request could use the other connection and overtake the cancel.
+    Support.until('the probe to leave') { acquire.place.place.zero? }
     place
   end
 end
