@@ -1,4 +1,4 @@
-//! The blocking client: the same outcomes for threads.
+//! The blocking client.
 
 use std::time::{Duration, Instant};
 
@@ -17,18 +17,18 @@ fn eventually(what: &str, condition: impl Fn() -> bool) {
 }
 
 #[test]
-fn threads_take_turns() {
+fn threads_are_mutually_exclusive() {
     let server = LockServer::start();
     let broker = TicketBroker::connect([&server.address]).unwrap();
     broker.wait_ready(secs(20)).unwrap();
-    let inside = std::sync::atomic::AtomicUsize::new(0);
+    let holders = std::sync::atomic::AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| {
                 for _ in 0..10 {
                     let ticket = broker.acquire("k", secs(60), secs(60)).unwrap();
-                    assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
-                    inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
+                    assert_eq!(holders.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
+                    holders.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
                     ticket.release().unwrap();
                 }
             });
@@ -38,21 +38,23 @@ fn threads_take_turns() {
     broker.close();
     broker.close();
     assert_eq!(broker.acquire("k", secs(1), secs(1)).unwrap_err().kind(), ErrorKind::Closed);
-    eventually("the connections end", || server.counts().connections == 0);
+    eventually("the connections close", || server.counts().connections == 0);
 }
 
 #[test]
-fn a_dropped_ticket_and_a_dropped_broker_leave_nothing() {
+fn dropping_the_client_and_its_ticket_leaks_nothing() {
     let server = LockServer::start();
     let broker = TicketBroker::connect([&server.address]).unwrap();
     let ticket = broker.acquire("k", secs(60), secs(200)).unwrap();
     drop(broker);
     drop(ticket);
-    eventually("all is given back", || server.is_clean() && server.counts().connections == 0);
+    eventually("the lock is released and the connections close", || {
+        server.is_clean() && server.counts().connections == 0
+    });
 }
 
 #[test]
-fn inside_an_async_context_it_blocks_and_nothing_worse() {
+fn calls_in_an_async_context_block_without_panicking() {
     let server = LockServer::start();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -64,5 +66,5 @@ fn inside_an_async_context_it_blocks_and_nothing_worse() {
         broker.close();
         drop(broker);
     });
-    eventually("the connections end", || server.counts().connections == 0);
+    eventually("the connections close", || server.counts().connections == 0);
 }

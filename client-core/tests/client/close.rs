@@ -1,4 +1,4 @@
-//! The end of a broker: in order, in time, and complete.
+//! Client shutdown, which is graceful, bounded in time and leaks nothing.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use ticketing::{ErrorKind, TicketBroker};
 use ticketing_protocol::ServerFrame;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Asked, Intro, Scripted};
+use crate::common::scripted::{Intro, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, timed};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
@@ -35,12 +35,12 @@ async fn close_cancels_a_waiter_that_has_reattached() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(30)));
-    let intro = Intro::keeper(&server.address);
+    let intro = Intro::with_reattach(&server.address);
     let owner = server.accept(&intro).await.next_acquire().await;
     let mut peer = server.accept(&intro).await;
     assert_eq!(peer.next_attach().await, owner);
     let serve = async {
-        assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".into() });
+        assert_eq!(peer.next().await, Request::Cancel { owner, key: "k".into() });
         peer.busy(owner, "k").await;
     };
     tokio::join!(serve, closing(&broker));
@@ -56,27 +56,27 @@ async fn no_task_is_left_after_a_close() {
     broker.acquire("k", secs(20), secs(20)).await.unwrap().release().await.unwrap();
     assert!(tasks() > before);
     broker.close().await;
-    wait_until("all tasks end", || tasks() == before).await;
+    wait_until("all tasks exit", || tasks() == before).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_in_a_queue_leaves_it_and_ends_closed() {
+async fn close_dequeues_waiters_and_fails_them_as_closed() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
     let waiting = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
-    wait_until("it waits", || server.counts().waiting == 1).await;
+    wait_until("the acquire is queued", || server.counts().waiting == 1).await;
     assert_took(closing(&broker).await, secs(0));
     assert_eq!(soon("the waiter", waiting).await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!((server.counts().waiting, server.counts().held), (0, 0));
     assert!(held.release().await.unwrap_err().is_closed());
 }
 
-/// More than are given back at a time, and than may be dropped at once.
+/// Exceeds both the number of concurrent releases and the limit on queued releases of dropped tickets.
 const MANY: usize = 20_000;
 
 #[tokio::test(start_paused = true)]
-async fn every_lock_that_a_ticket_holds_is_given_back_once() {
+async fn close_releases_every_held_lock_once() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = builder().address(&server.address).max_pending(MANY).build().unwrap();
     let acquires = (0..MANY).map(|number| broker.acquire(&number.to_string(), secs(60), secs(200)));
@@ -91,7 +91,7 @@ async fn every_lock_that_a_ticket_holds_is_given_back_once() {
     let counts = server.counts();
     assert_eq!((counts.released, counts.held), (MANY - 1, 1), "all but the detached one, after {took:?}");
 
-    // They are over, whatever becomes of them.
+    // Every operation on the remaining tickets reports that they are no longer valid.
     assert!(tickets.iter().all(|ticket| ticket.remaining().is_zero()));
     assert!(tickets.iter().all(|ticket| check_lease(ticket).unwrap_err().is_closed()));
     assert!(tickets.pop().unwrap().release().await.unwrap_err().is_closed());
@@ -105,7 +105,7 @@ async fn every_lock_that_a_ticket_holds_is_given_back_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn releases_drops_and_grants_that_cross_the_close_leave_no_lock_behind() {
+async fn releases_drops_and_grants_that_race_with_close_leak_no_lock() {
     let server = LockServer::start();
     for round in 0..60 {
         let broker = TicketBroker::connect([&server.address]).unwrap();
@@ -131,7 +131,7 @@ async fn releases_drops_and_grants_that_cross_the_close_leave_no_lock_behind() {
         tokio::time::sleep(millis(round % 10)).await;
         closing(&broker).await;
         for user in users {
-            soon("its end", user).await.unwrap();
+            soon("the task exits", user).await.unwrap();
         }
         let counts = server.counts();
         assert_eq!((counts.held, counts.waiting, counts.not_held), (0, 0, 0), "in round {round}: {counts:?}");
@@ -139,7 +139,7 @@ async fn releases_drops_and_grants_that_cross_the_close_leave_no_lock_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_between_two_leaders_waits_for_the_next_one() {
+async fn close_during_an_election_waits_for_the_new_leader() {
     let (one, two) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&one.address, &two.address]);
     let mut old = one.accept(&Intro::leader("node-1:1")).await;
@@ -156,7 +156,7 @@ async fn a_close_between_two_leaders_waits_for_the_next_one() {
         new.send(ServerFrame::Leader { address: "node-2:1" }).await;
         assert_eq!(new.next_release().await, 7);
         new.released(7, "k").await;
-        new.ended().await;
+        new.expect_closed().await;
     };
     let (took, ()) = tokio::join!(closing(&broker), elect);
     assert_took(took, secs(3));
@@ -164,7 +164,7 @@ async fn a_close_between_two_leaders_waits_for_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_ends_within_5_s_though_there_is_always_more_to_give_back() {
+async fn close_returns_within_5_s_while_releases_are_still_progressing() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
@@ -188,7 +188,7 @@ async fn a_close_ends_within_5_s_though_there_is_always_more_to_give_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_not_sent_ends_closed_and_what_nobody_answers_is_indeterminate() {
+async fn close_fails_unsent_acquires_as_closed_and_unanswered_ones_as_indeterminate() {
     for extension in [true, false] {
         let server = Scripted::listen();
         let broker = connect([&server.address, UNREACHABLE]);
@@ -204,14 +204,14 @@ async fn what_was_not_sent_ends_closed_and_what_nobody_answers_is_indeterminate(
         assert!(outcome.unwrap_err().is_closed());
         assert!(soon("the sent one", sent).await.unwrap().unwrap_err().is_indeterminate());
         if extension {
-            assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".to_owned() });
+            assert_eq!(peer.next().await, Request::Cancel { owner, key: "k".to_owned() });
         }
-        peer.ended().await;
+        peer.expect_closed().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grant_that_crosses_the_close_is_given_back() {
+async fn a_grant_that_races_with_close_is_released() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
@@ -219,18 +219,18 @@ async fn a_grant_that_crosses_the_close_is_given_back() {
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(60)));
     let owner = peer.next_acquire().await;
     let serve = async {
-        assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".to_owned() });
+        assert_eq!(peer.next().await, Request::Cancel { owner, key: "k".to_owned() });
         peer.grant(owner, 7, 60_000, "k").await;
         assert_eq!(peer.next_release().await, 7);
         peer.released(7, "k").await;
-        peer.ended().await;
+        peer.expect_closed().await;
     };
     tokio::join!(serve, closing(&broker));
     assert!(soon("the acquire", acquire).await.unwrap().unwrap_err().is_closed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_waits_for_releases_and_no_longer_than_two_seconds() {
+async fn close_waits_at_most_2_s_for_an_unanswered_release() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
@@ -246,16 +246,16 @@ async fn a_close_waits_for_releases_and_no_longer_than_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_that_is_dropped_goes_on() {
+async fn a_dropped_close_future_still_closes_the_client() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     broker.wait_ready(secs(20)).await.unwrap();
     assert!(poll_once(&mut Box::pin(broker.close())).is_pending());
-    wait_until("it closes all the same", || server.counts().connections == 0).await;
+    wait_until("the connections close", || server.counts().connections == 0).await;
 }
 
 #[test]
-fn a_runtime_that_goes_away_ends_everything_and_hangs_nobody() {
+fn runtime_shutdown_completes_every_pending_call() {
     let server = LockServer::start();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (broker, held) = runtime.block_on(async {
@@ -263,15 +263,17 @@ fn a_runtime_that_goes_away_ends_everything_and_hangs_nobody() {
         let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
         (broker, held)
     });
-    // Callers on another runtime: one waits at the server, one for a session.
+    // The caller runs on another runtime, and its acquire is queued at the server.
     let other = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let waiting = other.spawn(broker.acquire("k", secs(60), secs(200)));
-    other.block_on(wait_until("it waits", || server.counts().waiting == 1));
+    other.block_on(wait_until("the acquire is queued", || server.counts().waiting == 1));
     runtime.shutdown_timeout(secs(5));
     other.block_on(async {
         let error = soon("the waiter", waiting).await.unwrap().unwrap_err();
         assert!(error.is_indeterminate(), "{error:?}");
-        assert!(soon("a late one", broker.acquire("k", secs(60), secs(1))).await.unwrap_err().is_closed());
+        assert!(
+            soon("a later acquire", broker.acquire("k", secs(60), secs(1))).await.unwrap_err().is_closed()
+        );
         assert!(soon("the release", held.release()).await.unwrap_err().is_closed());
         soon("the close", broker.close()).await;
         assert!(soon("verify", error.verify(secs(60))).await.unwrap_err().is_closed());
@@ -279,7 +281,7 @@ fn a_runtime_that_goes_away_ends_everything_and_hangs_nobody() {
 }
 
 #[test]
-fn a_runtime_that_goes_away_while_an_acquire_waits_for_a_session() {
+fn runtime_shutdown_fails_calls_that_wait_for_a_session() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let broker = runtime.block_on(async { TicketBroker::connect(["localhost:1"]).unwrap() });
     let other = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

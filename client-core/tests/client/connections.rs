@@ -1,4 +1,4 @@
-//! How sessions are opened, chosen, lost and opened again.
+//! Address lists, server selection and connection errors.
 
 use ticketing::{ErrorKind, TicketBroker};
 
@@ -11,20 +11,20 @@ fn is_open(broker: &TicketBroker, connection: usize) -> bool {
     broker.connections()[connection].open
 }
 
-/// As the setting that holds them all does.
+/// A configuration setting usually holds all addresses in one string.
 #[tokio::test(start_paused = true)]
-async fn one_text_may_name_all_servers() {
+async fn one_string_may_list_all_servers() {
     let (one, two) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&format!("{}, {}", one.address, two.address)]);
     let _peers = (one.accept_leading().await, two.accept_leading().await);
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    let told = TicketBroker::connect([format!("{},b:x", one.address)]).unwrap_err();
-    assert_eq!(told.kind(), ErrorKind::InvalidInput);
-    assert!(told.to_string().starts_with("the address \"b:x\" is not host:port"), "{told}");
+    let error = TicketBroker::connect([format!("{},b:x", one.address)]).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidInput);
+    assert!(error.to_string().starts_with("the address \"b:x\" is not host:port"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_address_that_works_hides_the_wrong_configuration_of_another() {
+async fn a_working_address_masks_a_misconfigured_one() {
     let right = LockServer::simulated(Behaviour::default());
     let wrong = LockServer::simulated(Behaviour { secret: "another", ..Behaviour::default() });
     let broker = connect([&wrong.address, &right.address]);
@@ -32,25 +32,25 @@ async fn one_address_that_works_hides_the_wrong_configuration_of_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_connection_waits_for_is_told_when_nobody_waits_any_longer() {
+async fn a_timeout_reports_the_stalled_handshake_step() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let (_one, _two) = (server.accept_raw().await, server.accept_raw().await);
     for wait in [0, 1] {
         let error = soon("an outcome", broker.acquire("k", secs(wait), secs(5))).await.unwrap_err();
         assert!(error.is_not_connected());
-        let told = format!("{error:?}");
+        let message = format!("{error:?}");
         assert!(
-            told.contains("no greeting (is that the right port, and does it want TLS?) so far"),
-            "{told}"
+            message.contains("no greeting (check the port and whether it requires TLS) yet"),
+            "{message}"
         );
     }
-    // A server without a certificate that gives up says the same.
+    // The same hint is given when the server closes the connection before its greeting.
     drop((_one, _two));
     wait_until("the next attempt", || {
-        let told = broker.connections()[0].last_error.clone().unwrap_or_default();
-        told.contains(
-            "closed the connection before its greeting (is that the right port, and does it want TLS?)",
+        let message = broker.connections()[0].last_error.clone().unwrap_or_default();
+        message.contains(
+            "closed the connection before its greeting (check the port and whether it requires TLS)",
         )
     })
     .await;

@@ -1,5 +1,4 @@
-//! An acquire dropped at every point: nothing is left behind, and nothing else
-//! is disturbed.
+//! Cancellation safety: dropping an acquire at any point leaks no lock and affects no other request.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,11 +10,11 @@ use ticketing::TicketBroker;
 use ticketing_protocol::Extensions;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Asked, Scripted};
+use crate::common::scripted::{Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, builder, connect};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
-/// Counts how often the future asked to be polled again.
+/// A waker that counts its wake-ups.
 #[derive(Default)]
 struct Wakes(AtomicUsize);
 
@@ -25,8 +24,8 @@ impl Wake for Wakes {
     }
 }
 
-/// Polls an acquire, each time that it asks for it, up to `polls` times.
-/// Whether it was ready by then; the ticket, if there is one, is dropped.
+/// Polls an acquire up to `polls` times, waiting for a wake-up between polls.
+/// Returns whether it completed. A resulting ticket is dropped.
 pub(crate) async fn poll_times(acquire: &mut (impl Future + Unpin), polls: usize) -> bool {
     let wakes = Arc::new(Wakes::default());
     let waker = Waker::from(Arc::clone(&wakes));
@@ -36,7 +35,7 @@ pub(crate) async fn poll_times(acquire: &mut (impl Future + Unpin), polls: usize
         }
         if poll + 1 < polls {
             let wakes = Arc::clone(&wakes);
-            wait_until("it asks to be polled", move || wakes.0.load(Ordering::SeqCst) > poll).await;
+            wait_until("the future is woken", move || wakes.0.load(Ordering::SeqCst) > poll).await;
         }
     }
     false
@@ -45,19 +44,19 @@ pub(crate) async fn poll_times(acquire: &mut (impl Future + Unpin), polls: usize
 pub(crate) async fn settled(server: &LockServer) {
     // In virtual time, this returns only after every request in flight has been processed.
     tokio::time::sleep(millis(1)).await;
-    // All of one moment: an acquire that is on its way may be granted in the next.
+    // Assert on a single snapshot, because an in-flight acquire may be granted between two reads.
     let mut counts = server.counts();
-    wait_until("nothing is left behind", || {
+    wait_until("no holders or waiters remain", || {
         counts = server.counts();
         (counts.held, counts.waiting) == (0, 0)
     })
     .await;
-    assert_eq!(counts.granted, counts.released, "each grant is given back once: {counts:?}");
-    assert_eq!(counts.not_held, 0, "and only once: {counts:?}");
+    assert_eq!(counts.granted, counts.released, "every grant must be released: {counts:?}");
+    assert_eq!(counts.not_held, 0, "no grant may be released twice: {counts:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropped_at_every_poll() {
+async fn dropping_at_any_poll_leaks_no_lock() {
     for extensions in [Extensions::FIRST, Extensions::NONE] {
         let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
         for connected in [true, false] {
@@ -69,7 +68,7 @@ async fn dropped_at_every_poll() {
                 let mut acquire = broker.acquire("k", secs(60), secs(200));
                 let ready = poll_times(&mut acquire, polls).await;
                 drop(acquire);
-                // What was sent is on its way, what was not must never be.
+                // A request that was sent must be cleaned up, and an unsent one must never be sent.
                 settled(&server).await;
                 broker.close().await;
                 settled(&server).await;
@@ -83,8 +82,8 @@ async fn dropped_at_every_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pushed_to_the_session_and_dropped_before_its_task_ran_nothing_is_sent() {
-    // One thread: the task of the socket cannot run between the two.
+async fn an_acquire_dropped_before_the_connection_task_runs_is_not_sent() {
+    // The runtime has one thread, so the connection task cannot run between the poll and the drop.
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
@@ -98,7 +97,7 @@ async fn pushed_to_the_session_and_dropped_before_its_task_ran_nothing_is_sent()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grant_that_was_delivered_and_never_read_is_given_back() {
+async fn a_delivered_but_unread_grant_is_released() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
@@ -117,7 +116,7 @@ async fn a_grant_that_was_delivered_and_never_read_is_given_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cancels_and_grants_that_race_leave_no_orphan() {
+async fn cancels_that_race_with_grants_leak_no_lock() {
     let server = LockServer::start();
     let broker = TicketBroker::connect([&server.address]).unwrap();
     broker.wait_ready(secs(20)).await.unwrap();
@@ -127,7 +126,7 @@ async fn cancels_and_grants_that_race_leave_no_orphan() {
             tokio::spawn(async move { drop(acquire.await) })
         });
         let tasks = tasks.collect::<Vec<_>>();
-        // From "not yet sent" to "long done".
+        // Vary the abort from before the request is sent to well after it completes.
         tokio::time::sleep(std::time::Duration::from_micros(round * 7 % 1500)).await;
         for task in tasks {
             task.abort();
@@ -136,7 +135,7 @@ async fn cancels_and_grants_that_race_leave_no_orphan() {
     settled(&server).await;
 }
 
-/// More than are given back at a time.
+/// Exceeds the number of concurrent background releases.
 const MANY: usize = 3000;
 
 #[tokio::test(start_paused = true)]
@@ -148,15 +147,15 @@ async fn a_mass_cancel_leaves_no_lock_behind() {
         .map(|number| broker.acquire(&format!("k{number}"), secs(60), secs(200)))
         .collect::<Vec<_>>();
     assert!(acquires.iter_mut().all(|acquire| poll_once(acquire).is_pending()));
-    // Their grants are there, and nobody has read them.
+    // The grants arrive, but the futures are not polled again.
     wait_until("all are granted", || server.counts().granted == MANY).await;
     drop(acquires);
     settled(&server).await;
 }
 
-/// Each counts as pending until its lock is given back: new ones do not pile up on top.
+/// A cancelled acquire stays pending until its late grant is released, which bounds the backlog.
 #[tokio::test(start_paused = true)]
-async fn late_grants_stand_in_the_places_of_their_acquires() {
+async fn late_grants_count_towards_max_pending() {
     let server = Scripted::listen();
     let broker = builder().addresses([&server.address, UNREACHABLE]).max_pending(1).build().unwrap();
     let mut peer = server.accept_leading().await;
@@ -164,10 +163,10 @@ async fn late_grants_stand_in_the_places_of_their_acquires() {
     let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(200)));
     let owner = peer.next_acquire().await;
     acquire.abort();
-    assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".to_owned() });
+    assert_eq!(peer.next().await, Request::Cancel { owner, key: "k".to_owned() });
     peer.grant(owner, 7, 200_000, "k").await;
     assert_eq!(peer.next_release().await, 7);
-    let error = soon("a refusal", broker.acquire("other", secs(5), secs(5))).await.unwrap_err();
+    let error = soon("a rejection", broker.acquire("other", secs(5), secs(5))).await.unwrap_err();
     assert!(error.is_client_capacity(), "{error:?}");
     peer.released(7, "k").await;
     let acquire = tokio::spawn(async move {
@@ -184,7 +183,7 @@ async fn late_grants_stand_in_the_places_of_their_acquires() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tickets_that_are_dropped_together_are_all_given_back() {
+async fn tickets_dropped_together_are_all_released() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let acquires = (0..MANY).map(|number| broker.acquire(&format!("k{number}"), secs(60), secs(200)));
@@ -198,23 +197,23 @@ async fn tickets_that_are_dropped_together_are_all_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_acquire_that_is_awaited_again_says_that_it_is_over() {
+async fn awaiting_a_completed_acquire_returns_an_error() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let mut granted = broker.acquire("k", secs(60), secs(200));
     let ticket = soon("the lock", &mut granted).await.unwrap();
-    let mut refused = broker.acquire("", secs(1), secs(1));
-    assert!(soon("the refusal", &mut refused).await.is_err());
-    for acquire in [&mut granted, &mut refused] {
+    let mut rejected = broker.acquire("", secs(1), secs(1));
+    assert!(soon("the rejection", &mut rejected).await.is_err());
+    for acquire in [&mut granted, &mut rejected] {
         for _ in 0..2 {
-            let error = soon("an answer", &mut *acquire).await.unwrap_err();
+            let error = soon("an outcome", &mut *acquire).await.unwrap_err();
             assert!(error.is_invalid_input(), "{error:?}");
             let text = error.to_string();
-            assert!(text.contains("outcome before") && !text.contains(r#""""#), "{text}");
+            assert!(text.contains("already completed") && !text.contains(r#""""#), "{text}");
             assert_ne!(error.key(), Some(""));
         }
     }
-    // Neither does that harm what it told.
+    // The ticket from the first await is unaffected.
     drop(granted);
     ticket.release().await.unwrap();
 }

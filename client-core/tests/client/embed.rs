@@ -1,4 +1,4 @@
-//! The broker with a thread of its own: every submission is told once.
+//! The embedded client, which runs on its own thread. Every submission completes exactly once.
 
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
@@ -9,7 +9,7 @@ use ticketing::{ErrorKind, Ticket, TicketBroker, TicketError};
 use ticketing_test_support::free_addr;
 
 use crate::common::lock_server::LockServer;
-use crate::common::scripted::{Asked, Scripted};
+use crate::common::scripted::{Request, Scripted};
 use crate::common::{TIMEOUT, secs};
 
 type Outcome = Option<Result<Ticket, TicketError>>;
@@ -19,12 +19,12 @@ fn start(server: &LockServer) -> Embedded {
 }
 
 fn acquire(embedded: &Embedded, key: &str) -> (Submission, Receiver<Outcome>) {
-    let (told, outcome) = mpsc::channel();
+    let (sender, outcome) = mpsc::channel();
     let acquire = embedded.broker().acquire(key, secs(60), secs(60));
-    (embedded.submit(acquire, move |outcome| told.send(outcome).unwrap()), outcome)
+    (embedded.submit(acquire, move |outcome| sender.send(outcome).unwrap()), outcome)
 }
 
-/// What is told, and that nothing more is.
+/// Returns the outcome, and asserts that no second one follows.
 fn only(outcome: &Receiver<Outcome>) -> Outcome {
     let first = outcome.recv_timeout(TIMEOUT).unwrap();
     assert_eq!(outcome.recv_timeout(TIMEOUT).unwrap_err(), mpsc::RecvTimeoutError::Disconnected);
@@ -32,7 +32,7 @@ fn only(outcome: &Receiver<Outcome>) -> Outcome {
 }
 
 #[test]
-fn an_outcome_is_told_once() {
+fn an_outcome_is_reported_once() {
     let server = LockServer::start();
     let embedded = start(&server);
     let (submission, outcome) = acquire(&embedded, "k");
@@ -45,7 +45,7 @@ fn an_outcome_is_told_once() {
 }
 
 #[test]
-fn a_cancelled_submission_is_told_once_and_leaves_the_queue() {
+fn a_cancelled_submission_completes_once_and_leaves_the_queue() {
     let server = LockServer::start();
     let embedded = start(&server);
     let held = only(&acquire(&embedded, "k").1).unwrap().unwrap();
@@ -60,9 +60,9 @@ fn a_cancelled_submission_is_told_once_and_leaves_the_queue() {
     embedded.close();
 }
 
-/// Else the lock would go to a waiter who has left, and be free only when the server hears that.
+/// Otherwise the server would grant the lock to the cancelled waiter, which delays the next grant.
 #[tokio::test]
-async fn a_cancel_comes_before_the_release_that_follows_it() {
+async fn a_cancel_is_sent_before_a_later_release() {
     let server = Scripted::bind().await;
     let embedded = Embedded::start(TicketBroker::builder().address(&server.address)).unwrap();
     let (_submission, held) = acquire(&embedded, "k");
@@ -70,36 +70,36 @@ async fn a_cancel_comes_before_the_release_that_follows_it() {
     let owner = peer.next_acquire().await;
     peer.grant(owner, 7, 60_000, "k").await;
     let held = only(&held).unwrap().unwrap();
-    let (waits, _outcome) = acquire(&embedded, "k");
+    let (waiter, _outcome) = acquire(&embedded, "k");
     let owner = peer.next_acquire().await;
 
-    // The broker's thread is busy, and finds both at once.
+    // Block the client thread, so that it receives the cancel and the release in one batch.
     let (idle, busy) = mpsc::channel::<()>();
     embedded.run(move |_| _ = busy.recv());
-    waits.cancel();
+    waiter.cancel();
     embedded.submit(held.release(), drop);
     drop(idle);
-    assert_eq!(peer.next().await, Asked::Cancel { owner, key: "k".to_owned() });
+    assert_eq!(peer.next().await, Request::Cancel { owner, key: "k".to_owned() });
     assert_eq!(peer.next_release().await, 7);
     peer.released(7, "k").await;
 }
 
 #[test]
-fn jobs_run_in_their_order_and_begin_what_they_like() {
+fn jobs_run_in_submission_order_and_can_start_operations() {
     let server = LockServer::start();
-    // A single address would have two connections, and there is no order between them.
+    // A single address would get two connections, and requests are not ordered across connections.
     let addresses = [server.address.clone(), free_addr().to_string()];
     let embedded = Embedded::start(TicketBroker::builder().addresses(addresses)).unwrap();
-    // What waits for a session has no order.
+    // Requests that wait for a session are not ordered either.
     block_on(embedded.broker().wait_ready(TIMEOUT)).unwrap();
     let begin = |keys: [&'static str; 2]| {
-        let (told, outcomes) = mpsc::channel();
+        let (sender, outcomes) = mpsc::channel();
         let broker = embedded.broker().clone();
         embedded.run(move |here| {
             for key in keys {
-                let told = told.clone();
+                let sender = sender.clone();
                 here.begin(broker.acquire(key, secs(60), secs(60)), move |outcome| {
-                    told.send((key, outcome)).unwrap();
+                    sender.send((key, outcome)).unwrap();
                 });
             }
         });
@@ -110,29 +110,29 @@ fn jobs_run_in_their_order_and_begin_what_they_like() {
     held.sort_by_key(|(key, _)| *key);
     assert_eq!(held.iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["a", "b"]);
     let (key, outcome) = second.recv_timeout(TIMEOUT).unwrap();
-    assert!(key == "c" && outcome.unwrap().is_ok(), "that of {key}");
+    assert!(key == "c" && outcome.unwrap().is_ok(), "unexpected outcome for {key}");
     drop(held);
     assert!(second.recv_timeout(TIMEOUT).unwrap().1.unwrap().is_ok());
-    // One that panics harms nobody else.
-    embedded.run(|_| panic!("a job's own mistake"));
+    // A job that panics does not affect other jobs.
+    embedded.run(|_| panic!("injected panic"));
     assert!(begin(["d", "e"]).iter().all(|(_, outcome)| outcome.unwrap().is_ok()));
-    // What nobody can run any more is dropped, and tells that by it.
+    // A job that is submitted after the close is dropped, which disconnects its channel.
     embedded.close();
     assert!(begin(["f", "g"]).recv_timeout(TIMEOUT).is_err());
 }
 
-/// Whoever should ring may be busy, or gone.
+/// The caller that should wake the client thread may be busy or may have exited.
 #[test]
-fn what_is_submitted_for_soon_begins_though_nobody_wakes_the_thread() {
+fn submit_soon_starts_without_an_explicit_wake_up() {
     let server = LockServer::start();
     let embedded = start(&server);
     for round in 0..50 {
-        // One that comes to a thread at rest, one that follows at once, and one while the thread still looks.
+        // Submit to an idle thread, again immediately, and again while the thread is still polling.
         for pause in [0, 0, round % 5] {
             thread::sleep(Duration::from_millis(pause));
-            let (told, outcome) = mpsc::channel();
+            let (sender, outcome) = mpsc::channel();
             let acquire = embedded.broker().acquire("k", secs(60), secs(60));
-            let _submission = embedded.submit_soon(acquire, move |outcome| told.send(outcome).unwrap());
+            let _submission = embedded.submit_soon(acquire, move |outcome| sender.send(outcome).unwrap());
             drop(only(&outcome).unwrap().unwrap());
         }
     }
@@ -140,36 +140,36 @@ fn what_is_submitted_for_soon_begins_though_nobody_wakes_the_thread() {
 }
 
 #[test]
-fn a_close_tells_every_submission_once() {
+fn close_completes_every_submission_once() {
     let server = LockServer::start();
     let embedded = start(&server);
     let held = only(&acquire(&embedded, "k").1).unwrap().unwrap();
     let waiting: Vec<_> = (0..100).map(|_| acquire(&embedded, "k")).collect();
     embedded.close();
     for (_submission, outcome) in &waiting {
-        let ended = only(outcome).unwrap().unwrap_err();
-        assert!(ended.is_closed() || ended.is_indeterminate(), "{ended}");
+        let error = only(outcome).unwrap().unwrap_err();
+        assert!(error.is_closed() || error.is_indeterminate(), "{error}");
     }
     let (_late, outcome) = acquire(&embedded, "k");
-    assert!(only(&outcome).is_none_or(|ended| ended.unwrap_err().is_closed()));
+    assert!(only(&outcome).is_none_or(|result| result.unwrap_err().is_closed()));
     drop(held);
 }
 
 #[test]
-fn a_callback_may_close_the_broker_and_submit_again() {
+fn a_callback_may_close_the_client_and_submit_again() {
     let server = LockServer::start();
     let embedded = start(&server);
-    let (told, outcome) = mpsc::channel();
-    let again = embedded.clone();
+    let (sender, outcome) = mpsc::channel();
+    let handle = embedded.clone();
     embedded.submit(embedded.broker().acquire("k", secs(60), secs(60)), move |first| {
-        assert!(again.is_own_thread());
-        let broker = again.broker().clone();
+        assert!(handle.is_own_thread());
+        let broker = handle.broker().clone();
         let ready = async move { broker.wait_ready(secs(60)).await };
-        again.submit(ready, move |ready| told.send(ready).unwrap());
+        handle.submit(ready, move |ready| sender.send(ready).unwrap());
         drop(first);
-        again.close();
+        handle.close();
     });
-    // It ends, whichever comes first.
+    // The submission completes whether it or the close runs first.
     let _ = outcome.recv_timeout(TIMEOUT).unwrap();
     assert!(!embedded.is_own_thread() && !embedded.is_inherited());
     embedded.close();

@@ -1,4 +1,4 @@
-//! Which session a request goes to: what the servers say about who leads.
+//! Request routing based on leader notices and redirects.
 
 use ticketing::{Domain, TicketBroker};
 use ticketing_protocol::ServerFrame;
@@ -12,7 +12,7 @@ fn is_open(broker: &TicketBroker, connection: usize) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_take_turns_over_sessions_that_lead() {
+async fn requests_rotate_over_sessions_to_the_leader() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let first = server.accept_leading().await;
@@ -21,7 +21,7 @@ async fn requests_take_turns_over_sessions_that_lead() {
     let mut peers = [first, server.accept_leading().await];
     peers.rotate_left(is_second.into());
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    // What is asked for together leaves together, and in its order; a crowd is spread over both.
+    // A small batch is sent in order on one connection. A large batch is split across both.
     for shares in [[1, 0], [0, 1], [6, 0], [0, 6], [32, 32]] {
         let acquires =
             (0..shares.iter().sum()).map(|_| broker.acquire("k", secs(5), secs(5))).collect::<Vec<_>>();
@@ -40,10 +40,10 @@ async fn requests_take_turns_over_sessions_that_lead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_and_moved_go_back_to_the_caller_and_the_hint_is_remembered() {
+async fn busy_is_returned_to_the_caller_and_the_redirect_hint_is_cached() {
     let (one, two) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&two.address, &one.address]);
-    // Base servers, which introduce nobody: hints are matched literally.
+    // Base-protocol servers advertise no address, so hints are matched literally.
     let mut second = two.accept(&Intro::base()).await;
     let mut first = one.accept(&Intro::base()).await;
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
@@ -56,7 +56,7 @@ async fn busy_and_moved_go_back_to_the_caller_and_the_hint_is_remembered() {
     for acquire in acquires {
         assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
     }
-    wait_until("the hint is taken", || broker.connections()[1].leads == Some(false)).await;
+    wait_until("the hint is applied", || broker.connections()[1].leads == Some(false)).await;
     for _ in 0..4 {
         let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(5)));
         let owner = second.next_acquire().await;
@@ -65,39 +65,39 @@ async fn busy_and_moved_go_back_to_the_caller_and_the_hint_is_remembered() {
     }
 }
 
-const HERE: Domain = Domain([1; 16]);
+const DOMAIN: Domain = Domain([1; 16]);
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_nobody_configured_is_found_and_forgotten() {
-    let (server, stranger) = (Scripted::listen(), Scripted::listen());
+async fn an_unconfigured_leader_is_discovered_and_later_removed() {
+    let (server, unlisted) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&server.address, UNREACHABLE]);
-    let (here, there) = (&*server.address, &*stranger.address);
-    let mut known = server.accept(&Intro::member(here, there, HERE)).await;
-    let mut found = stranger.accept(&Intro::member(there, there, HERE)).await;
+    let (here, there) = (&*server.address, &*unlisted.address);
+    let mut known = server.accept(&Intro::member(here, there, DOMAIN)).await;
+    let mut found = unlisted.accept(&Intro::member(there, there, DOMAIN)).await;
     let acquire = tokio::spawn(broker.acquire("k", secs(20), secs(5)));
     let owner = found.next_acquire().await;
     found.busy(owner, "k").await;
     assert!(soon("an outcome", acquire).await.unwrap().unwrap_err().is_busy());
     let statuses = broker.connections();
     assert_eq!((statuses.len(), &*statuses[2].address, statuses[2].leads), (3, there, Some(true)));
-    // Another one leads, and nobody names the stranger any more.
+    // Leadership moves, so no server refers to the discovered address any more.
     known.send(ServerFrame::Leader { address: here }).await;
     found.send(ServerFrame::Leader { address: here }).await;
-    found.ended().await;
-    wait_until("it is forgotten", || broker.connections().len() == 2).await;
+    found.expect_closed().await;
+    wait_until("the discovered address is removed", || broker.connections().len() == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_introduces_itself_late_is_no_stranger() {
+async fn a_late_greeting_merges_the_discovered_address_with_the_configured_one() {
     let (one, two) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&one.address, &two.address]);
-    // The name of the second one inside the cluster; out here nobody listens there.
-    let inside = UNREACHABLE;
-    let _follower = one.accept(&Intro::member(&one.address, inside, HERE)).await;
+    // The second server's cluster-internal address, which the client cannot reach.
+    let internal = UNREACHABLE;
+    let _follower = one.accept(&Intro::member(&one.address, internal, DOMAIN)).await;
     let slow = two.accept_raw().await;
-    wait_until("the name is tried", || broker.connections().len() == 3).await;
-    let mut leader = Peer::greet(slow, &Intro::member(inside, inside, HERE)).await;
-    wait_until("it is known", || broker.connections().len() == 2).await;
+    wait_until("the internal address is dialled", || broker.connections().len() == 3).await;
+    let mut leader = Peer::greet(slow, &Intro::member(internal, internal, DOMAIN)).await;
+    wait_until("the addresses are merged", || broker.connections().len() == 2).await;
     let acquire = tokio::spawn(broker.acquire("k", secs(20), secs(5)));
     let owner = leader.next_acquire().await;
     leader.busy(owner, "k").await;
@@ -105,7 +105,7 @@ async fn a_server_that_introduces_itself_late_is_no_stranger() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_turned_away_goes_to_the_leader() {
+async fn a_redirected_release_is_sent_to_the_leader() {
     let (one, two) = (Scripted::listen(), Scripted::listen());
     let broker = connect([&one.address, &two.address]);
     let mut old = one.accept(&Intro::follower("node-1:1", "node-1:1")).await;
@@ -122,6 +122,6 @@ async fn a_release_turned_away_goes_to_the_leader() {
     new.released(7, "k").await;
     soon("the release", release).await.unwrap().unwrap();
 
-    // Nothing is left to wait for, though the one that turned it away is still there.
+    // Nothing is pending, although the server that redirected the release is still connected.
     assert_took(timed(broker.close()).await.1, secs(0));
 }

@@ -1,4 +1,4 @@
-//! Several locks at once: all or nothing, whatever happens on the way.
+//! Multi-lock acquires, which are all-or-nothing under every failure.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Asked, Peer, Scripted};
+use crate::common::scripted::{Peer, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, connect};
 use crate::common::{millis, secs, soon, wait_until};
 use crate::drops::{poll_times, settled};
@@ -18,37 +18,37 @@ const PAIR: [&str; 2] = ["b", "a"];
 
 type Outcome = JoinHandle<Result<Tickets, TicketError>>;
 
-/// An acquire of `a` and `b` for 60 s that has the first one, under token 7. `b` is asked for.
+/// Starts a 60 s acquire of `a` and `b`. On return, `a` is granted with token 7 and `b` is in flight.
 async fn half_way() -> (Scripted, TicketBroker, Outcome, Peer, u64) {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
     let mut peer = server.accept_leading().await;
     let acquire = tokio::spawn(broker.acquire_all(PAIR, secs(60), secs(60)));
-    let Asked::Acquire { owner, key, wait: 60, lease: 60 } = peer.next().await else { panic!("not a") };
+    let Request::Acquire { owner, key, wait: 60, lease: 60 } = peer.next().await else { panic!("not a") };
     assert_eq!(key, "a");
     peer.grant(owner, 7, 60_000, "a").await;
-    let Asked::Acquire { owner, key, lease: 60, .. } = peer.next().await else { panic!("not b") };
+    let Request::Acquire { owner, key, lease: 60, .. } = peer.next().await else { panic!("not b") };
     assert_eq!(key, "b");
     (server, broker, acquire, peer, owner)
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_is_not_legal_is_refused_and_nothing_is_sent() {
+async fn invalid_input_is_rejected_before_anything_is_sent() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
     let numbered = |count: usize| (0..count).map(|number| format!("k{number}")).collect::<Vec<_>>();
-    let wrong = [
-        (numbered(0), "not 0"),
-        (numbered(1), "not 1"),
-        (numbered(33), "as many as 33"),
-        (vec!["a".into(), "b".into(), "a".into()], "\"a\" is asked for twice"),
+    let invalid = [
+        (numbered(0), "got 0"),
+        (numbered(1), "got 1"),
+        (numbered(33), "got at least 33"),
+        (vec!["a".into(), "b".into(), "a".into()], "duplicate key \"a\""),
         (vec!["a".into(), "two words".into(), "c".into()], "key 2"),
     ];
-    for (keys, says) in wrong {
+    for (keys, expected) in invalid {
         let error = broker.acquire_all(&keys, secs(60), secs(60)).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
-        assert!(error.to_string().contains(says), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
     let endless = std::iter::repeat("a");
     assert!(broker.acquire_all(endless, secs(60), secs(60)).await.unwrap_err().is_invalid_input());
@@ -60,7 +60,7 @@ async fn whatever_is_not_legal_is_refused_and_nothing_is_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn thirty_two_are_not_too_many() {
+async fn thirty_two_keys_are_accepted() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let keys = (0..32).map(|number| format!("k{number}"));
@@ -74,23 +74,23 @@ async fn thirty_two_are_not_too_many() {
     assert!(grants.iter().map(|grant| (&*grant.key, grant.token)).eq([("a", 33), ("b", 34)]));
 }
 
-/// Clients that want the same locks in any order, all the time: none of them waits in a circle, and none
-/// is inside with another.
+/// Clients that repeatedly request overlapping keys in different orders neither deadlock nor violate
+/// mutual exclusion.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_wants_the_same_locks_takes_turns() {
+async fn overlapping_key_sets_do_not_deadlock() {
     let server = Server::start(&[]);
-    static INSIDE: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
-    let wanted = [[0, 1], [1, 0], [1, 2], [2, 1], [2, 0], [0, 2]];
-    let clients = wanted.map(|keys| {
+    static HOLDERS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
+    let key_sets = [[0, 1], [1, 0], [1, 2], [2, 1], [2, 0], [0, 2]];
+    let clients = key_sets.map(|keys| {
         let broker = TicketBroker::connect([server.addr().to_string()]).expect("a client");
         tokio::spawn(async move {
             for _ in 0..30 {
                 let names = keys.map(|key| format!("k{key}"));
                 // The lease outlasts the wait, so a deadlock would fail with a timeout.
                 let tickets = broker.acquire_all(names, secs(60), secs(250)).await.unwrap();
-                keys.iter().for_each(|key| assert_eq!(INSIDE[*key].fetch_add(1, Ordering::SeqCst), 0));
+                keys.iter().for_each(|key| assert_eq!(HOLDERS[*key].fetch_add(1, Ordering::SeqCst), 0));
                 tokio::task::yield_now().await;
-                keys.iter().for_each(|key| assert_eq!(INSIDE[*key].fetch_sub(1, Ordering::SeqCst), 1));
+                keys.iter().for_each(|key| assert_eq!(HOLDERS[*key].fetch_sub(1, Ordering::SeqCst), 1));
                 tickets.release().await.unwrap();
             }
         })
@@ -101,7 +101,7 @@ async fn whoever_wants_the_same_locks_takes_turns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropped_at_every_poll_nothing_is_left_behind() {
+async fn dropping_at_any_poll_leaks_no_lock() {
     // With renewals, the future can also be dropped between the last grant and the final renewal.
     for extensions in [Extensions::RENEWALS, Extensions::FIRST, Extensions::NONE] {
         let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
@@ -120,7 +120,7 @@ async fn dropped_at_every_poll_nothing_is_left_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_have_one_wait() {
+async fn all_keys_share_one_wait_timeout() {
     let server = LockServer::simulated(Behaviour::default());
     let others = connect([&server.address]);
     let (a, b) = (others.acquire("a", secs(1), secs(60)), others.acquire("b", secs(1), secs(60)));
@@ -131,38 +131,40 @@ async fn all_have_one_wait() {
     a.release().await.unwrap();
     let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
     assert_eq!((error.kind(), error.key()), (ErrorKind::Timeout, Some("b")));
-    // With a wait for each it would have been 6 s.
+    // A separate timeout per key would have taken 6 s.
     assert_took(start.elapsed(), secs(4));
     others.acquire("a", secs(20), secs(1)).await.unwrap().release().await.unwrap();
 }
 
-/// The answer to the second one is lost. It was granted, or it was not, and both ways nothing stays.
+/// The response for the second key is lost. No lock is leaked, whether or not that key was granted.
 #[tokio::test(start_paused = true)]
-async fn if_the_connection_is_lost_half_way_all_is_given_back() {
+async fn a_disconnect_between_keys_releases_every_lock() {
     for (is_held, is_dropped) in [(true, true), (true, false), (false, false)] {
         let (server, broker, acquire, peer, owner) = half_way().await;
         drop(peer);
         let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.key()), (ErrorKind::Indeterminate, Some("b")));
-        // Nobody needs the broker any more, but for this.
+        // The cleanup must finish even if the caller drops the client.
         let broker = Some(broker).filter(|_| !is_dropped);
         let mut peer = server.accept_leading().await;
-        let mut asked = Vec::new();
-        while asked.len() < if is_held { 3 } else { 2 } {
+        let mut requests = Vec::new();
+        while requests.len() < if is_held { 3 } else { 2 } {
             let next = peer.next().await;
             match &next {
-                Asked::Verify { .. } if is_held => peer.grant(owner, 8, 50_000, "b").await,
-                Asked::Verify { .. } => peer.busy(owner, "b").await,
-                Asked::Release { token, key } => peer.released(*token, key).await,
+                Request::Verify { .. } if is_held => peer.grant(owner, 8, 50_000, "b").await,
+                Request::Verify { .. } => peer.busy(owner, "b").await,
+                Request::Release { token, key } => peer.released(*token, key).await,
                 other => panic!("{other:?}"),
             }
-            asked.push(next);
+            requests.push(next);
         }
-        let verify = Asked::Verify { owner, key: "b".into() };
-        assert!(asked.contains(&verify) && asked.contains(&Asked::Release { token: 7, key: "a".into() }));
-        assert_eq!(asked.contains(&Asked::Release { token: 8, key: "b".into() }), is_held);
+        let verify = Request::Verify { owner, key: "b".into() };
+        assert!(
+            requests.contains(&verify) && requests.contains(&Request::Release { token: 7, key: "a".into() })
+        );
+        assert_eq!(requests.contains(&Request::Release { token: 8, key: "b".into() }), is_held);
         if broker.is_some() {
-            // Whoever asks hears how it went, and gets no single lock.
+            // Verify reports the outcome, and never returns a ticket for part of the set.
             let verdict = tokio::spawn(async move { error.verify(secs(20)).await });
             if !is_held {
                 assert_eq!(peer.next().await, verify);
@@ -173,7 +175,7 @@ async fn if_the_connection_is_lost_half_way_all_is_given_back() {
     }
 }
 
-/// Takes `b` away, begins to acquire both, and waits until that has `a`.
+/// Locks `b` from another client, starts an acquire of both keys, and waits until it holds `a`.
 async fn waiting(server: &LockServer, options: AcquireOptions) -> (TicketBroker, ticketing::Ticket, Outcome) {
     let others = connect([&server.address]);
     let b = others.acquire("b", secs(1), secs(60)).await.unwrap();
@@ -184,12 +186,12 @@ async fn waiting(server: &LockServer, options: AcquireOptions) -> (TicketBroker,
             tokio::time::sleep(millis(20)).await;
         }
     };
-    soon("it has the first", has_the_first).await;
+    soon("the first lock", has_the_first).await;
     (others, b, acquire)
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_is_renewed_while_the_second_is_waited_for() {
+async fn the_first_lock_is_renewed_while_waiting_for_the_second() {
     let server = LockServer::simulated(Behaviour::default());
     let options =
         AcquireOptions { lease: secs(2), min_remaining: Some(secs(1)), ..AcquireOptions::default() };
@@ -206,35 +208,35 @@ async fn the_first_is_renewed_while_the_second_is_waited_for() {
     tickets.release().await.unwrap();
 }
 
-/// As with a server of an older release.
+/// Older servers do not support renewal.
 #[tokio::test(start_paused = true)]
-async fn without_renewals_what_is_left_of_the_first_decides() {
+async fn without_renewals_the_first_lease_limits_the_remaining_time() {
     let server = LockServer::simulated(Behaviour { extensions: Extensions::FIRST, ..Behaviour::default() });
     let broker = connect([&server.address]);
-    // After how long the second one comes, if it does.
-    for (comes, min_remaining) in [(Some(secs(2)), None), (Some(secs(2)), Some(secs(3))), (None, None)] {
+    // `delay` is the time until the second lock is released, or `None` for never.
+    for (delay, min_remaining) in [(Some(secs(2)), None), (Some(secs(2)), Some(secs(3))), (None, None)] {
         let b = broker.acquire("b", secs(1), secs(60)).await.unwrap();
         let options = AcquireOptions { lease: secs(4), wait: secs(60), min_remaining };
         let acquire = tokio::spawn(broker.acquire_all_with(PAIR, options));
-        wait_until("it has the first", || server.counts().waiting == 1).await;
-        if let Some(comes) = comes {
-            tokio::time::sleep(comes).await;
+        wait_until("the first lock is held", || server.counts().waiting == 1).await;
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
             b.release().await.unwrap();
         }
         let outcome = soon("an outcome", acquire).await.unwrap();
-        if comes.is_some() && min_remaining.is_none() {
+        if delay.is_some() && min_remaining.is_none() {
             let left = outcome.unwrap().remaining();
             assert!(!left.is_zero() && left <= secs(2), "{left:?}");
         } else {
             let error = outcome.unwrap_err();
             assert_eq!((error.kind(), error.key()), (ErrorKind::InsufficientLease, Some("a")));
         }
-        wait_until("nobody waits", || server.counts().waiting == 0).await;
+        wait_until("the queue is empty", || server.counts().waiting == 0).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_says_which_were_not_held() {
+async fn release_reports_every_key_that_was_not_held() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     for lost in [&["b"][..], &["a", "b"]] {
@@ -252,7 +254,7 @@ async fn a_release_says_which_were_not_held() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kept_locks_have_one_signal() {
+async fn auto_renewed_locks_share_one_loss_signal() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     for is_lost in [true, false] {
@@ -269,13 +271,13 @@ async fn kept_locks_have_one_signal() {
             tickets.renew(secs(60)).await.unwrap();
             assert!(tickets.remaining() > secs(50));
             tickets.release().await.unwrap();
-            assert!(!soon("the end", kept.lost()).await);
+            assert!(!soon("renewal stops", kept.lost()).await);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_end_of_a_broker_gives_all_back() {
+async fn close_releases_every_lock_of_the_set() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let tickets = broker.acquire_all(PAIR, secs(20), secs(60)).await.unwrap();
@@ -287,7 +289,7 @@ async fn the_end_of_a_broker_gives_all_back() {
 }
 
 #[test]
-fn threads_have_the_same() {
+fn the_blocking_client_acquires_multiple_locks() {
     let server = Server::start(&[]);
     let broker = blocking::TicketBroker::connect([server.addr().to_string()]).unwrap();
     let tickets = broker.acquire_all(PAIR, secs(20), secs(60)).unwrap();

@@ -1,5 +1,4 @@
-//! Acquire and release against a server that really keeps locks: every outcome
-//! that needs no trouble on the way.
+//! Acquire and release outcomes, mostly against the minimal lock server and without injected faults.
 
 use ticketing::{ErrorKind, Place, TicketBroker, TlsOptions};
 use ticketing_protocol::{Key, ServerFrame};
@@ -24,7 +23,7 @@ async fn tickets_and_errors_identify_their_lock() {
         (ErrorKind::NotHeld, Some("k"), false)
     );
     let error = broker.acquire("k", secs(1), millis(250_100)).await.unwrap_err();
-    assert!(error.to_string().contains("a lease of 250.1 s; it must be"), "{error}");
+    assert!(error.to_string().contains("invalid lease of 250.1 s: must be"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -43,14 +42,14 @@ async fn a_retried_release_may_have_released_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiters_are_served_in_order_and_know_their_place() {
+async fn waiters_are_granted_in_fifo_order_and_report_their_position() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     let first = broker.acquire("k", secs(5), secs(60)).await.unwrap();
     let second = broker.acquire("k", secs(60), secs(60));
     let third = broker.acquire("k", secs(60), secs(60));
     let (second_place, third_place) = (second.placement(), third.placement());
-    assert_eq!(second_place.place().await.unwrap().place, 0, "not begun");
+    assert_eq!(second_place.place().await.unwrap().place, 0, "not started");
     let second = tokio::spawn(second);
     wait_until("the second waits", || server.counts().waiting == 1).await;
     let third = tokio::spawn(third);
@@ -63,21 +62,21 @@ async fn waiters_are_served_in_order_and_know_their_place() {
     second.release().await.unwrap();
     let third = soon("the third", third).await.unwrap().unwrap();
     assert_eq!(third.token(), 3);
-    assert_eq!(third_place.place().await.unwrap().place, 0, "over");
+    assert_eq!(third_place.place().await.unwrap().place, 0, "completed");
     third.release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_ticket_is_given_back_although_its_broker_has_gone() {
+async fn a_ticket_that_outlives_its_client_is_released_on_drop() {
     let server = LockServer::simulated(Behaviour::default());
     let ticket = connect([&server.address]).acquire("k", secs(5), secs(60)).await.unwrap();
     drop(ticket);
     wait_until("the drop releases", || server.is_clean()).await;
-    wait_until("the connections end", || server.counts().connections == 0).await;
+    wait_until("the connections close", || server.counts().connections == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_dropped_half_way_goes_on() {
+async fn a_dropped_release_future_still_releases_the_lock() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
     for polls in 0..3 {
@@ -87,13 +86,13 @@ async fn a_release_dropped_half_way_goes_on() {
             let _ = poll_once(&mut release);
         }
         drop(release);
-        wait_until("the release goes on", || server.is_clean()).await;
+        wait_until("the release completes", || server.is_clean()).await;
     }
     assert_eq!(server.counts().not_held, 0, "one release each");
 }
 
 #[tokio::test]
-async fn settings_that_make_no_sense_are_refused() {
+async fn invalid_settings_are_rejected() {
     let none: [&str; 0] = [];
     let bad = [
         TicketBroker::connect(none),
@@ -101,47 +100,47 @@ async fn settings_that_make_no_sense_are_refused() {
         TicketBroker::connect(["localhost:0"]),
         TicketBroker::builder().address("localhost:1").max_pending(0).build(),
     ];
-    for refused in bad {
-        assert_eq!(refused.unwrap_err().kind(), ErrorKind::InvalidInput);
+    for rejected in bad {
+        assert_eq!(rejected.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
     for tls in [
         TlsOptions::default().with_ca_file("/there/is/no/such/file.pem"),
         TlsOptions::default().with_ca_pem("not a certificate"),
         TlsOptions::default().with_server_name("not a name"),
     ] {
-        let refused = TicketBroker::builder().address("localhost:1").tls(tls).build();
-        assert_eq!(refused.unwrap_err().kind(), ErrorKind::Tls);
+        let rejected = TicketBroker::builder().address("localhost:1").tls(tls).build();
+        assert_eq!(rejected.unwrap_err().kind(), ErrorKind::Tls);
     }
     let without_timers = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
     let without_io = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    for (runtime, lacks) in [(without_timers, "timers"), (without_io, "IO")] {
+    for (runtime, missing) in [(without_timers, "timers"), (without_io, "IO")] {
         let build = std::thread::spawn(move || {
-            let _inside = runtime.enter();
+            let _guard = runtime.enter();
             TicketBroker::connect(["localhost:1"])
         });
-        let told = build.join().unwrap_err();
-        let told = told
+        let payload = build.join().unwrap_err();
+        let payload = payload
             .downcast::<String>()
-            .map_or_else(|told| told.downcast_ref::<&str>().unwrap().to_string(), |told| *told);
-        assert!(told.contains(lacks), "{told}");
+            .map_or_else(|payload| payload.downcast_ref::<&str>().unwrap().to_string(), |payload| *payload);
+        assert!(payload.contains(missing), "{payload}");
     }
     let outside = std::thread::spawn(|| TicketBroker::connect(["localhost:1"])).join().unwrap();
     assert_eq!(outside.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_tasks_on_one_key_never_hold_it_together() {
+async fn concurrent_tasks_on_one_key_are_mutually_exclusive() {
     let server = LockServer::start();
     let broker = TicketBroker::connect([&server.address]).unwrap();
-    let inside = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let holders = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let tasks = (0..50).map(|_| {
-        let (broker, inside) = (broker.clone(), std::sync::Arc::clone(&inside));
+        let (broker, holders) = (broker.clone(), std::sync::Arc::clone(&holders));
         tokio::spawn(async move {
             for _ in 0..20 {
                 let ticket = broker.acquire("k", secs(60), secs(60)).await.unwrap();
-                assert_eq!(inside.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
+                assert_eq!(holders.fetch_add(1, std::sync::atomic::Ordering::SeqCst), 0);
                 tokio::task::yield_now().await;
-                inside.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
+                holders.fetch_sub(1, std::sync::atomic::Ordering::SeqCst);
                 ticket.release().await.unwrap();
             }
         })

@@ -1,15 +1,15 @@
-//! Leases that are renewed, and locks that are kept: what no script of the conformance table brings about.
+//! Manual and automatic lease renewal, in cases that a conformance scenario cannot produce.
 
 use ticketing::{Ticket, TicketBroker};
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Asked, Intro, Scripted};
+use crate::common::scripted::{Intro, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, connect, timed};
 use crate::common::{millis, poll_once, secs, soon};
 
 const KEY: &str = "report";
 
-/// A lock that is held for 3 s, and its broker.
+/// Returns a client and a lock with a 3 s lease.
 async fn held(server: &LockServer) -> (TicketBroker, Ticket) {
     let broker = connect([&server.address]);
     let ticket = broker.acquire(KEY, secs(5), secs(3)).await.unwrap();
@@ -17,7 +17,7 @@ async fn held(server: &LockServer) -> (TicketBroker, Ticket) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kept_lock_outlasts_its_lease_and_ends_as_it_was_ended() {
+async fn auto_renewal_continues_until_drop_detach_or_release() {
     let server = LockServer::simulated(Behaviour::default());
     let ends: [fn(Ticket); 3] = [drop, |ticket| drop(ticket.detach()), |ticket| drop(ticket.release())];
     for (end, is_released) in ends.into_iter().zip([true, false, true]) {
@@ -27,7 +27,7 @@ async fn a_kept_lock_outlasts_its_lease_and_ends_as_it_was_ended() {
         assert!(!kept.is_lost() && ticket.remaining() > secs(1), "{ticket:?}");
         assert!(broker.try_acquire(KEY, secs(1)).await.unwrap_err().is_timeout());
         end(ticket);
-        assert!(!soon("its end", kept.lost()).await);
+        assert!(!soon("renewal stops", kept.lost()).await);
         tokio::time::sleep(millis(1)).await;
         assert_eq!(server.is_clean(), is_released);
         // A detached lock is no longer renewed, so it expires within one lease.
@@ -36,7 +36,7 @@ async fn a_kept_lock_outlasts_its_lease_and_ends_as_it_was_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_lost_with_its_lease_whatever_holds_its_keeper_up() {
+async fn an_expired_lock_is_lost_even_if_the_renewal_task_is_stalled() {
     let server = LockServer::simulated(Behaviour::default());
     let (_broker, ticket) = held(&server).await;
     let kept = ticket.keep(secs(3600)).unwrap();
@@ -47,27 +47,27 @@ async fn a_lock_is_lost_with_its_lease_whatever_holds_its_keeper_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_closed_broker_keeps_nothing() {
+async fn close_stops_renewal() {
     let server = LockServer::simulated(Behaviour::default());
     let (broker, ticket) = held(&server).await;
     let kept = ticket.keep(secs(3600)).unwrap();
     broker.close().await;
-    assert!(soon("its end", kept.lost()).await);
+    assert!(soon("renewal stops", kept.lost()).await);
     assert!(ticket.renew(secs(3)).await.unwrap_err().is_closed());
     assert!(ticket.keep(secs(3)).unwrap_err().is_closed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_may_go_on_while_the_ticket_is_released() {
+async fn a_ticket_can_be_released_while_a_renewal_is_in_flight() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
-    let mut peer = server.accept(&Intro::renewer(&server.address)).await;
+    let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
     let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(30)));
     let owner = peer.next_acquire().await;
     peer.grant(owner, 9, 30_000, KEY).await;
     let ticket = soon("a ticket", acquire).await.unwrap().unwrap();
     let renewal = tokio::spawn(ticket.renew(secs(60)));
-    assert_eq!(peer.next().await, Asked::Renew { lease: 60, token: 9, key: KEY.into() });
+    assert_eq!(peer.next().await, Request::Renew { lease: 60, token: 9, key: KEY.into() });
     let release = tokio::spawn(ticket.release());
     assert_eq!(peer.next_release().await, 9);
     peer.renewed(9, 60_000, KEY).await;
@@ -83,7 +83,7 @@ async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
         for failure in ["crashes", "does not respond", "declines"] {
             let server = Scripted::listen();
             let broker = connect([&server.address, UNREACHABLE]);
-            let mut peer = server.accept(&Intro::renewer(&server.address)).await;
+            let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
             let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(lease.into())));
             let owner = peer.next_acquire().await;
             peer.grant(owner, 7, lease * 1000, KEY).await;

@@ -83,7 +83,7 @@ async fn an_unanswered_acquire_is_indeterminate_5_s_after_its_wait() {
 #[tokio::test(start_paused = true)]
 async fn an_acquire_that_cannot_reattach_is_indeterminate_after_its_wait() {
     for (wait, expected) in [(0, 1), (2, 2)] {
-        let (server, broker, mut peer) = connected(Intro::keeper).await;
+        let (server, broker, mut peer) = connected(Intro::with_reattach).await;
         let crash = async move {
             peer.next_acquire().await;
             drop((server, peer));

@@ -40,49 +40,53 @@ async fn a_ca_certificate_may_have_a_byte_order_mark_and_crlf() {
     broker.wait_ready(secs(20)).await.unwrap();
 }
 
-/// What an acquire says when every connection fails in this way.
-async fn refusal(server: &Scripted, acceptor: &TlsAcceptor, tls: TlsOptions) -> ticketing::TicketError {
+/// Returns the error of an acquire when every TLS handshake fails.
+async fn handshake_error(
+    server: &Scripted,
+    acceptor: &TlsAcceptor,
+    tls: TlsOptions,
+) -> ticketing::TicketError {
     let broker = TicketBroker::builder().address(&server.address).tls(tls).build().unwrap();
     let acceptor = acceptor.clone();
-    let refuse = async {
+    let serve = async {
         loop {
-            // The client is the one that says no.
+            // The client aborts the handshake.
             let _ = acceptor.accept(server.accept_raw().await).await;
         }
     };
     tokio::select! {
         outcome = soon("an outcome", broker.acquire("k", secs(60), secs(20))) => outcome.unwrap_err(),
-        () = refuse => unreachable!(),
+        () = serve => unreachable!(),
     }
 }
 
 #[tokio::test]
-async fn whoever_is_not_trusted_is_refused_as_tls() {
+async fn an_untrusted_certificate_fails_with_a_tls_error() {
     let authority = Authority::new();
     let server = Scripted::bind().await;
     let good = acceptor(&authority.issue("server", &["127.0.0.1"]));
     let other_name = acceptor(&authority.issue("other", &["elsewhere.internal"]));
     let ours = TlsOptions::default().with_ca_file(authority.root_file());
-    let stranger = Authority::new();
-    let theirs = TlsOptions::default().with_ca_file(stranger.root_file());
+    let other_authority = Authority::new();
+    let theirs = TlsOptions::default().with_ca_file(other_authority.root_file());
     let both = authority.issue_self_signed("both", &["127.0.0.1"]);
     let both_trusted = TlsOptions::default().with_ca_file(&both.certificate);
-    for (what, acceptor, tls, told) in [
-        ("another CA", &good, theirs, "not signed by a CA that is trusted here"),
-        ("the system's roots", &good, TlsOptions::default(), "not signed by a CA that is trusted here"),
-        ("another name", &other_name, ours.clone(), "for another name"),
+    for (what, acceptor, tls, expected) in [
+        ("another CA", &good, theirs, "not signed by a trusted CA"),
+        ("the system's roots", &good, TlsOptions::default(), "not signed by a trusted CA"),
+        ("another name", &other_name, ours.clone(), "does not match the host name"),
         (
-            "the name that was asked for",
+            "an explicit server name",
             &good,
             ours.with_server_name("elsewhere.internal"),
-            "for another name",
+            "does not match the host name",
         ),
-        ("a CA as a server", &acceptor(&both), both_trusted, "the certificate of a CA as its own"),
+        ("a CA as a server", &acceptor(&both), both_trusted, "is a CA certificate"),
     ] {
-        let error = refusal(&server, acceptor, tls).await;
+        let error = handshake_error(&server, acceptor, tls).await;
         assert_eq!(error.kind(), ErrorKind::Tls, "{what}: {error:?}");
         let causes = iter::successors(error.source(), |&cause| cause.source());
         let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
-        assert!(text.contains(told) && !text.contains("OtherError"), "{what}: {text}");
+        assert!(text.contains(expected) && !text.contains("OtherError"), "{what}: {text}");
     }
 }

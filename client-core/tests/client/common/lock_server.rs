@@ -15,20 +15,20 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
-use super::scripted::Wire as Stream;
+use super::scripted::Stream;
 use super::simulated;
 
 const NONCE: &str = "BBBBBBBBBBBBBBBBBBBBBB";
 const DOMAIN: Domain = Domain([7; 16]);
 
-/// A running server; it ends with this value.
+/// A running server. Dropping it stops the server.
 pub(crate) struct LockServer {
     pub(crate) address: String,
     table: Arc<Mutex<Table>>,
     _stop: tokio::sync::oneshot::Sender<()>,
 }
 
-/// How the server behaves.
+/// The server's configuration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Behaviour {
     pub(crate) extensions: Extensions,
@@ -41,13 +41,14 @@ impl Default for Behaviour {
     }
 }
 
-/// What happened so far.
+/// Request counters and the current number of locks, waiters and connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) acquires: usize,
     pub(crate) granted: usize,
-    /// Releases that ended a lock, and those that came too late.
+    /// Successful releases.
     pub(crate) released: usize,
+    /// Releases of a lock that was no longer held.
     pub(crate) not_held: usize,
     pub(crate) held: usize,
     pub(crate) waiting: usize,
@@ -77,19 +78,19 @@ struct Holder {
 struct Waiter {
     owner: u64,
     lease: u8,
-    came: Instant,
-    wire: Wire,
+    enqueued_at: Instant,
+    connection: Connection,
 }
 
-/// The way to one client.
+/// The sending half of a client connection.
 #[derive(Clone)]
-struct Wire {
+struct Connection {
     id: u64,
     extension: bool,
     bytes: UnboundedSender<Vec<u8>>,
 }
 
-impl Wire {
+impl Connection {
     fn send<'a>(&self, message: impl Into<ServerMessage<'a>>) {
         let mut bytes = Vec::new();
         message.into().encode(&mut bytes);
@@ -124,23 +125,23 @@ impl LockServer {
     /// Starts a server on a loopback TCP port.
     pub(crate) fn start() -> Self {
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-        let (tell, told) = mpsc::channel();
+        let (address_tx, address_rx) = mpsc::channel();
         let table = Shared::default();
         let shared = Arc::clone(&table);
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
-                // Not a port that another test has had: its broker may still dial it.
+                // Do not reuse another test's port, because its client may still be reconnecting.
                 let listener = TcpListener::bind(free_addr()).await.unwrap();
                 let address = listener.local_addr().unwrap().to_string();
-                tell.send(address.clone()).unwrap();
+                address_tx.send(address.clone()).unwrap();
                 tokio::select! {
                     _ = stopped => {}
                     () = listen(listener, address, shared) => {}
                 }
             });
         });
-        Self { address: told.recv().unwrap(), table, _stop: stop }
+        Self { address: address_rx.recv().unwrap(), table, _stop: stop }
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -150,7 +151,7 @@ impl LockServer {
         Counts { held, waiting, ..table.counts.clone() }
     }
 
-    /// Nothing is held and nobody waits: no orphan was left behind.
+    /// Whether there are no holders and no waiters, so nothing was leaked.
     pub(crate) fn is_clean(&self) -> bool {
         let counts = self.counts();
         counts.held == 0 && counts.waiting == 0
@@ -166,12 +167,12 @@ async fn listen(listener: TcpListener, address: String, shared: Shared) {
 }
 
 async fn serve(mut stream: Box<dyn Stream>, id: u64, address: String, behaviour: Behaviour, shared: Shared) {
-    let Some(extensions) = shake_hands(&mut stream, &address, behaviour).await else { return };
+    let Some(extensions) = handshake(&mut stream, &address, behaviour).await else { return };
     shared.lock().unwrap().counts.connections += 1;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (bytes, mut out) = unbounded_channel::<Vec<u8>>();
-    let wire = Wire { id, extension: extensions != Extensions::NONE, bytes };
-    wire.send(ServerFrame::Leader { address: &address });
+    let connection = Connection { id, extension: extensions != Extensions::NONE, bytes };
+    connection.send(ServerFrame::Leader { address: &address });
     tokio::spawn(async move {
         let mut batch = Vec::new();
         while out.recv_many(&mut batch, 1024).await > 0 {
@@ -185,28 +186,24 @@ async fn serve(mut stream: Box<dyn Stream>, id: u64, address: String, behaviour:
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(count @ 1..) = reader.read(&mut buffer).await {
         let decoded = decoder.feed(&buffer[..count], |message| match message {
-            ClientMessage::Frame(frame) => handle(frame, &wire, &shared),
-            ClientMessage::Renew { lease, token, key } => renew(key, token, lease, &wire, &shared),
+            ClientMessage::Frame(frame) => handle(frame, &connection, &shared),
+            ClientMessage::Renew { lease, token, key } => renew(key, token, lease, &connection, &shared),
             ClientMessage::Attach { .. } => panic!("this server does not offer extension 2"),
         });
         if decoded.is_err() {
             break;
         }
     }
-    // Waiters of a connection that ended leave.
+    // Remove the waiters of the closed connection.
     let mut table = shared.lock().unwrap();
     table.counts.connections -= 1;
     for lock in table.locks.values_mut() {
-        lock.queue.retain(|waiter| waiter.wire.id != id);
+        lock.queue.retain(|waiter| waiter.connection.id != id);
     }
 }
 
 /// Returns the extensions that the client accepted, or `None` if the handshake failed.
-async fn shake_hands(
-    stream: &mut Box<dyn Stream>,
-    address: &str,
-    behaviour: Behaviour,
-) -> Option<Extensions> {
+async fn handshake(stream: &mut Box<dyn Stream>, address: &str, behaviour: Behaviour) -> Option<Extensions> {
     let greeting = Greeting {
         domain: Some(DOMAIN),
         node: Some(1),
@@ -233,42 +230,42 @@ async fn shake_hands(
     Some(response.extensions)
 }
 
-fn handle(frame: ClientFrame<'_>, wire: &Wire, shared: &Shared) {
+fn handle(frame: ClientFrame<'_>, connection: &Connection, shared: &Shared) {
     let mut table = shared.lock().unwrap();
     let table = &mut *table;
     match frame {
         ClientFrame::Acquire { wait, lease, owner, key } => {
             table.counts.acquires += 1;
             let lock = table.locks.entry(key.as_str().to_owned()).or_default();
-            let waiter = Waiter { owner, lease, came: Instant::now(), wire: wire.clone() };
+            let waiter = Waiter { owner, lease, enqueued_at: Instant::now(), connection: connection.clone() };
             if lock.holder.is_none() {
                 grant(table, key, waiter, shared);
             } else if wait == 0 {
-                wire.send(ServerFrame::TimedOut { owner, key });
+                connection.send(ServerFrame::TimedOut { owner, key });
             } else {
                 lock.queue.push_back(waiter);
                 let (shared, name) = (Arc::clone(shared), key.as_str().to_owned());
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_secs(wait.into())).await;
                     let key = Key::new(&name).unwrap();
-                    if let Some(waiter) = leave(&mut shared.lock().unwrap(), &name, owner) {
-                        waiter.wire.send(ServerFrame::TimedOut { owner, key });
+                    if let Some(waiter) = remove_waiter(&mut shared.lock().unwrap(), &name, owner) {
+                        waiter.connection.send(ServerFrame::TimedOut { owner, key });
                     }
                 });
             }
         }
         ClientFrame::Release { token, key } => {
-            if end(table, key, token, shared) {
+            if release(table, key, token, shared) {
                 table.counts.released += 1;
-                wire.send(ServerFrame::Released { token, key });
+                connection.send(ServerFrame::Released { token, key });
             } else {
                 table.counts.not_held += 1;
-                wire.send(ServerFrame::NotHeld { token, key });
+                connection.send(ServerFrame::NotHeld { token, key });
             }
         }
         ClientFrame::Cancel { owner, key } => {
-            if let Some(waiter) = leave(table, key.as_str(), owner) {
-                waiter.wire.send(ServerFrame::Busy { owner, key });
+            if let Some(waiter) = remove_waiter(table, key.as_str(), owner) {
+                waiter.connection.send(ServerFrame::Busy { owner, key });
             }
         }
         ClientFrame::Place { owner, key } => {
@@ -277,30 +274,30 @@ fn handle(frame: ClientFrame<'_>, wire: &Wire, shared: &Shared) {
             let number = |count: usize| u32::try_from(count).unwrap();
             let (place, waiters) =
                 (place.map_or(0, |at| number(at + 1)), queue.map_or(0, |queue| number(queue.len())));
-            wire.send(ServerFrame::Place { owner, place, waiters, key });
+            connection.send(ServerFrame::Place { owner, place, waiters, key });
         }
         ClientFrame::Verify { owner, key } => {
-            if let Some(waiter) = leave(table, key.as_str(), owner) {
-                waiter.wire.send(ServerFrame::Busy { owner, key });
+            if let Some(waiter) = remove_waiter(table, key.as_str(), owner) {
+                waiter.connection.send(ServerFrame::Busy { owner, key });
             }
             match table.locks.get(key.as_str()).and_then(|lock| lock.holder) {
                 Some(Holder { token, owner: holder, .. }) if holder == owner => {
-                    wire.send(ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key });
+                    connection.send(ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key });
                 }
-                _ => wire.send(ServerFrame::Busy { owner, key }),
+                _ => connection.send(ServerFrame::Busy { owner, key }),
             }
         }
     }
 }
 
-fn leave(table: &mut Table, key: &str, owner: u64) -> Option<Waiter> {
+fn remove_waiter(table: &mut Table, key: &str, owner: u64) -> Option<Waiter> {
     let queue = &mut table.locks.get_mut(key)?.queue;
     let at = queue.iter().position(|waiter| waiter.owner == owner)?;
     queue.remove(at)
 }
 
 fn grant(table: &mut Table, key: Key<'_>, waiter: Waiter, shared: &Shared) {
-    let Waiter { owner, lease, came, wire } = waiter;
+    let Waiter { owner, lease, enqueued_at, connection } = waiter;
     table.last_token += 1;
     table.counts.granted += 1;
     let token = table.last_token;
@@ -308,11 +305,11 @@ fn grant(table: &mut Table, key: Key<'_>, waiter: Waiter, shared: &Shared) {
     let lease = Duration::from_secs(lease.into());
     let expires = Instant::now() + lease;
     table.locks.entry(name.clone()).or_default().holder = Some(Holder { token, owner, expires });
-    if wire.extension {
-        let ends_ms = u32::try_from((came.elapsed() + lease).as_millis()).unwrap();
-        wire.send(ServerFrame::GrantedUntil { token, owner, ends_ms, key });
+    if connection.extension {
+        let ends_ms = u32::try_from((enqueued_at.elapsed() + lease).as_millis()).unwrap();
+        connection.send(ServerFrame::GrantedUntil { token, owner, ends_ms, key });
     } else {
-        wire.send(ServerFrame::Granted { token, owner, key });
+        connection.send(ServerFrame::Granted { token, owner, key });
     }
     tokio::spawn(expire(name, token, expires, Arc::clone(shared)));
 }
@@ -321,15 +318,15 @@ fn holder<'a>(table: &'a mut Table, key: &str, token: u64) -> Option<&'a mut Hol
     table.locks.get_mut(key)?.holder.as_mut().filter(|holder| holder.token == token)
 }
 
-fn renew(key: Key<'_>, token: u64, lease: u8, wire: &Wire, shared: &Shared) {
+fn renew(key: Key<'_>, token: u64, lease: u8, connection: &Connection, shared: &Shared) {
     let mut table = shared.lock().unwrap();
     let Some(holder) = holder(&mut table, key.as_str(), token) else {
-        return wire.send(ServerFrame::NotHeld { token, key });
+        return connection.send(ServerFrame::NotHeld { token, key });
     };
     let now = Instant::now();
     holder.expires = holder.expires.max(now + Duration::from_secs(lease.into()));
     let ends_ms = u32::try_from((holder.expires - now).as_millis()).unwrap();
-    wire.send(ServerMessage::Renewed { token, ends_ms, key });
+    connection.send(ServerMessage::Renewed { token, ends_ms, key });
 }
 
 /// Expires a lease at `expires`, or later if it is renewed.
@@ -340,15 +337,15 @@ async fn expire(name: String, token: u64, mut expires: Instant, shared: Shared) 
         match holder(&mut table, &name, token) {
             Some(holder) if holder.expires > expires => expires = holder.expires,
             _ => {
-                end(&mut table, Key::new(&name).unwrap(), token, &shared);
+                release(&mut table, Key::new(&name).unwrap(), token, &shared);
                 return;
             }
         }
     }
 }
 
-/// Ends a lock if it is held under that token, and hands it on.
-fn end(table: &mut Table, key: Key<'_>, token: u64, shared: &Shared) -> bool {
+/// Releases a lock if it is held with `token`, and grants it to the next waiter.
+fn release(table: &mut Table, key: Key<'_>, token: u64, shared: &Shared) -> bool {
     let Some(lock) = table.locks.get_mut(key.as_str()) else { return false };
     if lock.holder.is_none_or(|holder| holder.token != token) {
         return false;

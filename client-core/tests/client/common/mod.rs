@@ -1,5 +1,5 @@
-//! Servers for the tests of the client: one that is scripted frame by frame,
-//! and one that really keeps locks and counts them.
+//! Test servers and helpers: a server that is scripted frame by frame, a minimal lock server, and a
+//! simulated network.
 
 pub(crate) mod lock_server;
 pub(crate) mod scripted;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// For anything that should happen at once: the machines that run tests are busy.
+/// Timeout for events that should be immediate. It is generous because test machines are often loaded.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) const fn secs(secs: u64) -> Duration {
@@ -22,7 +22,7 @@ pub(crate) const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Waits until `condition` holds; `what` says what was waited for.
+/// Waits until `condition` holds; `what` describes it in the failure message.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let location = std::panic::Location::caller();
@@ -36,12 +36,12 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> imp
     }
 }
 
-/// One poll, of which no wake-up will tell.
+/// Polls a future once with a no-op waker.
 pub(crate) fn poll_once<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
     Pin::new(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// A future that must end soon.
+/// Awaits a future, and panics if it does not complete within [`TIMEOUT`].
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(TIMEOUT, future).await {
         Ok(output) => output,

@@ -1,4 +1,4 @@
-//! A server that does what the test says, frame by frame.
+//! A server that a test scripts frame by frame.
 
 use std::collections::VecDeque;
 
@@ -16,9 +16,9 @@ use super::{TIMEOUT, simulated, soon};
 
 pub(crate) const NONCE: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
-/// What a client asked for.
+/// A decoded client request that owns its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum Request {
     Acquire { wait: u8, lease: u8, owner: u64, key: String },
     Release { token: u64, key: String },
     Cancel { owner: u64, key: String },
@@ -28,11 +28,11 @@ pub(crate) enum Asked {
     Renew { lease: u8, token: u64, key: String },
 }
 
-pub(crate) trait Wire: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Wire for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// One listening address.
+/// A scripted server that listens on one address.
 pub(crate) struct Scripted {
     listener: Listener,
     pub(crate) address: String,
@@ -43,56 +43,56 @@ enum Listener {
     Simulated(Mutex<UnboundedReceiver<DuplexStream>>),
 }
 
-/// How a server introduces itself.
+/// The server's side of the handshake.
 #[derive(Clone, Debug)]
 pub(crate) struct Intro {
     pub(crate) greeting: String,
     pub(crate) extensions: Extensions,
-    /// The address in the first `L`; `None`: no first frame.
+    /// The address in the initial `L` frame, or `None` to send no initial frame.
     pub(crate) leader: Option<String>,
 }
 
 impl Intro {
-    /// Extension 1, and it leads itself, under this name.
+    /// A leader that advertises the address `name` and offers extension 1.
     pub(crate) fn leader(name: &str) -> Self {
         Self::follower(name, name)
     }
 
-    /// Extension 1, under this name, and it says that `leader` leads.
+    /// A server that advertises the address `name`, offers extension 1 and reports `leader` as the leader.
     pub(crate) fn follower(name: &str, leader: &str) -> Self {
         let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
-        Self::speaking(&greeting, Extensions::FIRST, leader)
+        Self::offering(&greeting, Extensions::FIRST, leader)
     }
 
-    /// The same, and it leads itself and keeps places.
-    pub(crate) fn keeper(name: &str) -> Self {
+    /// A leader that preserves queue positions across reconnects.
+    pub(crate) fn with_reattach(name: &str) -> Self {
         let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
-        Self::speaking(&greeting, Extensions::PLACES, name)
+        Self::offering(&greeting, Extensions::PLACES, name)
     }
 
-    /// The same, and it leads itself and renews leases.
-    pub(crate) fn renewer(name: &str) -> Self {
+    /// A leader that supports lease renewal.
+    pub(crate) fn with_renewals(name: &str) -> Self {
         let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
-        Self::speaking(&greeting, Extensions::RENEWALS, name)
+        Self::offering(&greeting, Extensions::RENEWALS, name)
     }
 
-    fn speaking(greeting: &Greeting<'_>, extensions: Extensions, leader: &str) -> Self {
+    fn offering(greeting: &Greeting<'_>, extensions: Extensions, leader: &str) -> Self {
         let mut line = Vec::new();
         greeting.encode_offering(extensions, None, false, &mut line);
         Self { greeting: String::from_utf8(line).unwrap(), extensions, leader: Some(leader.to_owned()) }
     }
 
-    /// The same, as a member of a cluster with this fencing domain.
+    /// Like [`Self::follower`], for a member of the cluster with this fencing domain.
     pub(crate) fn member(name: &str, leader: &str, domain: Domain) -> Self {
         let greeting =
             Greeting { domain: Some(domain), own_address: Some(name), nonce: NONCE, ..Greeting::default() };
-        Self::speaking(&greeting, Extensions::FIRST, leader)
+        Self::offering(&greeting, Extensions::FIRST, leader)
     }
 
-    /// Base version 1: no field, no first frame.
+    /// Base protocol version 1: no greeting fields and no initial frame.
     pub(crate) fn base() -> Self {
         let greeting = Greeting { nonce: NONCE, ..Greeting::default() };
-        Self { leader: None, ..Self::speaking(&greeting, Extensions::NONE, "") }
+        Self { leader: None, ..Self::offering(&greeting, Extensions::NONE, "") }
     }
 }
 
@@ -108,14 +108,14 @@ impl Scripted {
 
     /// Listens on a loopback TCP port.
     pub(crate) async fn bind() -> Self {
-        // Not a port that another test has had: its broker may still dial it.
+        // Do not reuse another test's port, because its client may still be reconnecting.
         let listener = TcpListener::bind(free_addr()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         Self { listener: Listener::Tcp(listener), address }
     }
 
-    /// A raw connection, before any byte.
-    pub(crate) async fn accept_raw(&self) -> Box<dyn Wire> {
+    /// Accepts a connection without performing the handshake.
+    pub(crate) async fn accept_raw(&self) -> Box<dyn Stream> {
         match &self.listener {
             Listener::Tcp(listener) => {
                 let (stream, _) = soon("a connection", listener.accept()).await.unwrap();
@@ -128,12 +128,12 @@ impl Scripted {
         }
     }
 
-    /// A connection behind its handshake.
+    /// Accepts a connection and performs the handshake.
     pub(crate) async fn accept(&self, intro: &Intro) -> Peer {
         Peer::greet(self.accept_raw().await, intro).await
     }
 
-    /// Leading itself, under its own address, with extension 1.
+    /// Accepts a connection as the leader, with extension 1.
     pub(crate) async fn accept_leading(&self) -> Peer {
         self.accept(&Intro::leader(&self.address)).await
     }
@@ -141,14 +141,14 @@ impl Scripted {
 
 /// The server's end of one connection.
 pub(crate) struct Peer {
-    stream: Box<dyn Wire>,
+    stream: Box<dyn Stream>,
     decoder: Decoder<ToServer>,
-    asked: VecDeque<Asked>,
+    requests: VecDeque<Request>,
 }
 
 impl Peer {
-    /// The handshake, from the server's end. The token is not looked at.
-    pub(crate) async fn greet(mut stream: Box<dyn Wire>, intro: &Intro) -> Self {
+    /// Performs the server's side of the handshake. The token is not verified.
+    pub(crate) async fn greet(mut stream: Box<dyn Stream>, intro: &Intro) -> Self {
         stream.write_all(intro.greeting.as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
         let mut response = Vec::new();
@@ -157,9 +157,9 @@ impl Peer {
         }
         response.pop();
         let extensions = Response::parse(&response).unwrap().extensions;
-        assert_eq!(extensions, intro.extensions, "the client wants what the server announces");
+        assert_eq!(extensions, intro.extensions, "the client must accept the offered extensions");
         let decoder = Decoder::with(extensions);
-        let mut peer = Self { stream, decoder, asked: VecDeque::new() };
+        let mut peer = Self { stream, decoder, requests: VecDeque::new() };
         if let Some(leader) = &intro.leader {
             peer.send(ServerFrame::Leader { address: leader }).await;
         }
@@ -173,7 +173,7 @@ impl Peer {
     }
 
     pub(crate) async fn send_raw(&mut self, bytes: &[u8]) {
-        // A client that has gone is the test's business.
+        // Write errors are ignored: the test decides whether a disconnect is a failure.
         let _ = self.stream.write_all(bytes).await;
         let _ = self.stream.flush().await;
     }
@@ -195,78 +195,80 @@ impl Peer {
         self.send(ServerMessage::Renewed { token, ends_ms, key: Key::new(key).unwrap() }).await;
     }
 
-    /// The next request; `None`: the client closed the connection.
-    pub(crate) async fn next_or_end(&mut self) -> Option<Asked> {
+    /// Returns the next request, or `None` if the client closed the connection.
+    pub(crate) async fn next_or_end(&mut self) -> Option<Request> {
         loop {
-            if let Some(asked) = self.asked.pop_front() {
-                return Some(asked);
+            if let Some(request) = self.requests.pop_front() {
+                return Some(request);
             }
             let mut bytes = [0; 4096];
             let count = match self.stream.read(&mut bytes).await {
                 Ok(0) | Err(_) => return None,
                 Ok(count) => count,
             };
-            let asked = &mut self.asked;
-            self.decoder.feed(&bytes[..count], |message| asked.push_back(own(message))).unwrap();
+            let requests = &mut self.requests;
+            self.decoder.feed(&bytes[..count], |message| requests.push_back(to_request(message))).unwrap();
         }
     }
 
-    pub(crate) async fn next(&mut self) -> Asked {
+    pub(crate) async fn next(&mut self) -> Request {
         soon("a request", self.next_or_end()).await.expect("the client closed the connection")
     }
 
-    /// The owner of the acquire that must come next.
+    /// Expects an acquire and returns its owner.
     pub(crate) async fn next_acquire(&mut self) -> u64 {
         match self.next().await {
-            Asked::Acquire { owner, .. } => owner,
-            other => panic!("an acquire was expected, not {other:?}"),
+            Request::Acquire { owner, .. } => owner,
+            other => panic!("expected an acquire, got {other:?}"),
         }
     }
 
-    /// The owner of the attach that must come next.
+    /// Expects an attach and returns its owner.
     pub(crate) async fn next_attach(&mut self) -> u64 {
         match self.next().await {
-            Asked::Attach { owner, .. } => owner,
-            other => panic!("an attach was expected, not {other:?}"),
+            Request::Attach { owner, .. } => owner,
+            other => panic!("expected an attach, got {other:?}"),
         }
     }
 
-    /// The token of the release that must come next.
+    /// Expects a release and returns its token.
     pub(crate) async fn next_release(&mut self) -> u64 {
         match self.next().await {
-            Asked::Release { token, .. } => token,
-            other => panic!("a release was expected, not {other:?}"),
+            Request::Release { token, .. } => token,
+            other => panic!("expected a release, got {other:?}"),
         }
     }
 
-    /// Nothing but keep-alives comes for that long.
+    /// Asserts that only keep-alives arrive for `time`.
     pub(crate) async fn quiet_for(&mut self, time: std::time::Duration) {
-        if let Ok(asked) = tokio::time::timeout(time, self.next_or_end()).await {
-            panic!("nothing was expected, not {asked:?}");
+        if let Ok(request) = tokio::time::timeout(time, self.next_or_end()).await {
+            panic!("expected no request, got {request:?}");
         }
     }
 
-    /// The client closes the connection, and asks nothing more before.
-    pub(crate) async fn ended(&mut self) {
+    /// Asserts that the client closes the connection without another request.
+    pub(crate) async fn expect_closed(&mut self) {
         let end = tokio::time::timeout(TIMEOUT, self.next_or_end()).await;
-        assert_eq!(end.expect("the connection did not end"), None);
+        assert_eq!(end.expect("the connection was not closed"), None);
     }
 }
 
-fn own(message: ClientMessage<'_>) -> Asked {
+fn to_request(message: ClientMessage<'_>) -> Request {
     let text = |key: Key<'_>| key.as_str().to_owned();
     let frame = match message {
         ClientMessage::Frame(frame) => frame,
-        ClientMessage::Attach { lease, owner, key } => return Asked::Attach { lease, owner, key: text(key) },
-        ClientMessage::Renew { lease, token, key } => return Asked::Renew { lease, token, key: text(key) },
+        ClientMessage::Attach { lease, owner, key } => {
+            return Request::Attach { lease, owner, key: text(key) };
+        }
+        ClientMessage::Renew { lease, token, key } => return Request::Renew { lease, token, key: text(key) },
     };
     match frame {
         ClientFrame::Acquire { wait, lease, owner, key } => {
-            Asked::Acquire { wait, lease, owner, key: text(key) }
+            Request::Acquire { wait, lease, owner, key: text(key) }
         }
-        ClientFrame::Release { token, key } => Asked::Release { token, key: text(key) },
-        ClientFrame::Cancel { owner, key } => Asked::Cancel { owner, key: text(key) },
-        ClientFrame::Place { owner, key } => Asked::Place { owner, key: text(key) },
-        ClientFrame::Verify { owner, key } => Asked::Verify { owner, key: text(key) },
+        ClientFrame::Release { token, key } => Request::Release { token, key: text(key) },
+        ClientFrame::Cancel { owner, key } => Request::Cancel { owner, key: text(key) },
+        ClientFrame::Place { owner, key } => Request::Place { owner, key: text(key) },
+        ClientFrame::Verify { owner, key } => Request::Verify { owner, key: text(key) },
     }
 }
