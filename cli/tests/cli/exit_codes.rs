@@ -203,7 +203,7 @@ fn server_list_may_end_with_a_comma() {
         let mut doubled = bare();
         doubled.arg("--server").arg(format!("{addr},,{addr}"));
         let run = doubled.run_with(command).expect(64);
-        assert!(run.stderr.contains("a comma in it has no address before it"), "{run:?}");
+        assert!(run.stderr.contains("empty entry before a comma"), "{run:?}");
     }
 }
 
@@ -275,7 +275,7 @@ fn tls() {
     at().run_with(["--tls-ca", root, "lock", "k", "--", "true"]).expect(0);
     // Without TLS the server's greeting never arrives. The error must still suggest the cause.
     let run = at().run_with(["lock", "k", "--wait", "2", "--", "true"]).expect(104);
-    assert!(run.stderr.contains("is that the right port, and does it want TLS?"), "{run:?}");
+    assert!(run.stderr.contains("check the port and whether it requires TLS"), "{run:?}");
     // Unknown CA; correct CA but wrong name; missing CA file.
     expect(at, &["--tls", "acquire", "k"], 111, "tls");
     expect(at, &["--tls-ca", root, "--tls-name", "another.example", "acquire", "k"], 111, "tls");

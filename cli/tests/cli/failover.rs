@@ -178,7 +178,7 @@ fn ping_reports_a_leader_without_quorum() {
     let run = command.run_with(["ping", "--json", "--timeout", "2"]).expect(104);
     let server = &run.json()["servers"][0];
     let error = server["error"].as_str().unwrap_or_default();
-    assert!(server["leads"] == false || error.contains("quorum") || error.contains("majority"), "{run:?}");
+    assert!(server["leads"] == false || error.contains("quorum"), "{run:?}");
     assert!(run.stderr.contains("no server is available: check that a quorum"), "{run:?}");
 }
 

@@ -205,7 +205,7 @@ fn exit_code_is_preserved_when_the_release_is_unconfirmed() {
     let server = Server::start(&[]);
     let kill = format!("kill -KILL {}", server.pid().as_raw_pid());
     let run = ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", &kill]).expect(0);
-    assert!(run.stderr.contains("was not confirmed"), "{run:?}");
+    assert!(run.stderr.contains("release not confirmed"), "{run:?}");
 }
 
 #[test]
