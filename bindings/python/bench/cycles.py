@@ -1,9 +1,9 @@
-"""Cycles a second through this client: what `ticketing bench` measures, from Python.
+"""Measures lock cycles per second with the Python client, like `ticketing bench`.
 
     python cycles.py --server 127.0.0.1:5225 --form asyncio --workload contended
 
-A cycle is an acquire, an addition to a counter, and a release. Prints one line
-of JSON, with the fields of `ticketing bench --json`.
+A cycle is an acquire, a counter increment and a release. Prints one line of
+JSON with the fields of `ticketing bench --json`.
 """
 
 from __future__ import annotations
@@ -21,58 +21,58 @@ import ticketing
 
 WAIT, LEASE = 30, 60
 
-#: In one of so many visits of a key, others get to run between reading and writing.
-VISITS_A_PAUSE = 16
+#: Every Nth cycle on a key yields between the read and the write, to expose exclusion violations.
+YIELD_INTERVAL = 16
 
 
-class Course:
-    """What the tasks share."""
+class Workload:
+    """State shared by all tasks."""
 
     def __init__(self, keys: int, cycles: int) -> None:
         self.names = [f"bench:{os.getpid()}:{number}" for number in range(keys)]
         self.counters = [0] * keys
         self.numbers = iter(range(cycles))
-        # `next` of a range is one step of the interpreter: threads may share it.
+        # `next` on a range iterator is atomic under the GIL, so threads can share it.
         self.take = self.numbers.__next__
         self.times_ns: list[int] = []
 
-    def visit(self, number: int) -> tuple[int, str, bool]:
+    def cycle_params(self, number: int) -> tuple[int, str, bool]:
         keys = len(self.names)
         key = number % keys
-        return key, self.names[key], (number // keys) % VISITS_A_PAUSE == 0
+        return key, self.names[key], (number // keys) % YIELD_INTERVAL == 0
 
 
-async def run_tasks(broker: ticketing.TicketBroker, course: Course, tasks: int) -> None:
+async def run_tasks(broker: ticketing.TicketBroker, workload: Workload, tasks: int) -> None:
     async def cycles() -> None:
-        for number in course.numbers:
+        for number in workload.numbers:
             start = time.perf_counter_ns()
-            key, name, pause = course.visit(number)
+            key, name, pause = workload.cycle_params(number)
             ticket = await broker.acquire(name, WAIT, LEASE)
-            seen = course.counters[key]
+            seen = workload.counters[key]
             if pause:
                 await asyncio.sleep(0)
-            course.counters[key] = seen + 1
+            workload.counters[key] = seen + 1
             await ticket.release()
-            course.times_ns.append(time.perf_counter_ns() - start)
+            workload.times_ns.append(time.perf_counter_ns() - start)
 
     await asyncio.gather(*(cycles() for _ in range(tasks)))
 
 
-def run_threads(broker: ticketing.TicketBroker, course: Course, threads: int) -> None:
+def run_threads(broker: ticketing.TicketBroker, workload: Workload, threads: int) -> None:
     errors: list[BaseException] = []
 
     def cycles() -> None:
         try:
-            for number in iter(course.take, None):
+            for number in iter(workload.take, None):
                 start = time.perf_counter_ns()
-                key, name, pause = course.visit(number)
+                key, name, pause = workload.cycle_params(number)
                 ticket = broker.acquire_sync(name, WAIT, LEASE)
-                seen = course.counters[key]
+                seen = workload.counters[key]
                 if pause:
                     time.sleep(0)
-                course.counters[key] = seen + 1
+                workload.counters[key] = seen + 1
                 ticket.release_sync()
-                course.times_ns.append(time.perf_counter_ns() - start)
+                workload.times_ns.append(time.perf_counter_ns() - start)
         except StopIteration:
             pass
         except BaseException as error:
@@ -90,26 +90,26 @@ def run_threads(broker: ticketing.TicketBroker, course: Course, threads: int) ->
 def measure(arguments: argparse.Namespace) -> dict[str, Any]:
     tasks = arguments.tasks
     keys = 32 if arguments.workload == "contended" else tasks
-    course = Course(keys, arguments.cycles)
+    workload = Workload(keys, arguments.cycles)
     broker = ticketing.TicketBroker(arguments.server.split(","), secret=os.environ.get("TICKETING_CLIENT_SECRET"))
     broker.wait_ready_sync()
     start = time.perf_counter()
     if arguments.form == "threads":
-        run_threads(broker, course, tasks)
+        run_threads(broker, workload, tasks)
     elif arguments.form == "uvloop":
         import uvloop
 
-        uvloop.run(run_tasks(broker, course, tasks))
+        uvloop.run(run_tasks(broker, workload, tasks))
     else:
-        asyncio.run(run_tasks(broker, course, tasks))
+        asyncio.run(run_tasks(broker, workload, tasks))
     secs = time.perf_counter() - start
     broker.close_sync()
 
-    times = sorted(course.times_ns)
+    times = sorted(workload.times_ns)
     done = len(times)
 
-    def micros(part: float) -> float:
-        return round(times[min(int(done * part), done - 1)] / 1000, 1)
+    def micros(quantile: float) -> float:
+        return round(times[min(int(done * quantile), done - 1)] / 1000, 1)
 
     return {
         "client": f"python-{arguments.form}",
@@ -124,7 +124,7 @@ def measure(arguments: argparse.Namespace) -> dict[str, Any]:
         "max_us": micros(1.0),
         "errors": 0,
         "error": None,
-        "violations": done - sum(course.counters),
+        "violations": done - sum(workload.counters),
     }
 
 

@@ -144,7 +144,7 @@ impl Broker {
             let key = text("the key", key)?.to_owned();
             let token = token.extract::<u64>().map_err(|_| {
                 let shown = seconds::shown::<PyInt>(token);
-                Refusal::Invalid(format!("the token is {shown}; a fencing token is 0 to 2^64 - 1"))
+                Refusal::Invalid(format!("invalid fencing token {shown}: expected 0 to 2^64 - 1"))
             })?;
             Ok(async move { broker.release(&key, token).await })
         });
@@ -233,14 +233,14 @@ fn builder(
     if let Some(digits) = expect_domain {
         let digits = text("expect_domain", digits)?;
         let domain = Domain::parse(digits).ok_or_else(|| {
-            Refusal::Invalid(format!("expect_domain is {digits}; a fencing domain has 32 hexadecimal digits"))
+            Refusal::Invalid(format!("invalid expect_domain {digits}: expected 32 hexadecimal digits"))
         })?;
         builder = builder.expect_domain(domain);
     }
     if let Some(requests) = max_pending {
         builder = builder.max_pending(requests.extract().map_err(|_| {
             let shown = seconds::shown::<PyInt>(requests);
-            Refusal::Invalid(format!("max_pending is {shown}; it must be a positive number"))
+            Refusal::Invalid(format!("invalid max_pending {shown}: expected a positive integer"))
         })?);
     }
     if let Some(name) = client_name {
@@ -274,5 +274,5 @@ fn no_bool(name: &str, value: &Bound<'_, PyInt>) -> PyResult<()> {
 fn text<'a>(what: &str, string: &'a Bound<'_, PyString>) -> Result<&'a str, Refusal> {
     string
         .to_str()
-        .map_err(|_| Refusal::Invalid(format!("{what} is not valid Unicode: it has half a surrogate pair")))
+        .map_err(|_| Refusal::Invalid(format!("{what} is not valid Unicode: it contains a lone surrogate")))
 }

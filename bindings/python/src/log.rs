@@ -81,7 +81,7 @@ impl Subscriber for Forward {
         message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
         let lost = LOST.swap(0, Ordering::AcqRel);
         if lost > 0 {
-            message += &format!(" ({lost} messages before this one were lost)");
+            message += &format!(" ({lost} earlier log messages were dropped)");
         }
         if !write(level(*event.metadata().level()), &message) {
             LOST.fetch_add(lost + 1, Ordering::AcqRel);

@@ -35,13 +35,13 @@ impl Refusal {
         match self {
             Self::Invalid(message) => message.clone(),
             Self::Forked => {
-                "this broker belongs to the parent process: a fork does not inherit its connections; \
-                             make a new TicketBroker in each child"
+                "this client belongs to the parent process: connections are not inherited across fork; \
+                 create a new TicketBroker in each child"
                     .to_owned()
             }
-            Self::Closed => "the broker is closed".to_owned(),
-            Self::Gone { key, .. } => format!("lock {key:?}: this ticket was released or detached before"),
-            Self::NotWaiting => "only an acquire that has begun has a place in a queue".to_owned(),
+            Self::Closed => "the client is closed".to_owned(),
+            Self::Gone { key, .. } => format!("lock {key:?}: the ticket was already released or detached"),
+            Self::NotWaiting => "no queue position: the acquire has not started".to_owned(),
         }
     }
 }

@@ -56,9 +56,7 @@ pub(crate) fn read(name: &str, Seconds(value): Seconds<'_, '_>) -> PyResult<Resu
         )));
     };
     Ok(duration.map_err(|shown| {
-        Refusal::Invalid(format!(
-            "{name} is {shown}; it must be a number of seconds that is neither negative nor endless"
-        ))
+        Refusal::Invalid(format!("invalid {name} {shown}: expected a finite, non-negative number of seconds"))
     }))
 }
 
@@ -66,7 +64,7 @@ pub(crate) fn read(name: &str, Seconds(value): Seconds<'_, '_>) -> PyResult<Resu
 pub(crate) fn shown<T: PyTypeInfo>(value: &Bound<'_, PyAny>) -> String {
     let text = value.py().get_type::<T>().call_method1("__repr__", (value,));
     // Python writes no number of thousands of digits.
-    text.map_or_else(|_| "too long to be shown".to_owned(), |text| text.to_string())
+    text.map_or_else(|_| "<too long to display>".to_owned(), |text| text.to_string())
 }
 
 fn of_int(secs: &Bound<'_, PyAny>) -> Option<Duration> {

@@ -1,7 +1,7 @@
-"""What pytest has for programs that take locks: a real server, and a broker that is connected to it.
+"""pytest fixtures for applications that use locks: a real server, and a client connected to it.
 
-pytest loads this in every project that has the package installed. So nothing of `ticketing` is
-imported here before a test asks for it.
+pytest loads this plugin in every project that has the package installed, so `ticketing` is
+imported only when a test requests a fixture.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def ticketing_server() -> Iterator[Server | InProcessServer]:
-    """A lock server in memory, for all tests of this process: connect to its `address`.
+    """An in-memory lock server shared by all tests in this process. Connect to its `address`.
 
-    Where no `ticketing-server` is installed, it runs on a thread of this process.
+    If `ticketing-server` is not installed, the server runs on a thread of this process.
     """
     from ticketing.testing import InProcessServer, Server, ServerNotInstalled, ServerNotStarted
 
@@ -37,7 +37,7 @@ def ticketing_server() -> Iterator[Server | InProcessServer]:
 
 @pytest.fixture
 def ticketing_broker(ticketing_server: Server | InProcessServer) -> Iterator[TicketBroker]:
-    """A `TicketBroker` for one test, at `ticketing_server`. Afterwards its locks are given back."""
+    """A per-test `TicketBroker` connected to `ticketing_server`. Its locks are released on teardown."""
     import ticketing
 
     with ticketing.connect(ticketing_server.address) as broker:

@@ -1,4 +1,4 @@
-"""Client of the Ticketing lock service: distributed FIFO locks with fencing tokens.
+"""Client for the Ticketing lock service: distributed FIFO locks with fencing tokens.
 
 With asyncio:
 
@@ -8,17 +8,17 @@ With asyncio:
 ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
 ...             print("our turn, token", ticket.token)
 
-and with threads, where each method has a form whose name ends in `_sync`:
+With threads, use `with` and the `_sync` variant of each method:
 
 >>> def main_sync() -> None:
 ...     with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
 ...         with broker.lock("seat:12", wait=30, lease=10) as ticket:
 ...             print("our turn, token", ticket.token)
 
-No lock can stop a process that was paused while it held it: write `ticket.token`
-with your data, in the same transaction, and refuse smaller ones.
+No lock can stop a paused holder from resuming after its lease has expired. Write
+`ticket.token` in the same transaction as your data, and reject lower tokens.
 
-What the client has to tell about its connections goes to the logger `ticketing`.
+Connection events are logged to the `ticketing` logger.
 """
 
 from ._acquire import Acquire, AcquireAll
@@ -84,7 +84,7 @@ __all__ = [
     "connect",
 ]
 
-# Where users know them from: in tracebacks, documentation and pickles.
+# Show the public import path in tracebacks, documentation and pickles.
 for _name in __all__:
     if isinstance(_public := globals()[_name], type):
         _public.__module__ = __name__

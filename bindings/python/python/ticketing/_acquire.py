@@ -1,4 +1,4 @@
-"""An acquire that somebody waits for, or has not begun."""
+"""Awaitable acquire requests."""
 
 from __future__ import annotations
 
@@ -8,174 +8,182 @@ import warnings
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._calls import Result, abandon, ask, ask_sync, begin, begin_sync, checked, wait
+from ._calls import Result, abandon, run_call, run_call_sync, start_call, start_call_sync, unwrap, wait
 from ._errors import TicketWarning
-from ._holding import Holding
+from ._holding import TicketBase
 from ._ticket import Ticket
 from ._ticketing import Call, Held
 from ._tickets import Tickets
 from ._types import Place
 
-H = TypeVar("H", bound=Holding)
+H = TypeVar("H", bound=TicketBase)
 
-#: Of an acquire that has not begun.
-NOWHERE = Place(0, 0)
+#: The queue position of an acquire that has not started.
+NOT_QUEUED = Place(0, 0)
 
 
-class Acquiring(Coroutine[Any, Any, H], Generic[H]):
-    """What `Acquire` and `AcquireAll` have in common."""
+class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
+    """Base class of `Acquire` and `AcquireAll`."""
 
-    __slots__ = ("_args", "_begun", "_call", "_cancelled", "_raise_on_release_error", "_start", "_steps")
+    __slots__ = (
+        "_args",
+        "_call",
+        "_cancelled",
+        "_generator",
+        "_has_started",
+        "_raise_on_release_error",
+        "_start",
+    )
 
-    _kind: type[H]
-    """What it comes to."""
+    _result_type: type[H]
+    """`Ticket` or `Tickets`."""
 
     def __init__(self, start: Callable[..., Call], args: tuple[Any, ...], raise_on_release_error: bool) -> None:
         self._start = start
         self._args = args
         self._raise_on_release_error = raise_on_release_error
-        self._begun = False
+        self._has_started = False
         self._cancelled = False
         self._call: Call | None = None
-        self._steps: Generator[Any, Any, H] | None = None
+        self._generator: Generator[Any, Any, H] | None = None
 
     def __await__(self) -> Generator[Any, Any, H]:
-        self._use(asyncio.CancelledError)
-        call, future = begin(self._start, *self._args)
-        self._started(call)
+        self._mark_started(asyncio.CancelledError)
+        call, future = start_call(self._start, *self._args)
+        self._set_call(call)
         try:
             outcome = yield from future.__await__()
         except BaseException:
-            # A cancel, or the end of the coroutine itself.
+            # The task was cancelled or the coroutine was closed.
             abandon(call, future)
             raise
-        return acquired(self._kind, checked(outcome), self._raise_on_release_error)
+        return to_ticket(self._result_type, unwrap(outcome), self._raise_on_release_error)
 
     def send(self, value: Any, /) -> Any:
-        if self._steps is None:
-            self._steps = self.__await__()
+        if self._generator is None:
+            self._generator = self.__await__()
         try:
-            return self._steps.send(value)
-        except StopIteration as end:
-            # This is what a task does: it keeps the ticket until somebody awaits it.
-            end.value._is_left_in_task()
+            return self._generator.send(value)
+        except StopIteration as stop:
+            # Tasks drive coroutines through `send`, and store the result until they are awaited.
+            stop.value._mark_in_task()
             raise
 
     def throw(self, *args: Any) -> Any:
-        if self._steps is None:
-            # Before its first step: nothing begins.
-            self._begun = True
-            self._steps = self.__await__()
-        return self._steps.throw(*args)
+        if self._generator is None:
+            # Thrown before the first step, so no request is sent.
+            self._has_started = True
+            self._generator = self.__await__()
+        return self._generator.throw(*args)
 
     def close(self) -> None:
-        self._begun = True
-        if self._steps is not None:
-            self._steps.close()
+        self._has_started = True
+        if self._generator is not None:
+            self._generator.close()
 
     def wait_sync(self) -> H:
-        """Blocks this thread until the lock is held, as the form of the method that ends in `_sync` does.
+        """Blocks the calling thread until the lock is acquired, like the corresponding `_sync` method.
 
-        Raises `concurrent.futures.CancelledError` if it was cancelled.
+        Raises `concurrent.futures.CancelledError` if the acquire is cancelled.
         """
-        self._use(concurrent.futures.CancelledError)
-        call, future = begin_sync(self._start, *self._args)
-        self._started(call)
-        return acquired(self._kind, wait(call, future), self._raise_on_release_error)
+        self._mark_started(concurrent.futures.CancelledError)
+        call, future = start_call_sync(self._start, *self._args)
+        self._set_call(call)
+        return to_ticket(self._result_type, wait(call, future), self._raise_on_release_error)
 
     def cancel(self) -> None:
-        """Ends it, from any thread: it leaves the queue, and whoever waits for it gets a `CancelledError`.
+        """Cancels the acquire, from any thread. It leaves the queue, and the caller gets `CancelledError`.
 
-        In a loop, cancelling its task does the same.
+        Under asyncio, cancelling its task has the same effect.
         """
         self._cancelled = True
         if self._call is not None:
             self._call.cancel()
 
     if not TYPE_CHECKING:
-        # Type checkers find this mistake by themselves, as long as they do not see these.
+        # Hidden from type checkers, which would otherwise stop reporting these misuses.
 
-        def _refuse_block(self) -> None:
-            # The error says it all: no warning need follow.
-            self._begun = True
+        def _reject_with(self) -> None:
+            # Suppress the "never awaited" warning, which would repeat the error.
+            self._has_started = True
             name = self.__name__
             if asyncio._get_running_loop() is None:
-                block, other = "with", f"with broker.{name}_sync(…):"
+                block, alternative = "with", f"with broker.{name}_sync(…):"
             else:
-                block, other = "async with", f"async with await broker.{name}(…):"
+                block, alternative = "async with", f"async with await broker.{name}(…):"
             raise TypeError(
-                f"{name}() by itself cannot begin a block: write `{block} broker.lock({self._args[0]!r}):`, or `{other}`"
+                f"{name}() is not a context manager: use `{block} broker.lock({self._args[0]!r}):`, or `{alternative}`"
             )
 
-        __aenter__ = __enter__ = _refuse_block
-        # Looked up before a block begins, and never called.
+        __aenter__ = __enter__ = _reject_with
+        # Looked up before a block is entered, but never called.
         __aexit__ = __exit__ = None
 
         def __getattr__(self, name: str) -> Any:
-            text = f"{type(self).__name__!r} object has no attribute {name!r}"
-            # Its own ones may be missing where it could not be made.
-            if not name.startswith("_") and hasattr(self._kind, name):
+            message = f"{type(self).__name__!r} object has no attribute {name!r}"
+            # Private attributes may be unset if `__init__` failed.
+            if not name.startswith("_") and hasattr(self._result_type, name):
                 method = self.__name__
-                text = f"{text}; what it comes to has: write `await broker.{method}(…)`, or `broker.{method}_sync(…)`"
-            raise AttributeError(text)
+                message = f"{message}; its result does: use `await broker.{method}(…)`, or `broker.{method}_sync(…)`"
+            raise AttributeError(message)
 
-    def _use(self, cancelled: type[BaseException]) -> None:
-        if self._begun:
-            raise RuntimeError("this acquire has begun before; call acquire() again for another one")
-        self._begun = True
+    def _mark_started(self, cancelled: type[BaseException]) -> None:
+        if self._has_started:
+            raise RuntimeError("this acquire has already started; call acquire() again for a new one")
+        self._has_started = True
         if self._cancelled:
-            # Its grant could be faster than a cancel that comes after the start.
+            # Do not send the request: the grant could arrive before the cancellation.
             raise cancelled
 
-    def _started(self, call: Call) -> None:
+    def _set_call(self, call: Call) -> None:
         self._call = call
         if self._cancelled:
             call.cancel()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} key={self._args[0]!r}{'' if self._begun else ' not begun'}>"
+        return f"<{type(self).__name__} key={self._args[0]!r}{'' if self._has_started else ' not started'}>"
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        if not getattr(self, "_begun", True):
+        if not getattr(self, "_has_started", True):
             _warn(f"{self!r} was never awaited: nothing was acquired", TicketWarning, stacklevel=2)
 
 
-class Acquire(Acquiring[Ticket]):
-    """An acquire: await it for its `Ticket`, or make a task of it.
+class Acquire(AcquireBase[Ticket]):
+    """An acquire request. Await it, or run it as a task, to get a `Ticket`.
 
     >>> import asyncio
     >>> async def queue(broker: "TicketBroker") -> "Ticket":
     ...     acquire = broker.acquire("seat:12", wait=60)
     ...     task = asyncio.create_task(acquire)
     ...     await asyncio.sleep(1)
-    ...     print("we are number", (await acquire.place()).place)
+    ...     print("queue position", (await acquire.place()).place)
     ...     return await task
 
-    In a program without a loop, `wait_sync` does the same on one thread, while
-    others may look at its place, or cancel it.
+    Without an event loop, one thread calls `wait_sync`, while other threads can
+    query the queue position or cancel the acquire.
     """
 
-    # For the names of tasks.
+    # Shown in the repr of a task.
     __name__ = "acquire"
     __slots__ = ()
-    _kind = Ticket
+    _result_type = Ticket
 
     async def place(self) -> Place:
-        """Asks the server where this acquire, which somebody is waiting for, stands in its queue.
+        """Queries the server for the queue position of this pending acquire.
 
-        Raises `TicketUnsupported` if the server does not tell places;
-        `TicketNotConnected` when no answer came within 5 s;
-        `TicketClientCapacity`, `TicketClosed`, and the errors of configuration.
+        Raises `TicketUnsupported` if the server does not report queue positions,
+        `TicketNotConnected` if there is no response within 5 s,
+        `TicketClientCapacity`, `TicketClosed`, and the configuration errors.
         """
-        return NOWHERE if self._call is None else _place(await ask(self._call.place))
+        return NOT_QUEUED if self._call is None else _place(await run_call(self._call.place))
 
     def place_sync(self) -> Place:
-        """Like `place`, for threads."""
-        return NOWHERE if self._call is None else _place(ask_sync(self._call.place))
+        """Blocking variant of `place`."""
+        return NOT_QUEUED if self._call is None else _place(run_call_sync(self._call.place))
 
 
-class AcquireAll(Acquiring[Tickets]):
-    """An acquire of several locks: await it for its `Tickets`, or make a task of it.
+class AcquireAll(AcquireBase[Tickets]):
+    """An acquire request for multiple locks. Await it, or run it as a task, to get `Tickets`.
 
     >>> import asyncio
     >>> async def transfer(broker: "TicketBroker") -> None:
@@ -186,24 +194,24 @@ class AcquireAll(Acquiring[Tickets]):
 
     __name__ = "acquire_all"
     __slots__ = ()
-    _kind = Tickets
+    _result_type = Tickets
 
 
-def acquired(kind: type[H], outcome: Result, raise_on_release_error: bool) -> H:
-    """What an acquire came to, if it did not fail."""
+def to_ticket(result_type: type[H], outcome: Result, raise_on_release_error: bool) -> H:
+    """Wraps the result of a successful acquire in a `Ticket` or `Tickets`."""
     if not isinstance(outcome, Held):
-        raise AssertionError(f"an acquire came to {outcome!r}")
-    return kind._of(outcome, raise_on_release_error)
+        raise AssertionError(f"unexpected acquire result: {outcome!r}")
+    return result_type._from_held(outcome, raise_on_release_error)
 
 
-def names(keys: Iterable[str]) -> list[str]:
-    """Several keys. One text would be as many as it has characters."""
+def key_list(keys: Iterable[str]) -> list[str]:
+    """Collects the keys. Rejects a single string, which would yield one key per character."""
     if isinstance(keys, (str, bytes)):
-        raise TypeError(f"keys must be several names, such as ['a', 'b'], not {keys!r}")
+        raise TypeError(f"keys must be an iterable of keys, such as ['a', 'b'], not {keys!r}")
     return list(keys)
 
 
 def _place(outcome: Result) -> Place:
     if not isinstance(outcome, tuple):
-        raise AssertionError(f"a place came to {outcome!r}")
+        raise AssertionError(f"unexpected queue position result: {outcome!r}")
     return Place(*outcome)

@@ -1,4 +1,4 @@
-"""The broker: what acquires and releases locks."""
+"""The client, `TicketBroker`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from typing import Any, NoReturn, overload
 
 from . import _exit
-from ._acquire import Acquire, AcquireAll, acquired, names
-from ._calls import ask, ask_sync
-from ._errors import TicketClosed, TicketInvalidInput, error_of
-from ._fork import notice_fork
+from ._acquire import Acquire, AcquireAll, key_list, to_ticket
+from ._calls import run_call, run_call_sync
+from ._errors import TicketClosed, TicketInvalidInput, to_exception
+from ._fork import check_fork
 from ._lock import Lock, Locks
 from ._log import forward_log
 from ._ticket import Ticket
@@ -23,25 +23,26 @@ DEFAULT_WAIT, DEFAULT_LEASE = defaults()
 
 
 class TicketBroker:
-    """Acquires and releases locks, over connections that it keeps by itself.
+    """A client that acquires and releases locks, and manages its own connections.
 
-    It connects in the background: a server that is not there yet is found when
-    it comes. One broker serves all threads and event loops of a process; each
-    process needs its own. End it with `close`, or use it in `async with` or
-    `with`.
+    The client connects in the background and retries until a server is reachable.
+    Share one client among all threads and event loops of a process; each process
+    needs its own. Call `close` when done, or use `async with` or `with`.
 
-    `addrs` are the addresses of all servers, as `host:port` (without a port it is
-    5225, an IPv6 address stands in brackets), one by one or with commas between. `secret` is the secret shared with
-    them; `token` is its older name. `tls` is `True` for the system's roots, or a `TlsOptions`. With
-    `expect_domain`, only servers of that fencing domain are talked to. More than
-    `max_pending` acquires, and as many releases, are refused. A leader that a server names is dialled too, unless
-    `only_configured` is set.
+    - `addrs`: the `host:port` addresses of all servers, as an iterable or a
+      comma-separated string. The default port is 5225. IPv6 addresses need brackets.
+    - `secret`: the secret shared with the servers. `token` is its older name.
+    - `tls`: `True` for the system trust store, or a `TlsOptions`.
+    - `expect_domain`: use only servers in this fencing domain.
+    - `max_pending`: the limit on pending acquires, and separately on pending releases.
+      Requests above the limit are rejected.
+    - `only_configured`: do not follow a redirect to a leader that is not in `addrs`.
+    - `client_name`: the name that operators see next to this client's locks, truncated
+      to 48 bytes. Defaults to program and host, such as `payroll.py@db3`. An empty
+      string sends no name.
 
-    `client_name` is what operators see beside the locks that this broker holds; the first 48 bytes count. By default it is
-    program and host, such as `payroll.py@db3`; an empty one says nothing.
-
-    Raises `TicketInvalidInput` for settings that make no sense, and
-    `TicketTlsError` for certificates or names that cannot be used.
+    Raises `TicketInvalidInput` for invalid settings, and `TicketTlsError` for
+    unusable certificates or server names.
 
     >>> import asyncio, ticketing
     >>> async def main() -> None:
@@ -50,7 +51,7 @@ class TicketBroker:
     ...             print("our turn, token", ticket.token)
     """
 
-    _closed = True  # Until there is something to close, also where the arguments are wrong.
+    _closed = True  # Until `__init__` succeeds, there is nothing to close.
 
     def __init__(
         self,
@@ -65,9 +66,9 @@ class TicketBroker:
         token: str | bytes | None = None,
     ) -> None:
         self._addresses = [addrs] if isinstance(addrs, str) else list(addrs)
-        notice_fork()
-        if _exit.is_ending():
-            raise TicketClosed("the interpreter is ending")
+        check_fork()
+        if _exit.is_exiting():
+            raise TicketClosed("cannot create a client during interpreter shutdown")
         forward_log()
         started = Broker.start(
             self._addresses,
@@ -80,10 +81,10 @@ class TicketBroker:
             client_name,
         )
         if isinstance(started, Failure):
-            raise error_of(started)
+            raise to_exception(started)
         self._core = started
         self._closed = False
-        _exit.remember(self)
+        _exit.register(self)
 
     def acquire(
         self,
@@ -96,27 +97,27 @@ class TicketBroker:
     ) -> Acquire:
         """Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
 
-        `wait` is 0 (one immediate try that never queues) to 255 s, `lease` 1 s to
-        250 s; fractions of a second are rounded up. A grant with less than
-        `min_remaining` left of its lease is given back at once. The lock is not
-        re-entrant: its holder queues like anybody else.
+        `wait` is 0 to 255 s, where 0 is a single attempt that never queues. `lease` is
+        1 to 250 s. Fractions of a second are rounded up. A grant with less than
+        `min_remaining` of its lease left is released immediately. The lock is not
+        re-entrant: its holder queues like any other caller.
 
-        Await it: `ticket = await broker.acquire("seat:12")`. It begins when it is
-        awaited, or its task runs. Cancelled, it leaves the queue, and a grant that
-        comes all the same is given back.
+        Await the result: `ticket = await broker.acquire("seat:12")`. The request starts
+        when it is awaited or its task runs. If cancelled, it leaves the queue, and a
+        grant that still arrives is released.
 
-        The ticket is the lock: keep it for as long as you need that. In a `with`
-        block it is released at the end, as `Ticket` says, and
-        `raise_on_release_error` is for there.
+        The ticket holds the lock, so keep a reference for as long as you need the lock.
+        A `with` block releases it on exit; see `Ticket`, which also describes
+        `raise_on_release_error`.
 
-        Raises, of which only `TicketIndeterminate` leaves open whether the lock is held:
+        Raises the following. The lock is not held, except possibly after `TicketIndeterminate`:
 
         - `TicketTimeout`, `TicketBusy`, `TicketNotConnected`
-        - `TicketIndeterminate`: sent, and no answer came. See its `verify`.
-        - `TicketInsufficientLease`: granted too late to be of use, and given back
+        - `TicketIndeterminate`: the request was sent but no response arrived. See its `verify`.
+        - `TicketInsufficientLease`: the grant arrived too late to be useful, and was released
         - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
-        - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain`: every connection
-          fails for that reason
+        - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
+          errors): every connection fails for that reason
         """
         return Acquire(self._core.acquire, (key, wait, lease, min_remaining), raise_on_release_error)
 
@@ -129,21 +130,21 @@ class TicketBroker:
         min_remaining: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
-        """Like `acquire`, for threads: blocks this one, and no other."""
-        outcome = ask_sync(self._core.acquire, key, wait, lease, min_remaining)
-        return acquired(Ticket, outcome, raise_on_release_error)
+        """Blocking variant of `acquire`. Blocks only the calling thread."""
+        outcome = run_call_sync(self._core.acquire, key, wait, lease, min_remaining)
+        return to_ticket(Ticket, outcome, raise_on_release_error)
 
     def try_acquire(
         self, key: str, lease: Seconds = DEFAULT_LEASE, *, raise_on_release_error: bool = False
     ) -> Acquire:
-        """One immediate try that never enters the queue; `TicketTimeout` if the lock is held."""
+        """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is held."""
         return Acquire(self._core.acquire, (key, 0, lease, None), raise_on_release_error)
 
     def try_acquire_sync(
         self, key: str, lease: Seconds = DEFAULT_LEASE, *, raise_on_release_error: bool = False
     ) -> Ticket:
-        """Like `try_acquire`, for threads."""
-        return acquired(Ticket, ask_sync(self._core.acquire, key, 0, lease, None), raise_on_release_error)
+        """Blocking variant of `try_acquire`."""
+        return to_ticket(Ticket, run_call_sync(self._core.acquire, key, 0, lease, None), raise_on_release_error)
 
     def acquire_all(
         self,
@@ -154,20 +155,20 @@ class TicketBroker:
         min_remaining: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> AcquireAll:
-        """Acquires 2 to 32 different locks, or none of them.
+        """Acquires 2 to 32 distinct locks, all or nothing.
 
-        Calls that name the same locks in another order do not block each other for
-        ever: all take them in the order of the bytes of their names. `wait` counts for
-        all of them together. What is held already is renewed while it waits for the
-        next one, and given back if that fails, or if it is cancelled.
+        Locks are acquired in the byte order of their keys, so calls that list the same
+        keys in different orders cannot deadlock. `wait` is the total for all locks. Locks
+        already acquired are renewed while the call waits for the next one, and are
+        released if the call fails or is cancelled.
 
-        Await it as `acquire`: `both = await broker.acquire_all(["account:7", "account:12"])`.
-        The `Tickets` are used like a `Ticket`. For a block there is `lock` with several keys.
+        Await the result: `both = await broker.acquire_all(["account:7", "account:12"])`.
+        `Tickets` is used like a `Ticket`. For a block, pass multiple keys to `lock`.
 
-        Raises what `acquire` raises, for the lock that could not be had. After
-        `TicketIndeterminate` that one is given back in the background, too.
+        Raises the same errors as `acquire`, for the lock that was not acquired. After
+        `TicketIndeterminate`, that lock is also released in the background.
         """
-        return AcquireAll(self._core.acquire_all, (names(keys), wait, lease, min_remaining), raise_on_release_error)
+        return AcquireAll(self._core.acquire_all, (key_list(keys), wait, lease, min_remaining), raise_on_release_error)
 
     def acquire_all_sync(
         self,
@@ -178,11 +179,11 @@ class TicketBroker:
         min_remaining: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Tickets:
-        """Like `acquire_all`, for threads."""
-        outcome = ask_sync(self._core.acquire_all, names(keys), wait, lease, min_remaining)
-        return acquired(Tickets, outcome, raise_on_release_error)
+        """Blocking variant of `acquire_all`."""
+        outcome = run_call_sync(self._core.acquire_all, key_list(keys), wait, lease, min_remaining)
+        return to_ticket(Tickets, outcome, raise_on_release_error)
 
-    # A text is one key, though it is an iterable of texts, too.
+    # A `str` is a single key, although it is also an `Iterable[str]`.
     @overload
     def lock(  # type: ignore[overload-overlap]
         self,
@@ -217,9 +218,9 @@ class TicketBroker:
         raise_on_release_error: bool = False,
         keep: Seconds | None = None,
     ) -> Lock | Locks:
-        """The lock, or several at once, as a context manager or a decorator; see `Lock` and `Locks`.
+        """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
 
-        With `keep` the lease is renewed as long as the block runs, for at most that time.
+        With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
 
         >>> async def transfer(broker: "TicketBroker") -> None:
         ...     async with broker.lock("account:7") as ticket:
@@ -227,73 +228,73 @@ class TicketBroker:
         ...     async with broker.lock(["account:7", "account:12"]) as both:
         ...         print("write with the tokens", both.tokens)
         """
-        wishes: dict[str, Any] = {
+        options: dict[str, Any] = {
             "wait": wait,
             "lease": lease,
             "min_remaining": min_remaining,
             "raise_on_release_error": raise_on_release_error,
         }
         if isinstance(key, (str, bytes)) or not hasattr(key, "__iter__"):
-            # Where it is no text, the acquire refuses it.
-            return Lock(self, key, keep, **wishes)
-        return Locks(self, list(key), keep, **wishes)
+            # The acquire rejects a key that is not a `str`.
+            return Lock(self, key, keep, **options)
+        return Locks(self, list(key), keep, **options)
 
     async def release(self, key: str, token: int) -> None:
-        """Gives back the lock that was granted under exactly this token, wherever it was granted.
+        """Releases the lock granted with exactly this token, whichever client acquired it.
 
-        A `Ticket` does that by itself; this is for a `Grant`.
+        Use this for a `Grant`. A `Ticket` has its own `release`.
 
-        Raises what `Ticket.release` raises; and `TicketInvalidInput`,
-        `TicketClientCapacity`, `TicketClosed`, and the errors of configuration,
-        when nothing was sent.
+        Raises the same errors as `Ticket.release`. Also raises `TicketInvalidInput`,
+        `TicketClientCapacity`, `TicketClosed` and the configuration errors, in which
+        case nothing was sent.
         """
-        await ask(self._core.release, key, token)
+        await run_call(self._core.release, key, token)
 
     def release_sync(self, key: str, token: int) -> None:
-        """Like `release`, for threads."""
-        ask_sync(self._core.release, key, token)
+        """Blocking variant of `release`."""
+        run_call_sync(self._core.release, key, token)
 
     async def wait_ready(self, timeout: Seconds = 10) -> None:
-        """Waits until a session is open that can be asked for locks.
+        """Waits until a session is open that can serve lock requests.
 
         Raises `TicketAuthError`, `TicketTlsError` or `TicketWrongDomain` as soon
-        as every connection fails for that reason; `TicketNotConnected` when the
-        time is over; `TicketClosed`.
+        as every connection fails for that reason, `TicketNotConnected` on timeout,
+        and `TicketClosed`.
         """
-        await ask(self._core.wait_ready, timeout)
+        await run_call(self._core.wait_ready, timeout)
 
     def wait_ready_sync(self, timeout: Seconds = 10) -> None:
-        """Like `wait_ready`, for threads."""
-        ask_sync(self._core.wait_ready, timeout)
+        """Blocking variant of `wait_ready`."""
+        run_call_sync(self._core.wait_ready, timeout)
 
     def connections(self) -> list[ConnectionStatus]:
-        """How the connections stand, in the order of the addresses."""
-        known = self._core.connections()
-        if isinstance(known, Failure):
-            raise error_of(known)
-        return [ConnectionStatus(*status) for status in known]
+        """Returns the status of each connection, in the order of the addresses."""
+        statuses = self._core.connections()
+        if isinstance(statuses, Failure):
+            raise to_exception(statuses)
+        return [ConnectionStatus(*status) for status in statuses]
 
     async def close(self) -> None:
-        """Ends the broker in order, within 5 s, and within 2 s where no server answers.
+        """Closes the client gracefully, within 5 s, or 2 s if no server responds.
 
-        No acquire begins any more, those that wait end (`TicketClosed`, or
-        `TicketIndeterminate` where that cannot be known), and every lock that a
-        ticket still holds is given back. Those tickets are over; what was detached
-        stays. Closing twice does no harm.
+        New acquires are rejected. Pending ones fail with `TicketClosed`, or with
+        `TicketIndeterminate` if their outcome is unknown. Every lock that a ticket
+        still holds is released, which invalidates the ticket. Detached locks stay
+        held. Closing is idempotent.
         """
         self._closed = True
         try:
-            await ask(self._core.close)
+            await run_call(self._core.close)
         except TicketClosed:
             pass
         else:
             self._core.join()
 
     def close_sync(self) -> None:
-        """Like `close`, for threads."""
+        """Blocking variant of `close`."""
         self._closed = True
         try:
-            ask_sync(self._core.close)
+            run_call_sync(self._core.close)
         except TicketClosed:
             pass
         else:
@@ -315,7 +316,7 @@ class TicketBroker:
         return f"<TicketBroker {', '.join(self._addresses)}{' closed' if self._closed else ''}>"
 
     def __reduce__(self) -> NoReturn:
-        raise TypeError("a TicketBroker cannot be pickled; make one in each process")
+        raise TypeError("a TicketBroker cannot be pickled; create one in each process")
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
         if not self._closed and self._core.is_here():
@@ -339,8 +340,8 @@ def _bytes(name: str, value: str | bytes | None) -> bytes | None:
     try:
         return value.encode()
     except UnicodeEncodeError:
-        # That error would show the secret.
-        raise TicketInvalidInput(f"{name} is not valid Unicode: it has half a surrogate pair") from None
+        # Do not chain the `UnicodeEncodeError`, which contains the secret.
+        raise TicketInvalidInput(f"{name} is not valid Unicode: it contains a lone surrogate") from None
 
 
 def connect(
@@ -353,15 +354,15 @@ def connect(
     client_name: str | None = None,
     token: str | bytes | None = None,
 ) -> TicketBroker:
-    """A broker for these servers; it connects in the background. See `TicketBroker`.
+    """Creates a client for these servers, which connects in the background. See `TicketBroker`.
 
-    Name them one by one, with commas between, or as a list.
+    Pass the addresses as separate arguments, a comma-separated string or a list.
 
     >>> broker = connect("127.0.0.1:5225")
     >>> broker.close_sync()
     """
     return TicketBroker(
-        [one for addr in addrs for one in (addr if isinstance(addr, (list, tuple)) else [addr])],
+        [address for addr in addrs for address in (addr if isinstance(addr, (list, tuple)) else [addr])],
         secret=secret,
         tls=tls,
         expect_domain=expect_domain,

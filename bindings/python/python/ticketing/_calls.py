@@ -1,9 +1,9 @@
-"""From a request of the extension module to its outcome, in a loop, a thread or a greenlet.
+"""Waits for requests to the extension module from an event loop, a thread or a greenlet.
 
-An event loop has a mailbox: what has ended lies in its completion queue, and a file
-descriptor wakes the loop when the first of a batch comes. Everything here runs
-on the loop's own thread, so nothing needs a lock. So it is for the greenlets of
-a thread, which wait in a blocking call without stopping each other.
+Each event loop has a mailbox with a completion queue. A file descriptor wakes the
+loop when the first completion of a batch arrives. A mailbox is used only on its
+loop's thread, so it needs no lock. The greenlets of a thread share a mailbox in the
+same way, so that a blocking call in one does not block the others.
 """
 
 from __future__ import annotations
@@ -19,50 +19,50 @@ from collections.abc import Callable
 from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeAlias
 
-from ._errors import TicketError, error_of
-from ._fork import in_child, notice_fork
+from ._errors import TicketError, to_exception
+from ._fork import check_fork, register_child_hook
 from ._greenlets import running_hub, wait_readable
 from ._greenlets import start as start_thread
 from ._ticketing import Call, CompletionQueue, Failure, Held
 
 P = ParamSpec("P")
 
-#: A method of the extension module that begins a request.
+#: A method of the extension module that starts a request.
 Start: TypeAlias = Callable[Concatenate["CompletionQueue | None", int, P], Call]
-#: What a request comes to when it does not fail.
+#: The result of a successful request.
 Result: TypeAlias = "Held | tuple[int, int] | bool | None"
 Outcome: TypeAlias = "Result | Failure | EllipsisType"
-#: Where it comes: of a loop, or of a greenlet.
+#: Delivers an outcome to a task or a greenlet.
 Future: TypeAlias = "asyncio.Future[Outcome] | concurrent.futures.Future[Outcome]"
 
 
 class Mailbox:
-    """What an event loop, or the greenlets of a thread, wait for."""
+    """The pending requests of an event loop, or of the greenlets of one thread."""
 
-    __slots__ = ("__weakref__", "is_gathering", "is_served", "next_number", "queue", "waiting")
+    __slots__ = ("__weakref__", "has_reader", "is_batching", "next_id", "pending", "queue")
 
     def __init__(self) -> None:
         self.queue = CompletionQueue()
-        self.waiting: dict[int, Future] = {}
-        self.next_number = itertools.count().__next__
-        self.is_served = False
-        self.is_gathering = False
+        self.pending: dict[int, Future] = {}
+        self.next_id = itertools.count().__next__
+        self.has_reader = False
+        self.is_batching = False
 
     def gather(self, loop: asyncio.AbstractEventLoop) -> None:
-        """What all tasks of this turn of the loop ask for leaves together."""
-        self.is_gathering = True
+        """Batches the requests that tasks start during this loop iteration."""
+        self.is_batching = True
         self.queue.gather()
         loop.call_soon(self.send_gathered)
 
     def send_gathered(self) -> None:
-        self.is_gathering = False
+        self.is_batching = False
         self.queue.send_gathered()
 
     def deliver(self) -> None:
-        for number, outcome in self.queue.take():
-            future = self.waiting.pop(number, None)
+        for call_id, outcome in self.queue.take():
+            future = self.pending.pop(call_id, None)
             if future is None or future.done():
-                # Nobody waits any more. A ticket in the outcome is dropped here, and given back.
+                # The caller is gone. Dropping the outcome releases any lock in it.
                 continue
             if outcome is ...:
                 future.cancel()
@@ -70,8 +70,8 @@ class Mailbox:
                 future.set_result(outcome)
 
 
-class Doorbell:
-    """What the loop calls, and drops when it is closed: then nobody opens the mailbox again."""
+class MailboxReader:
+    """The loop's reader callback. A loop drops it on close, which closes the mailbox."""
 
     __slots__ = ("mailbox",)
 
@@ -83,173 +83,175 @@ class Doorbell:
 
     def __del__(self) -> None:
         self.mailbox.queue.close()
-        # They lead to the loop, which could never be collected.
-        self.mailbox.waiting.clear()
+        # The futures reference the loop and would keep it from being collected.
+        self.mailbox.pending.clear()
 
 
 class Mailboxes(threading.local):
-    """Those of the loops that have run on this thread."""
+    """The mailboxes of the event loops that have run on this thread."""
 
     def __init__(self) -> None:
-        self.of_loop: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, Mailbox] = (
+        self.by_loop: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, Mailbox] = (
             weakref.WeakKeyDictionary()
         )
-        #: The last one that was looked for, which is nearly always the next one, too.
+        #: Caches the last lookup, because a thread rarely switches loops.
         self.last: tuple[weakref.ref[asyncio.AbstractEventLoop], weakref.ref[Mailbox]] | None = None
 
 
 _mailboxes = Mailboxes()
-#: Those of greenlets, by what runs them. Each thread has its own.
-_mailboxes_of_hubs: weakref.WeakKeyDictionary[object, Mailbox] = weakref.WeakKeyDictionary()
+#: Mailboxes for greenlets. Each thread has its own hub.
+_hub_mailboxes: weakref.WeakKeyDictionary[object, Mailbox] = weakref.WeakKeyDictionary()
 
 
-def mailbox_of(loop: asyncio.AbstractEventLoop) -> Mailbox:
-    """The mailbox of the running loop."""
-    notice_fork()
+def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:
+    """Returns the mailbox of the running loop."""
+    check_fork()
     last = _mailboxes.last
     if last is not None and last[0]() is loop and (mailbox := last[1]()) is not None:
         return mailbox
-    mailbox = _mailboxes.of_loop.get(loop)
+    mailbox = _mailboxes.by_loop.get(loop)
     if mailbox is None:
-        mailbox = _mailboxes.of_loop[loop] = Mailbox()
-        loop.add_reader(mailbox.queue.fileno(), Doorbell(mailbox))
+        mailbox = _mailboxes.by_loop[loop] = Mailbox()
+        loop.add_reader(mailbox.queue.fileno(), MailboxReader(mailbox))
     _mailboxes.last = weakref.ref(loop), weakref.ref(mailbox)
     return mailbox
 
 
-#: That of the thread on which programs without a loop are called back.
+#: The mailbox of the thread that runs callbacks for programs without an event loop.
 _callbacks: Mailbox | None = None
 _callbacks_lock = threading.Lock()
 
 
-def _forget_mailboxes() -> None:
-    """In a fork: those of the parent are not ours, even if a loop is used on."""
+def _reset_after_fork() -> None:
+    """Drops the parent's mailboxes, even if the child continues to use an inherited loop."""
     global _callbacks, _callbacks_lock
     _callbacks = None
     _callbacks_lock = threading.Lock()
-    _mailboxes.of_loop.clear()
+    _mailboxes.by_loop.clear()
     _mailboxes.last = None
-    _mailboxes_of_hubs.clear()
+    _hub_mailboxes.clear()
 
 
-in_child(_forget_mailboxes)
+register_child_hook(_reset_after_fork)
 
 
-def begin(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> tuple[Call, asyncio.Future[Outcome]]:
-    """Starts a request, whose outcome comes to a future of the running loop."""
+def start_call(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> tuple[Call, asyncio.Future[Outcome]]:
+    """Starts a request that completes a future of the running loop."""
     loop = asyncio.get_running_loop()
-    mailbox = mailbox_of(loop)
-    if mailbox.waiting and not mailbox.is_gathering:
+    mailbox = loop_mailbox(loop)
+    if mailbox.pending and not mailbox.is_batching:
         mailbox.gather(loop)
-    number = mailbox.next_number()
-    call = start(mailbox.queue, number, *args, **kwargs)
-    future = mailbox.waiting[number] = loop.create_future()
+    call_id = mailbox.next_id()
+    call = start(mailbox.queue, call_id, *args, **kwargs)
+    future = mailbox.pending[call_id] = loop.create_future()
     return call, future
 
 
-async def ask(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> Result:
-    """Does a request in the running loop. Cancelled, it is abandoned."""
-    call, future = begin(start, *args, **kwargs)
+async def run_call(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> Result:
+    """Runs a request on the running loop, and abandons it on cancellation."""
+    call, future = start_call(start, *args, **kwargs)
     try:
         outcome = await future
     except BaseException:
-        # A cancel, or the end of the coroutine itself.
+        # The task was cancelled or the coroutine was closed.
         abandon(call, future)
         raise
-    return checked(outcome)
+    return unwrap(outcome)
 
 
 def abandon(call: Call, future: Future) -> None:
-    """Ends a request that nobody waits for any more, whether or not its outcome has come."""
+    """Abandons a request whose caller is gone, whether or not it has completed."""
     call.abandon()
     if future.done() and not future.cancelled():
         outcome = future.result()
         if isinstance(outcome, Held):
-            # Collecting it would do the same, but a traceback may hold it for long.
+            # Garbage collection would also release the lock, but a traceback can delay that.
             outcome.let_go()
 
 
-def begin_sync(
+def start_call_sync(
     start: Start[P], /, *args: P.args, **kwargs: P.kwargs
 ) -> tuple[Call, concurrent.futures.Future[Outcome] | None]:
-    """Starts a request for `wait`. Its outcome comes to a future if a greenlet will wait for it."""
+    """Starts a request for `wait`. The future is `None` unless the caller is a greenlet."""
     hub = running_hub()
     if hub is None:
         return start(None, 0, *args, **kwargs), None
-    notice_fork()
-    mailbox = _mailboxes_of_hubs.get(hub)
+    check_fork()
+    mailbox = _hub_mailboxes.get(hub)
     if mailbox is None:
-        mailbox = _mailboxes_of_hubs[hub] = Mailbox()
-    number = mailbox.next_number()
-    call = start(mailbox.queue, number, *args, **kwargs)
+        mailbox = _hub_mailboxes[hub] = Mailbox()
+    call_id = mailbox.next_id()
+    call = start(mailbox.queue, call_id, *args, **kwargs)
     future: concurrent.futures.Future[Outcome] = concurrent.futures.Future()
-    mailbox.waiting[number] = future
-    if not mailbox.is_served:
-        mailbox.is_served = True
+    mailbox.pending[call_id] = future
+    if not mailbox.has_reader:
+        mailbox.has_reader = True
         start_thread("ticketing", _serve_greenlets, mailbox)
     return call, future
 
 
 def _serve_greenlets(mailbox: Mailbox) -> None:
-    """Delivers for as long as somebody waits, in a greenlet of its own. One that a fork has copied ends."""
-    while mailbox.waiting and mailbox.queue.is_here():
+    """Delivers completions from its own greenlet while requests are pending. Exits in a forked child."""
+    while mailbox.pending and mailbox.queue.is_here():
         wait_readable(mailbox.queue.fileno())
         mailbox.deliver()
-    mailbox.is_served = False
+    mailbox.has_reader = False
 
 
 def wait(
     call: Call, future: concurrent.futures.Future[Outcome] | None, timeout_secs: float | None = None
 ) -> Result:
-    """Blocks the thread, or the greenlet, until a request is over. It is cancelled after `timeout_secs`."""
+    """Blocks the thread or greenlet until the request completes. Cancels it after `timeout_secs`."""
     if future is None:
-        # Signals go to the main thread; there the handlers must get to run.
-        sees_signals = threading.get_ident() == threading.main_thread().ident
-        return checked(call.wait(sees_signals, timeout_secs))
+        # Python runs signal handlers on the main thread, so its wait must be interruptible.
+        is_main_thread = threading.get_ident() == threading.main_thread().ident
+        return unwrap(call.wait(is_main_thread, timeout_secs))
     try:
         if timeout_secs is not None:
             concurrent.futures.wait([future], min(timeout_secs, threading.TIMEOUT_MAX))
             future.cancel()
         outcome = future.result()
     except BaseException:
-        # A time-out of its library, or its end.
+        # A gevent or eventlet timeout fired, or the greenlet was killed.
         abandon(call, future)
         raise
-    return checked(outcome)
+    return unwrap(outcome)
 
 
-def ask_sync(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> Result:
-    """Does a request and blocks the thread, or the greenlet, until it is over."""
-    return wait(*begin_sync(start, *args, **kwargs))
+def run_call_sync(start: Start[P], /, *args: P.args, **kwargs: P.kwargs) -> Result:
+    """Runs a request, blocking the thread or greenlet until it completes."""
+    return wait(*start_call_sync(start, *args, **kwargs))
 
 
-def call_back(start: Start[[]], function: Callable[[], object]) -> None:
-    """Starts a request and calls a function when it is over: from the running loop, or else in a greenlet or on a
-    thread of ours."""
+def on_completion(start: Start[[]], function: Callable[[], object]) -> None:
+    """Starts a request and calls `function` when it completes.
+
+    The function runs on the running loop if there is one, otherwise in a greenlet or on the callback thread.
+    """
     if asyncio._get_running_loop() is not None:
-        begin(start)[1].add_done_callback(lambda _: function())
+        start_call(start)[1].add_done_callback(lambda _: function())
     elif running_hub() is not None:
         start_thread("ticketing-callback", _call_greenlet, start, function)
     else:
-        mailbox = _mailbox_of_callbacks()
-        number = mailbox.next_number()
+        mailbox = _callback_mailbox()
+        call_id = mailbox.next_id()
         future: concurrent.futures.Future[Outcome] = concurrent.futures.Future()
         future.add_done_callback(lambda _: function())
-        # Before the start: its thread may be quicker than this one.
-        mailbox.waiting[number] = future
-        start(mailbox.queue, number)
+        # Register first, because the callback thread may see the completion before `start` returns.
+        mailbox.pending[call_id] = future
+        start(mailbox.queue, call_id)
 
 
 def _call_greenlet(start: Start[[]], function: Callable[[], object]) -> None:
-    """In a greenlet of its own, since the one that delivers may not wait for anything."""
+    """Runs in its own greenlet, because the greenlet that delivers completions must not block."""
     with contextlib.suppress(TicketError):
-        wait(*begin_sync(start))
+        wait(*start_call_sync(start))
     function()
 
 
-def _mailbox_of_callbacks() -> Mailbox:
+def _callback_mailbox() -> Mailbox:
     global _callbacks
-    notice_fork()
+    check_fork()
     with _callbacks_lock:
         if _callbacks is None:
             mailbox = Mailbox()
@@ -259,17 +261,17 @@ def _mailbox_of_callbacks() -> Mailbox:
 
 
 def _serve_callbacks(mailbox: Mailbox) -> None:
-    bell = select.poll()
-    bell.register(mailbox.queue.fileno(), select.POLLIN)
+    poller = select.poll()
+    poller.register(mailbox.queue.fileno(), select.POLLIN)
     while True:
-        bell.poll()
+        poller.poll()
         mailbox.deliver()
 
 
-def checked(outcome: Outcome) -> Result:
-    """The result; a failure is raised."""
+def unwrap(outcome: Outcome) -> Result:
+    """Returns the result, or raises if the request failed or was cancelled."""
     if isinstance(outcome, Failure):
-        raise error_of(outcome)
+        raise to_exception(outcome)
     if isinstance(outcome, EllipsisType):
         raise concurrent.futures.CancelledError
     return outcome

@@ -1,7 +1,6 @@
-"""The exceptions: one base, and one class for each kind of failure.
+"""Exceptions: a base class, and one subclass per error kind.
 
-A class exists where a caller's next step differs. The names of the kinds are
-the same in every language.
+Each kind calls for different handling. Kind names are the same in every language.
 """
 
 from __future__ import annotations
@@ -12,25 +11,25 @@ from ._ticketing import Failure
 
 
 class TicketError(Exception):
-    """What every error of Ticketing is.
+    """Base class of all Ticketing errors.
 
-    Nothing was acquired, unless the class says that it cannot be known. Errors
-    can be pickled, and so cross processes.
+    The lock was not acquired, unless the subclass says that the outcome is unknown.
+    Errors can be pickled and sent to other processes.
 
-    >>> error = TicketTimeout("the wait ran out", key="seat:12", owner=7)
+    >>> error = TicketTimeout("the wait timed out", key="seat:12", owner=7)
     >>> error.kind, error.key, error.owner, error.token
     ('timeout', 'seat:12', 7, None)
     """
 
-    #: The name of the kind of failure, the same in every language.
+    #: The name of the error kind, which is the same in every language.
     kind: ClassVar[str]
-    #: The lock that was asked for, where it is a legal name.
+    #: The requested key, if it is valid.
     key: str | None
-    #: The owner number of the acquire, as the server knows it.
+    #: The owner number that identifies the acquire on the server.
     owner: int | None
-    #: The fencing token that a renewal or a release named.
+    #: The fencing token of the failed renewal or release.
     token: int | None
-    #: What went wrong with other locks in the same call, where it was about several.
+    #: In a call on multiple locks, the errors for the other locks.
     others: tuple[TicketError, ...] = ()
 
     def __init__(
@@ -51,7 +50,7 @@ class TicketError(Exception):
         return self.message
 
     @classmethod
-    def _of(cls, failure: Failure) -> TicketError:
+    def _from_failure(cls, failure: Failure) -> TicketError:
         return cls(failure.message, key=failure.key, owner=failure.owner, token=failure.token)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -66,9 +65,9 @@ def _rebuild(
 
 
 class TicketWarning(RuntimeWarning):
-    """Code that does not do what it seems to: it runs without the lock, or stops an event loop.
+    """Warns of code that unintentionally runs without the lock or blocks an event loop.
 
-    Python shows it by default. Test suites had better make an error of it:
+    Python shows this warning by default. Test suites should turn it into an error:
 
     >>> import warnings
     >>> warnings.filterwarnings("error", category=TicketWarning)
@@ -76,94 +75,94 @@ class TicketWarning(RuntimeWarning):
 
 
 class TicketTimeout(TicketError, TimeoutError):
-    """The wait ran out in the queue. The lock was not acquired."""
+    """The wait timed out in the queue. The lock was not acquired."""
 
     kind = "timeout"
 
 
 class TicketBusy(TicketError):
-    """The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed."""
+    """The server is at a limit or is not the leader. The lock was not acquired, or not renewed."""
 
     kind = "busy"
 
 
 class TicketNotConnected(TicketError):
-    """No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed."""
+    """No usable connection in time. An acquire was not sent; a renewal is unconfirmed."""
 
     kind = "not_connected"
 
 
 class TicketInsufficientLease(TicketError):
-    """The lock came with too little of its lease left, and was released."""
+    """The lock was granted with too little of its lease left, and was released."""
 
     kind = "insufficient_lease"
 
 
 class TicketNotHeld(TicketError):
-    """Not held under that token: the lease ran out, or it was released before.
+    """The lock is not held with this token: the lease expired, or the lock was already released.
 
-    Somebody else may have had the lock since.
+    Another client may have acquired the lock since.
     """
 
     kind = "not_held"
 
 
 class TicketReleaseUnconfirmed(TicketError):
-    """The release was not confirmed in time. The lease will end the lock."""
+    """The release was not confirmed in time. At worst, the lock is held until its lease expires."""
 
     kind = "release_unconfirmed"
 
 
 class TicketAuthError(TicketError):
-    """The server refused the client secret."""
+    """The server rejected the client secret."""
 
     kind = "auth"
 
 
 class TicketTlsError(TicketError):
-    """TLS could not be set up, or the certificate is not trusted."""
+    """TLS setup failed, or the certificate is not trusted."""
 
     kind = "tls"
 
 
 class TicketWrongDomain(TicketError):
-    """The server belongs to another fencing domain than the expected one."""
+    """The server's fencing domain differs from the expected one."""
 
     kind = "wrong_domain"
 
 
 class TicketInvalidInput(TicketError, ValueError):
-    """An argument breaks a rule; nothing was sent."""
+    """An argument is invalid. Nothing was sent."""
 
     kind = "invalid_input"
 
 
 class TicketClientCapacity(TicketError):
-    """Too many requests are pending in this client; nothing was sent."""
+    """The client has too many pending requests. Nothing was sent."""
 
     kind = "client_capacity"
 
 
 class TicketClosed(TicketError):
-    """The broker is closed."""
+    """The client is closed."""
 
     kind = "closed"
 
 
 class TicketForked(TicketClosed, RuntimeError):
-    """The broker, or what came of it, belongs to the parent of this process.
+    """The client, or an object created from it, belongs to the parent process.
 
-    A fork inherits no connections. Make a new `TicketBroker` in each child.
+    Connections are not inherited across fork. Create a new `TicketBroker` in each child.
     """
 
 
 class TicketUnsupported(TicketError):
-    """The server does not speak the protocol extension that this needs."""
+    """The server does not support a required protocol extension."""
 
     kind = "unsupported"
 
 
-#: By the names that the extension module knows them by.
+#: Exception classes by the name that the extension module reports.
 CLASSES: dict[str, type[TicketError]] = {
     name: cls
     for name, cls in list(globals().items())
@@ -171,9 +170,9 @@ CLASSES: dict[str, type[TicketError]] = {
 }
 
 
-def error_of(failure: Failure) -> TicketError:
-    """The exception that tells of a failure."""
-    error = CLASSES[failure.class_name]._of(failure)
+def to_exception(failure: Failure) -> TicketError:
+    """Converts a `Failure` to its exception."""
+    error = CLASSES[failure.class_name]._from_failure(failure)
     if failure.others:
         error.others = tuple(
             CLASSES[name](message, key=key, owner=owner, token=token)

@@ -1,8 +1,8 @@
-"""The end of the interpreter.
+"""Interpreter shutdown.
 
-An interpreter that ends kills the threads that still run, daemon threads among
-them, as soon as they ask for its lock. One that is blocked in the extension
-module must come out before that, so all brokers are closed first.
+During finalization, Python kills any remaining thread, including daemon threads,
+when it tries to take the GIL. Threads blocked in the extension module must return
+before then, so an `atexit` hook closes all clients.
 """
 
 from __future__ import annotations
@@ -12,38 +12,38 @@ import weakref
 from typing import TYPE_CHECKING
 
 from . import _log
-from ._fork import in_child, notice_fork
+from ._fork import check_fork, register_child_hook
 from ._ticketing import settle
 
 if TYPE_CHECKING:
     from ._broker import TicketBroker
 
-#: Longer than a close takes.
+#: Exceeds the maximum duration of a close.
 SETTLE_SECS = 6.0
 
 _brokers: dict[int, weakref.ref[TicketBroker]] = {}
-_ending = False
+_exiting = False
 
 
-def is_ending() -> bool:
-    """Whether it is too late for another broker."""
-    return _ending
+def is_exiting() -> bool:
+    """Returns whether shutdown has started, after which no client can be created."""
+    return _exiting
 
 
-def remember(broker: TicketBroker) -> None:
-    """Closes the broker at exit, if it is still there."""
-    number = id(broker)
-    # The names of a module are gone when its interpreter ends, and some brokers last longer.
-    forget = _brokers.pop
-    _brokers[number] = weakref.ref(broker, lambda _: forget(number, None))
+def register(broker: TicketBroker) -> None:
+    """Registers the client to be closed at exit, without keeping it alive."""
+    broker_id = id(broker)
+    # Bind the method here: a client can outlive the module's globals during shutdown.
+    unregister = _brokers.pop
+    _brokers[broker_id] = weakref.ref(broker, lambda _: unregister(broker_id, None))
 
 
 def _at_exit() -> None:
-    global _ending
-    _ending = True
-    notice_fork()
+    global _exiting
+    _exiting = True
+    check_fork()
     brokers = [broker for reference in list(_brokers.values()) if (broker := reference()) is not None]
-    # All at once, so that servers that do not answer cost their time once.
+    # Close concurrently, so that the timeouts for unresponsive servers overlap.
     for call in [broker._core.close(None, 0) for broker in brokers]:
         call.wait(False)
     settle(SETTLE_SECS)
@@ -51,4 +51,4 @@ def _at_exit() -> None:
 
 
 atexit.register(_at_exit)
-in_child(_brokers.clear)
+register_child_hook(_brokers.clear)

@@ -1,8 +1,8 @@
-"""Forks: what belongs to the parent is forgotten in the child.
+"""Fork handling: resets the parent's state in the child.
 
-Python calls us in the child of a fork that it makes itself. It does not where
-the program around it forks in C, as uwsgi does, so whoever is about to use
-something that a fork would have inherited asks first.
+Python runs at-fork hooks only for its own forks, not when an embedding program
+such as uWSGI forks in C. Code must therefore call `check_fork` before it uses
+state that a child would inherit.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from ._ticketing import forks, python_forks, watch_forks
 watch_forks()
 
 _hooks: list[Callable[[], None]] = []
-_forks = forks()
+_fork_count = forks()
 
 
-def in_child(forget: Callable[[], None]) -> None:
-    """Calls it in the child of each fork, after those that were named before."""
-    _hooks.append(forget)
+def register_child_hook(hook: Callable[[], None]) -> None:
+    """Registers a hook to run in the child after each fork. Hooks run in registration order."""
+    _hooks.append(hook)
 
 
-def notice_fork() -> None:
-    """Makes up for the hooks if they were not run in this process."""
-    if forks() != _forks:
-        _forget()
+def check_fork() -> None:
+    """Runs the hooks if the process was forked without running them."""
+    if forks() != _fork_count:
+        _run_hooks()
 
 
-def _forget() -> None:
-    global _forks
-    _forks = forks()
-    for forget in _hooks:
-        forget()
+def _run_hooks() -> None:
+    global _fork_count
+    _fork_count = forks()
+    for hook in _hooks:
+        hook()
 
 
 os.register_at_fork(
-    before=partial(python_forks, True), after_in_parent=partial(python_forks, False), after_in_child=_forget
+    before=partial(python_forks, True), after_in_parent=partial(python_forks, False), after_in_child=_run_hooks
 )

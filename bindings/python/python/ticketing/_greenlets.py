@@ -1,8 +1,8 @@
-"""Greenlets in the place of threads: gevent and eventlet, where they have patched `threading`.
+"""Support for gevent and eventlet, when they have patched `threading`.
 
-One of them that blocks in the extension module would stop all others of its
-thread, among them perhaps the one that holds the lock. So it waits for a file
-descriptor, in the way of its library.
+A greenlet that blocked in the extension module would block every greenlet on its
+thread, possibly including the lock holder. Greenlets therefore wait cooperatively
+on a file descriptor.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from typing import Any
 
 
 def running_hub() -> object | None:
-    """What runs the greenlets of this thread; `None` where threads are real.
+    """Returns this thread's greenlet hub, or `None` if `threading` is not patched.
 
-    Also `None` for the hub itself, where signal handlers may run: it can wait for nobody.
+    Also returns `None` inside the hub, where signal handlers may run, because the hub cannot yield.
     """
     if (gevent := _gevent()) is not None:
         hub = gevent.get_hub()
@@ -31,18 +31,18 @@ def running_hub() -> object | None:
 
 
 def start(name: str, function: Callable[..., object], *args: object) -> None:
-    """Runs a function in a thread or greenlet of its own, for which no program waits at its end."""
+    """Runs a function in a new daemon thread or greenlet."""
     if running_hub() is None:
         _start_without_signals(threading.Thread(target=function, args=args, name=name, daemon=True))
     else:
-        # Greenlets live on in a fork, where the objects of threads are no longer known.
+        # Avoid `Thread`: greenlets survive a fork, but `threading` forgets their thread objects.
         _thread.start_new_thread(function, args)
 
 
 def start_soon(name: str, function: Callable[..., object], *args: object) -> None:
-    """The same from one of those, whose mask of signals it inherits, without waiting until it runs.
+    """Like `start`, but does not wait for the thread to run. That takes two GIL handoffs: 10 ms under load.
 
-    That wait takes two turns at the interpreter's lock: 10 ms in a busy program.
+    Call it only from a thread created by `start`, because the new thread inherits the signal mask.
     """
     if running_hub() is None:
         _thread.start_new_thread(threading.Thread(target=function, args=args, name=name, daemon=True).start, ())
@@ -51,20 +51,23 @@ def start_soon(name: str, function: Callable[..., object], *args: object) -> Non
 
 
 def _start_without_signals(thread: threading.Thread) -> None:
-    """What is sent to the process must interrupt a thread of the program, such as uwsgi's that waits for requests."""
+    """Starts a thread with all signals blocked.
+
+    Signals sent to the process must interrupt an application thread, such as a uWSGI worker awaiting requests.
+    """
     if sys.platform == "win32":
         return thread.start()
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
         thread.start()
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
 def wait_readable(descriptor: int, *, is_daemon: bool = False) -> None:
-    """Lets other greenlets run until there is something to read.
+    """Yields to other greenlets until the descriptor is readable.
 
-    `gevent.wait()` waits for every greenlet that is no daemon.
+    With `is_daemon`, the wait does not keep `gevent.wait()` from returning.
     """
     if is_daemon and (gevent := _gevent()) is not None:
         hub = gevent.get_hub()

@@ -1,4 +1,4 @@
-"""What tells of the loss of a lock whose lease is renewed."""
+"""Loss notification for auto-renewed locks."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import asyncio
 import concurrent.futures
 import sys
 
-from ._calls import ask, begin_sync, wait
-from ._errors import TicketClosed, error_of
+from ._calls import run_call, start_call_sync, wait
+from ._errors import TicketClosed, to_exception
 from ._ticketing import Failure, Keeping, read_secs
 from ._types import Seconds
 
 
 class Kept:
-    """A lock whose lease is renewed; it comes of `Ticket.keep`.
+    """A handle to an auto-renewed lock, returned by `Ticket.keep`.
 
-    The ticket lives as long as this does, and so does its lock.
+    The handle keeps the ticket alive, and therefore the lock held.
 
-    A lock is lost when somebody else may have it soon: its lease could not be renewed
-    and is about to end, it has been held for as long as was asked for or the server
-    allows, or the broker was closed. That is told before the lease ends, by a fifth of
-    it or 2 s, whichever is less: stop what the lock protects.
+    A lock is lost when another client may soon acquire it: renewal failed and the lease
+    is about to expire, the requested or the server's maximum hold time is reached, or the
+    client was closed. Loss is reported ahead of expiry by a fifth of the lease or 2 s,
+    whichever is less. Stop the protected work when that happens.
 
     >>> def write_report(broker: "TicketBroker", pages: list[str]) -> None:
     ...     with broker.acquire_sync("report") as ticket:
@@ -34,27 +34,27 @@ class Kept:
     __slots__ = ("__weakref__", "_keeping", "_ticket")
 
     def __init__(self, ticket: object, keeping: Keeping) -> None:
-        #: Whoever waits for the loss of a lock relies on having it.
+        #: A strong reference, because a caller that waits for loss relies on holding the lock.
         self._ticket = ticket
         self._keeping = keeping
 
     def is_lost(self) -> bool:
-        """Whether the lock is lost."""
+        """Returns whether the lock is lost."""
         return self._keeping.is_lost()
 
     async def lost(self) -> bool:
-        """Waits until the lock is over: `True` if it is lost, `False` if it was given back in order."""
+        """Waits until the lock is lost (`True`) or released normally (`False`)."""
         try:
-            return await ask(self._keeping.lost) is True
+            return await run_call(self._keeping.lost) is True
         except TicketClosed:
-            # Whoever comes so late finds it settled.
+            # The client is closed, so the state is final.
             return self.is_lost()
 
     def lost_sync(self, timeout: Seconds | None = None) -> bool:
-        """Like `lost`, for threads; also `False` if the lock is not lost after `timeout`."""
-        timeout_secs = None if timeout is None else secs_of("timeout", timeout)
+        """Blocking variant of `lost`. Also returns `False` if `timeout` elapses first."""
+        timeout_secs = None if timeout is None else to_secs("timeout", timeout)
         try:
-            return wait(*begin_sync(self._keeping.lost), timeout_secs) is True
+            return wait(*start_call_sync(self._keeping.lost), timeout_secs) is True
         except TicketClosed:
             return self.is_lost()
         except concurrent.futures.CancelledError:
@@ -64,45 +64,45 @@ class Kept:
         return f"<Kept{' lost' if self.is_lost() else ''}>"
 
 
-def secs_of(name: str, value: Seconds) -> float:
-    """A duration that the core does not read by itself."""
+def to_secs(name: str, value: Seconds) -> float:
+    """Validates a duration that is not passed straight to the core, and converts it to seconds."""
     secs = read_secs(name, value)
     if isinstance(secs, Failure):
-        raise error_of(secs)
+        raise to_exception(secs)
     return secs
 
 
-class Interruption:
-    """Ends a block of a task with its lock, in the way in which `asyncio.timeout` ends one with its time."""
+class LossCanceller:
+    """Cancels the task in an `async with` block when its lock is lost, in the manner of `asyncio.timeout`."""
 
-    __slots__ = ("_cancels", "_has_come", "_task")
+    __slots__ = ("_initial_cancels", "_is_triggered", "_task")
 
     def __init__(self) -> None:
         task = asyncio.current_task()
         if task is None:
-            raise RuntimeError("a lock with `keep` must be taken in a task, which ends if the lock is lost")
+            raise RuntimeError("a lock with `keep` must be acquired in a task, which is cancelled if the lock is lost")
         self._task: asyncio.Task[object] | None = task
-        self._cancels = _cancels(task)
-        self._has_come = False
+        self._initial_cancels = _cancel_count(task)
+        self._is_triggered = False
 
-    def come(self) -> None:
-        """The lock is lost."""
+    def trigger(self) -> None:
+        """Cancels the task, unless the block has exited."""
         if self._task is not None:
-            self._has_come = True
+            self._is_triggered = True
             self._task.cancel()
 
-    def ends(self, error: BaseException | None) -> bool:
-        """At the end of the block: whether this has ended it, and nobody else wants the task to end."""
+    def finish(self, error: BaseException | None) -> bool:
+        """Called on block exit. Returns whether lock loss was the only cause of the task's cancellation."""
         task, self._task = self._task, None
-        if task is None or not self._has_come:
+        if task is None or not self._is_triggered:
             return False
         if sys.version_info >= (3, 11):
             task.uncancel()
-        return _cancels(task) <= self._cancels and isinstance(error, asyncio.CancelledError)
+        return _cancel_count(task) <= self._initial_cancels and isinstance(error, asyncio.CancelledError)
 
 
-def _cancels(task: asyncio.Task[object]) -> int:
-    """How many want the task to end. Before Python 3.11 nobody counts them."""
+def _cancel_count(task: asyncio.Task[object]) -> int:
+    """Returns the number of pending cancellation requests. Python counts them from 3.11."""
     if sys.version_info >= (3, 11):
         return task.cancelling()
     return 0

@@ -1,4 +1,4 @@
-"""One lock, or several, around a block or a function."""
+"""Context managers and decorators that hold one or more locks."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ import warnings
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._acquire import Acquire, AcquireAll, Acquiring
+from ._acquire import Acquire, AcquireAll, AcquireBase
 from ._errors import TicketNotHeld, TicketWarning
-from ._holding import Holding, block_of, is_thrown_away, name_of
-from ._kept import Interruption, secs_of
+from ._holding import TicketBase, describe_keys, is_discarded, with_statement
+from ._kept import LossCanceller, to_secs
 from ._ticket import Ticket
 from ._tickets import Tickets
 from ._types import Seconds
@@ -25,43 +25,44 @@ if TYPE_CHECKING:
 if sys.version_info >= (3, 14):
     import annotationlib
 
-H = TypeVar("H", bound=Holding)
+H = TypeVar("H", bound=TicketBase)
 P = ParamSpec("P")
 R = TypeVar("R")
 S = TypeVar("S")
 
 
-class Locking(Generic[H]):
-    """What `Lock` and `Locks` have in common."""
+class LockBase(Generic[H]):
+    """Base class of `Lock` and `Locks`."""
 
-    __slots__ = ("_broker", "_in_use", "_interruption", "_is_used", "_keep", "_ticket", "_wanted", "_wishes")
+    __slots__ = ("_broker", "_canceller", "_in_use", "_is_used", "_keep", "_keys", "_options", "_ticket")
 
-    def __init__(self, broker: TicketBroker, wanted: Any, keep: Seconds | None = None, **wishes: Any) -> None:
-        self._is_used = True  # Until there is something to take.
-        self._keep = None if keep is None else secs_of("keep", keep)
+    def __init__(self, broker: TicketBroker, wanted: Any, keep: Seconds | None = None, **options: Any) -> None:
+        self._is_used = True  # Suppresses the warning in `__del__` if `keep` is invalid.
+        self._keep = None if keep is None else to_secs("keep", keep)
         self._is_used = False
-        self._interruption: Interruption | None = None
+        self._canceller: LossCanceller | None = None
         self._broker = broker
-        self._wanted = wanted
-        self._wishes = wishes
+        self._keys = wanted
+        self._options = options
         self._ticket: H | None = None
         self._in_use = threading.Lock()
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        if not getattr(self, "_is_used", True) and is_thrown_away(inspect.currentframe()):
+        if not getattr(self, "_is_used", True) and is_discarded(inspect.currentframe()):
             _warn(
-                f"{name_of(self._wanted)} was never taken: write {block_of(self._wanted)} around what needs it",
+                f"{describe_keys(self._keys)} was never acquired: "
+                f"use {with_statement(self._keys)} around the critical section",
                 TicketWarning,
                 stacklevel=2,
             )
 
-    def _acquire(self) -> Acquiring[H]:
+    def _acquire(self) -> AcquireBase[H]:
         raise NotImplementedError
 
     def _acquire_sync(self) -> H:
         raise NotImplementedError
 
-    def _kept(self, ticket: H, on_lost: Callable[[], object] | None = None) -> H:
+    def _start_renewal(self, ticket: H, on_lost: Callable[[], object] | None = None) -> H:
         if self._keep is not None:
             try:
                 ticket.keep(self._keep, on_lost)
@@ -71,45 +72,45 @@ class Locking(Generic[H]):
         return ticket
 
     async def __aenter__(self) -> H:
-        self._use()
+        self._mark_in_use()
         try:
             if self._keep is None:
                 self._ticket = await self._acquire()
             else:
-                self._interruption = Interruption()
-                self._ticket = self._kept(await self._acquire(), self._interruption.come)
+                self._canceller = LossCanceller()
+                self._ticket = self._start_renewal(await self._acquire(), self._canceller.trigger)
         except BaseException:
             self._in_use.release()
             raise
         return self._ticket
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        interruption = self._interruption
-        if (ticket := self._leave()) is None:
+        canceller = self._canceller
+        if (ticket := self._take_ticket()) is None:
             return
-        if interruption is not None and interruption.ends(error):
-            # In the background: the servers may be out of reach.
+        if canceller is not None and canceller.finish(error):
+            # Release in the background, because the servers may be unreachable.
             ticket._held.let_go()
             raise TicketNotHeld(
-                f"{ticket._name()} was lost, and its block was cancelled: a lease could not be renewed, "
-                "the time for which it was to be kept is over, or the broker was closed",
+                f"{ticket._describe()} was lost, and its block was cancelled: lease renewal failed, "
+                "the `keep` duration elapsed, or the client was closed",
                 key=ticket._held.key,
                 token=ticket._held.token,
             ) from error
         await ticket.__aexit__(kind, error, trace)
 
     def __enter__(self) -> H:
-        self._use()
+        self._mark_in_use()
         try:
-            _warn_in_loop("`with` stops the event loop until the lock is held: write `async with`")
-            self._ticket = self._kept(self._acquire_sync())
+            _warn_in_loop("`with` blocks the event loop until the lock is acquired: use `async with`")
+            self._ticket = self._start_renewal(self._acquire_sync())
         except BaseException:
             self._in_use.release()
             raise
         return self._ticket
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if (ticket := self._leave()) is not None:
+        if (ticket := self._take_ticket()) is not None:
             ticket.__exit__(kind, error, trace)
 
     @overload
@@ -129,68 +130,69 @@ class Locking(Generic[H]):
         self._is_used = True
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(
-                f"{function!r} is a generator function: its body runs after the call, so use `with` in it"
+                f"{function!r} is a generator function: its body would run after the release; use `with` inside it"
             )
         for outer in (classmethod, staticmethod):
             if isinstance(function, outer):
-                raise TypeError(f"the lock goes below @{outer.__name__}, next to the function")
+                raise TypeError(f"place the lock decorator below @{outer.__name__}, directly above the function")
         signature = _signature_of(function)
-        # The object of a method stays in front.
-        ahead = 1 if signature and next(iter(signature.parameters), "") in ("self", "cls") else 0
+        # The ticket goes after `self` or `cls`.
+        ticket_index = 1 if signature and next(iter(signature.parameters), "") in ("self", "cls") else 0
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with type(self)(self._broker, self._wanted, self._keep, **self._wishes) as ticket:
-                    return await function(*args[:ahead], ticket, *args[ahead:], **kwargs)
+                async with type(self)(self._broker, self._keys, self._keep, **self._options) as ticket:
+                    return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async
         else:
 
             def locked(*args: Any, **kwargs: Any) -> Any:
-                _warn_in_loop(f"{function!r} stops the event loop until the lock is held: make it `async`")
-                with self._kept(self._acquire_sync()) as ticket:
-                    result = function(*args[:ahead], ticket, *args[ahead:], **kwargs)
+                _warn_in_loop(f"{function!r} blocks the event loop until the lock is acquired: make it `async`")
+                with self._start_renewal(self._acquire_sync()) as ticket:
+                    result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
                     if inspect.iscoroutine(result):
                         result.close()
                         raise TypeError(
-                            f"{function!r} returned a coroutine, which would run after the release: decorate an `async def`"
+                            f"{function!r} returned a coroutine, which would run after the release: "
+                            "decorate an `async def`"
                         )
                     return result
 
             wrapper = locked
         functools.update_wrapper(wrapper, function)
         if signature:
-            _describe(wrapper, signature, ahead)
+            _hide_ticket_parameter(wrapper, signature, ticket_index)
         return wrapper
 
-    def _use(self) -> None:
+    def _mark_in_use(self) -> None:
         self._is_used = True
-        # Also while it waits: two blocks at once would release each other's ticket.
+        # Held during the acquire too: two concurrent blocks would release each other's ticket.
         if not self._in_use.acquire(blocking=False):
-            raise RuntimeError("this Lock is in use; call lock() again for another one")
+            raise RuntimeError("this Lock is already in use; call lock() again for a new one")
 
-    def _leave(self) -> H | None:
+    def _take_ticket(self) -> H | None:
         ticket, self._ticket = self._ticket, None
         if ticket is not None:
             self._in_use.release()
         return ticket
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} key={self._wanted!r}>"
+        return f"<{type(self).__name__} key={self._keys!r}>"
 
 
-class Lock(Locking[Ticket]):
-    """A lock around a block, or around a function; it comes of `TicketBroker.lock`.
+class Lock(LockBase[Ticket]):
+    """Holds a lock around a block or a function. Returned by `TicketBroker.lock`.
 
     >>> async def sell(broker: "TicketBroker") -> None:
     ...     async with broker.lock("seat:12", lease=10) as ticket:
     ...         print("write with the token", ticket.token)
 
-    In a program without a loop it is `with`, which in a coroutine would stop the
-    loop and so shows a `TicketWarning`. As a decorator it acquires the lock anew
-    for each call, and the function gets the ticket as its first argument, a method
-    as the first after `self`, since what it writes should carry the token:
+    Without an event loop, use `with`. In a coroutine, `with` blocks the loop and emits
+    a `TicketWarning`. As a decorator, it acquires the lock for each call and passes the
+    ticket as the first argument (after `self` in a method), so that the function can
+    fence its writes:
 
     >>> def nightly(broker: "TicketBroker") -> None:
     ...     @broker.lock("nightly-report", wait=0)
@@ -199,17 +201,16 @@ class Lock(Locking[Ticket]):
     ...
     ...     report("Sales")
 
-    Acquiring raises what `TicketBroker.acquire` raises. At the end of the block
-    the lock is released, and what the block returned or raised stands. If the
-    release fails (the lease had run out, no answer came), that is logged as a
-    warning; with `raise_on_release_error=True` it is raised, unless the block
-    raised something itself.
+    Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on
+    block exit, and the block's result or exception is preserved. A failed release (the
+    lease had expired, or no response arrived) is logged as a warning. With
+    `raise_on_release_error=True` it is raised, unless the block itself raised.
 
-    With `keep` the lease is renewed as long as the block runs, as `Ticket.keep` does it.
-    If the lock is lost all the same, nothing should go on without it: the task of an
-    `async with`, or of an `async def`, is cancelled as `asyncio.timeout` does it, and the
-    block ends with `TicketNotHeld`. Nothing can interrupt a thread: under `with`, ask
-    `ticket.kept.is_lost()` between the steps of the work.
+    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. If
+    the lock is lost anyway, the work must stop. In an `async with` block or a decorated
+    `async def`, the task is cancelled as by `asyncio.timeout`, and the block raises
+    `TicketNotHeld`. Threads cannot be interrupted, so under `with`, check
+    `ticket.kept.is_lost()` between steps.
 
     >>> async def report(broker: "TicketBroker", pages: list[str]) -> None:
     ...     async with broker.lock("report", keep=6 * 3600) as ticket:
@@ -221,18 +222,18 @@ class Lock(Locking[Ticket]):
     __slots__ = ()
 
     def _acquire(self) -> Acquire:
-        return self._broker.acquire(self._wanted, **self._wishes)
+        return self._broker.acquire(self._keys, **self._options)
 
     def _acquire_sync(self) -> Ticket:
-        return self._broker.acquire_sync(self._wanted, **self._wishes)
+        return self._broker.acquire_sync(self._keys, **self._options)
 
 
-class Locks(Locking[Tickets]):
-    """Several locks around a block, or around a function: `TicketBroker.lock` with several keys.
+class Locks(LockBase[Tickets]):
+    """Holds multiple locks around a block or a function. Returned by `TicketBroker.lock` for multiple keys.
 
-    All that `Lock` says is true here, with `Tickets` in place of a `Ticket`. They are
-    acquired as `TicketBroker.acquire_all` does it: all, or none. With `keep`, the block
-    ends as soon as one of them is lost, and the others are given back.
+    Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all
+    or nothing, as by `TicketBroker.acquire_all`. With `keep`, the block is cancelled as
+    soon as one lock is lost, and the others are released.
 
     >>> async def transfer(broker: "TicketBroker") -> None:
     ...     async with broker.lock(["account:7", "account:12"], keep=3600) as both:
@@ -242,28 +243,28 @@ class Locks(Locking[Tickets]):
     __slots__ = ()
 
     def _acquire(self) -> AcquireAll:
-        return self._broker.acquire_all(self._wanted, **self._wishes)
+        return self._broker.acquire_all(self._keys, **self._options)
 
     def _acquire_sync(self) -> Tickets:
-        return self._broker.acquire_all_sync(self._wanted, **self._wishes)
+        return self._broker.acquire_all_sync(self._keys, **self._options)
 
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:
-    """`None` for some functions that are written in C."""
+    """Returns `None` for C functions that have no signature."""
     try:
         if sys.version_info >= (3, 14):
-            # Names that only type checkers know are not looked up.
+            # Do not evaluate annotations, which may use names imported only for type checking.
             return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
         return inspect.signature(function)
     except (TypeError, ValueError):
         return None
 
 
-def _describe(wrapper: Any, signature: inspect.Signature, ahead: int) -> None:
-    """Shows the signature without the ticket, which no caller gives: web frameworks and the like go by that."""
+def _hide_ticket_parameter(wrapper: Any, signature: inspect.Signature, ticket_index: int) -> None:
+    """Removes the ticket from the wrapper's signature, which web frameworks inspect. Callers do not pass it."""
     parameters = list(signature.parameters.values())
-    if parameters[ahead:] and parameters[ahead].kind is not inspect.Parameter.VAR_POSITIONAL:
-        del parameters[ahead]
+    if parameters[ticket_index:] and parameters[ticket_index].kind is not inspect.Parameter.VAR_POSITIONAL:
+        del parameters[ticket_index]
     wrapper.__signature__ = signature.replace(parameters=parameters)
     annotations = {parameter.name: parameter.annotation for parameter in parameters}
     annotations["return"] = signature.return_annotation
@@ -273,6 +274,6 @@ def _describe(wrapper: Any, signature: inspect.Signature, ahead: int) -> None:
 
 
 def _warn_in_loop(message: str) -> None:
-    """Warns the caller of the caller, if a loop runs in this thread."""
+    """Warns the caller's caller if an event loop is running on this thread."""
     if asyncio._get_running_loop() is not None:
         warnings.warn(message, TicketWarning, stacklevel=3)

@@ -1,7 +1,7 @@
-"""From the core's log to `logging.getLogger("ticketing")`.
+"""Forwards the core's log to `logging.getLogger("ticketing")`.
 
-The extension module writes into a pipe and never waits; a thread of ours reads
-it. Whatever handlers do, they delay nobody but each other.
+The extension module writes to a pipe without blocking, and a background thread
+reads it. A slow handler therefore delays only other handlers.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import logging
 import os
 import threading
 
-from ._fork import in_child
+from ._fork import register_child_hook
 from ._greenlets import running_hub, start, wait_readable
 from ._ticketing import close_log, open_log, read_log, yield_to_forks
 
@@ -19,11 +19,11 @@ logger = logging.getLogger("ticketing")
 
 _lock = threading.Lock()
 _pipe = -1
-_ended = threading.Event()
+_drained = threading.Event()
 
 
 def forward_log() -> None:
-    """Begins to forward, once in each process."""
+    """Starts forwarding, once per process."""
     global _pipe
     with _lock:
         if _pipe < 0:
@@ -33,31 +33,31 @@ def forward_log() -> None:
 
 
 def _forward(pipe: int, is_threaded: bool) -> None:
-    process = os.getpid()
-    rest = b""
-    while chunk := _read(pipe, process):
-        *lines, rest = (rest + chunk).split(b"\n")
+    pid = os.getpid()
+    partial_line = b""
+    while chunk := _read(pipe, pid):
+        *lines, partial_line = (partial_line + chunk).split(b"\n")
         for line in lines:
             if is_threaded:
                 yield_to_forks()
             if not logger.hasHandlers():
-                # `logging` would write it to stderr, where lost connections are only noise.
+                # `logging` would fall back to stderr, where disconnect messages are noise.
                 continue
             level, message = json.loads(line)
             try:
                 logger.log(level, "%s", message)
             except Exception:
-                # What a handler raises past `logging` is its own trouble, and nobody is here to be told.
+                # A failing handler must not stop forwarding, and there is no caller to report it to.
                 continue
-    _ended.set()
+    _drained.set()
 
 
-def _read(pipe: int, process: int) -> bytes:
-    """What comes next; nothing at the end."""
+def _read(pipe: int, pid: int) -> bytes:
+    """Returns the next chunk, or empty bytes at EOF."""
     if running_hub() is not None:
         wait_readable(pipe, is_daemon=True)
-        if os.getpid() != process:
-            # Greenlets live on in a fork, where what comes is for the parent.
+        if os.getpid() != pid:
+            # This greenlet survived a fork, and the pipe's contents belong to the parent.
             os.close(pipe)
             return b""
         return os.read(pipe, 65_536)
@@ -65,21 +65,21 @@ def _read(pipe: int, process: int) -> bytes:
 
 
 def stop() -> None:
-    """Lets what is in the pipe out, and ends."""
+    """Stops forwarding after draining the pipe."""
     close_log()
     if _pipe >= 0:
-        _ended.wait(1)
+        _drained.wait(1)
 
 
-def _forget() -> None:
-    """In a fork: the thread is not here, and the pipe is the parent's."""
-    global _lock, _pipe, _ended
+def _reset_after_fork() -> None:
+    """The forwarding thread does not exist in the child, and the pipe belongs to the parent."""
+    global _lock, _pipe, _drained
     _lock = threading.Lock()
-    _ended = threading.Event()
+    _drained = threading.Event()
     if _pipe >= 0 and running_hub() is None:
-        # A greenlet that still waits for it closes it by itself.
+        # Under greenlets, the reader survives the fork and closes the pipe itself.
         os.close(_pipe)
     _pipe = -1
 
 
-in_child(_forget)
+register_child_hook(_reset_after_fork)

@@ -1,26 +1,25 @@
-"""A lock that is held."""
+"""A held lock."""
 
 from __future__ import annotations
 
-from ._holding import Holding
+from ._holding import TicketBase
 from ._types import Grant
 
 
-class Ticket(Holding):
-    """A lock that is held; it comes of `TicketBroker.acquire`.
+class Ticket(TicketBase):
+    """A held lock, returned by `TicketBroker.acquire`.
 
-    Give it back with `release`, which says whether it was still held, or use it
-    in `async with` or `with`. What such a block returns or raises stands, whatever
-    comes of the release at its end: a release that fails is logged as a warning.
-    An acquire with `raise_on_release_error=True` has it raised, unless the block
-    raised something itself.
+    Call `release`, which raises if the lock was no longer held, or use the ticket in
+    `async with` or `with`. A block's result or exception is preserved even if the
+    release on exit fails; the failure is logged as a warning. If the acquire set
+    `raise_on_release_error=True`, it is raised instead, unless the block itself raised.
 
-    A ticket that is dropped is given back too, in the background, with a
-    `ResourceWarning`; with a `TicketWarning` if nobody kept it at all.
+    A dropped ticket is released in the background with a `ResourceWarning`, or with a
+    `TicketWarning` if it was never stored.
 
-    Holding a ticket proves little to a database: a process can sleep through the
-    end of its lease. Store the `token` with what the lock protects, and refuse
-    writes with a smaller one, in the same transaction.
+    Holding a ticket does not make a write safe, because a process can pause past its
+    lease. Store the `token` with the protected data, and reject writes with a lower
+    token in the same transaction.
 
     >>> async def sell(broker: "TicketBroker") -> None:
     ...     async with await broker.acquire("seat:12") as ticket:
@@ -31,34 +30,34 @@ class Ticket(Holding):
 
     @property
     def key(self) -> str:
-        """The lock's name."""
+        """The key of the lock."""
         return self._held.key
 
     @property
     def token(self) -> int:
-        """The fencing token: greater than that of every earlier grant in the `domain`, whatever the key.
+        """The fencing token. It exceeds that of every earlier grant in the `domain`, for any key.
 
-        Raises `TicketInsufficientLease` if a task kept the ticket until its lease was over.
+        Raises `TicketInsufficientLease` if the lease expired while the ticket sat in a finished task.
         """
-        self._is_taken()
+        self._claim()
         return self._held.token
 
     @property
     def owner(self) -> int:
-        """The owner number of the acquire, as the server knows it."""
+        """The owner number that identifies the acquire on the server."""
         return self._held.owner
 
     def detach(self) -> Grant:
-        """Turns the ticket into plain data. Nothing releases the lock by itself then, but its lease.
+        """Converts the ticket to plain data. The lock stays held until it is released explicitly or expires.
 
-        Raises `TicketNotHeld` if it was released or detached before, and `TicketForked` in
-        the child of a fork: the lock is the parent's.
+        Raises `TicketNotHeld` if the ticket was already released or detached, and `TicketForked`
+        in a forked child, because the lock belongs to the parent.
         """
         [grant] = self._detach()
         return grant
 
-    def _wanted(self) -> str:
+    def _keys(self) -> str:
         return self.key
 
-    def _data(self) -> str:
+    def _repr_fields(self) -> str:
         return f"key={self.key!r} token={self._held.token}"

@@ -1,21 +1,20 @@
-"""Several locks that are held, acquired together."""
+"""Multiple held locks that were acquired together."""
 
 from __future__ import annotations
 
-from ._holding import Holding
+from ._holding import TicketBase
 from ._types import Grant
 
 
-class Tickets(Holding):
-    """Several locks that are held; they come of `TicketBroker.acquire_all`, or of `lock` with several keys.
+class Tickets(TicketBase):
+    """Multiple held locks, returned by `TicketBroker.acquire_all` or by `lock` with multiple keys.
 
-    They are used like a `Ticket`: in `async with` or `with`, or with `release`, which
-    gives all of them back and says which were not held any more. What `remaining` tells
-    is the least of what is left of each lease, and `keep` tells when the first of them
-    is lost.
+    Use it like a `Ticket`: in `async with` or `with`, or with `release`, which releases
+    all locks and reports those that were no longer held. `remaining` is the shortest
+    remaining lease, and `keep` reports a loss as soon as any lock is lost.
 
-    Each lock has a fencing token of its own. What is protected by two of them stores
-    both tokens, and is written only where neither stored one is greater.
+    Each lock has its own fencing token. For data protected by two locks, store both
+    tokens, and write only if neither stored token is higher.
 
     >>> async def transfer(broker: "TicketBroker") -> None:
     ...     async with broker.lock(["account:7", "account:12"]) as both:
@@ -26,22 +25,22 @@ class Tickets(Holding):
 
     @property
     def tokens(self) -> dict[str, int]:
-        """The fencing token of each lock by its name, in the order in which they were taken.
+        """The fencing token for each key, in acquisition order.
 
-        Raises `TicketInsufficientLease` if a task kept the tickets until a lease was over.
+        Raises `TicketInsufficientLease` if a lease expired while the tickets sat in a finished task.
         """
-        self._is_taken()
+        self._claim()
         return dict(self._held.tokens)
 
     def detach(self) -> list[Grant]:
-        """Turns the tickets into plain data. Nothing releases the locks by itself then, but their leases.
+        """Converts the tickets to plain data. The locks stay held until they are released explicitly or expire.
 
-        Raises what `Ticket.detach` raises.
+        Raises the same errors as `Ticket.detach`.
         """
         return self._detach()
 
-    def _wanted(self) -> list[str]:
+    def _keys(self) -> list[str]:
         return [key for key, _ in self._held.tokens]
 
-    def _data(self) -> str:
+    def _repr_fields(self) -> str:
         return f"tokens={dict(self._held.tokens)}"

@@ -1,4 +1,4 @@
-"""Plain data."""
+"""Plain data types."""
 
 from __future__ import annotations
 
@@ -7,75 +7,75 @@ import os
 from dataclasses import dataclass, field
 from typing import NamedTuple, Union
 
-#: A duration: seconds, fractions of them included, or a `timedelta`.
+#: A duration: whole or fractional seconds, or a `timedelta`.
 Seconds = Union[int, float, datetime.timedelta]
 
 
 class Place(NamedTuple):
-    """Where an acquire stands in the queue of its key."""
+    """The position of an acquire in its key's queue."""
 
-    #: 1 is the head of the queue; 0 means that the acquire is not in it: not sent yet, or over.
+    #: 1 is the head of the queue. 0 means that the acquire is not queued: not yet sent, or completed.
     place: int
-    #: How many wait for the key.
+    #: The number of waiters for the key.
     waiters: int
 
 
 @dataclass(frozen=True)
 class Grant:
-    """A held lock as plain data; nothing releases it by itself.
+    """A held lock as plain data. It is not released automatically.
 
-    It can be pickled, and so handed to another process, which releases the lock
-    by `broker.release(grant.key, grant.token)`.
+    A grant can be pickled and sent to another process, which releases the lock
+    with `broker.release(grant.key, grant.token)`.
     """
 
-    #: The lock's name.
+    #: The key of the lock.
     key: str
     #: The fencing token.
     token: int
     #: The owner number of the acquire.
     owner: int
-    #: The fencing domain, 32 hexadecimal digits, where the server named one.
+    #: The fencing domain (32 hexadecimal digits), if the server reported one.
     domain: str | None
-    #: Seconds of the lease that were surely left when the ticket was detached.
+    #: A lower bound on the remaining lease when the ticket was detached, in seconds.
     remaining: float
 
 
 @dataclass(frozen=True)
 class ConnectionStatus:
-    """How one connection of a broker stands."""
+    """The status of one of a client's connections."""
 
     #: The configured address.
     address: str
     #: Whether a session is open.
     open: bool
-    #: The server's fencing domain, where it named one.
+    #: The server's fencing domain, if it reported one.
     domain: str | None
-    #: The server's node id, where it named one.
+    #: The server's node ID, if it reported one.
     node: int | None
-    #: Whether that node leads; `None`: nothing is known.
+    #: Whether the node is the leader, or `None` if unknown.
     leads: bool | None
-    #: Whether protocol extension 1 is spoken.
+    #: Whether protocol extension 1 is in use.
     extension: bool
-    #: Why the last attempt failed, or the last session ended; `None` while open.
+    #: Why the last connection attempt failed or the last session closed. `None` while open.
     last_error: str | None
 
 
 @dataclass(frozen=True)
 class TlsOptions:
-    """How a server's certificate is verified.
+    """Options for verifying server certificates.
 
-    By default the operating system's own verifier and roots check the chain, and
-    the host of each address is the name that the certificate must have.
+    By default, the operating system's verifier and trust store validate the chain, and
+    the certificate must match the host of the address.
 
     >>> private_ca = TlsOptions(ca_file="/etc/ticketing/ca.pem")
     """
 
-    #: A PEM file with the certificates to trust, in place of the system's.
+    #: A PEM file of certificates to trust instead of the system trust store.
     ca_file: str | os.PathLike[str] | None = None
-    #: The same as text or bytes; both may be given.
+    #: Like `ca_file`, but the PEM data itself. Both can be set.
     ca_pem: str | bytes | None = field(default=None, repr=False)
-    #: The name that the certificate must have, in place of each address's host.
+    #: The name that the certificate must match, instead of the host of each address.
     server_name: str | None = None
-    #: Turns every check off: anyone on the path can then read and change all that is
-    #: said, and hand out locks. For experiments only.
+    #: Disables all verification. Anyone on the network path can then read and modify
+    #: traffic, and forge grants. For experiments only.
     dangerously_accept_any_certificate: bool = False

@@ -1,7 +1,7 @@
-"""A real server for the tests of programs that take locks.
+"""A real server for testing applications that use locks.
 
-With pytest there is nothing to import: the fixtures `ticketing_server` and
-`ticketing_broker` come with the package. This is for everything else:
+With pytest, use the bundled `ticketing_server` and `ticketing_broker` fixtures,
+which need no import. Use this module with other test frameworks:
 
 >>> import ticketing
 >>> from ticketing.testing import Server
@@ -25,45 +25,45 @@ from ._ticketing import LocalServer
 
 __all__ = ["InProcessServer", "Server", "ServerNotInstalled", "ServerNotStarted"]
 
-#: Names the server to start, where it is neither installed beside this package nor on PATH.
-_SETTING = "TICKETING_SERVER_BIN"
+#: The path of the server binary. Takes precedence over the installed package and PATH.
+_BIN_VARIABLE = "TICKETING_SERVER_BIN"
 
-#: Seconds within which a server must serve. It takes milliseconds.
-_PATIENCE = 30.0
+#: Generous: startup normally takes milliseconds.
+_STARTUP_TIMEOUT_SECS = 30.0
 
 
 class ServerNotStarted(RuntimeError):
-    """There is no server to start, or it ended before it served. The message says what to do."""
+    """The server binary was not found, or it exited before it was ready. The message says what to do."""
 
 
 class ServerNotInstalled(ServerNotStarted):
-    """There is no server to start. `InProcessServer` needs none."""
+    """The server binary was not found. `InProcessServer` does not need it."""
 
 
 class Server:
-    """A lock server in a process of its own, from here until `stop`.
+    """A lock server in a child process. It starts on construction and runs until `stop`.
 
-    It keeps its locks in memory, and serves this machine alone, on a port that the system picks.
-    `flags` are further flags of `ticketing-server`; variables of the environment do not reach it.
-    It also ends with this process, however that one dies.
+    The server stores locks in memory and listens on an ephemeral loopback port. `flags` are
+    additional `ticketing-server` flags; `TICKETING_*` environment variables are not passed on.
+    The server also exits when this process does, for any reason.
 
     Raises `ServerNotStarted`.
     """
 
-    #: Where it serves, `127.0.0.1:PORT`, as `TicketBroker` takes it.
+    #: The listen address, `127.0.0.1:PORT`, to pass to `TicketBroker`.
     address: str
 
     def __init__(self, *flags: str) -> None:
         self._program = _find()
         command = [self._program, "--listen", "127.0.0.1:0", "--end-with-stdin", *flags]
-        # What somebody has set for real servers is no part of a test.
+        # Settings meant for real servers must not affect tests.
         env = {name: value for name, value in os.environ.items() if not name.startswith("TICKETING_")}
         try:
             self._process = subprocess.Popen(
                 command, env=env, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE
             )
         except OSError as error:
-            raise ServerNotStarted(f"{self._program} cannot be run: {error.strerror}") from error
+            raise ServerNotStarted(f"cannot run {self._program}: {error.strerror}") from error
         try:
             self.address = self._wait()
         except BaseException:
@@ -71,7 +71,7 @@ class Server:
             raise
 
     def stop(self) -> None:
-        """Ends it at once. Stopping twice does no harm."""
+        """Stops the server immediately. Idempotent."""
         with self._process:
             self._process.kill()
 
@@ -82,32 +82,32 @@ class Server:
         self.stop()
 
     def _wait(self) -> str:
-        """Waits until it serves, and returns where."""
+        """Waits until the server is listening, and returns its address."""
         log = self._process.stderr
         assert log is not None
-        said = b""
-        watchdog = threading.Timer(_PATIENCE, self._process.kill)
+        output = b""
+        watchdog = threading.Timer(_STARTUP_TIMEOUT_SECS, self._process.kill)
         watchdog.start()
         try:
             for line in log:
                 if found := re.search(rb"listening client=(\S+)", line):
-                    # It logs on into nothing, and minds that as little as a reader that stalls.
+                    # The server tolerates a closed log pipe, as it does a stalled reader.
                     log.close()
                     return found[1].decode()
-                said += line
+                output += line
         finally:
             watchdog.cancel()
-        told = said.decode(errors="replace").strip() or "(nothing)"
-        raise ServerNotStarted(f"{self._program} does not serve; it said:\n{told}")
+        details = output.decode(errors="replace").strip() or "(none)"
+        raise ServerNotStarted(f"{self._program} failed to start; its output:\n{details}")
 
 
 class InProcessServer:
-    """A lock server on a thread of this process, from here until `stop`: for unit tests.
+    """A lock server for unit tests, on a thread of this process. It runs until `stop`.
 
-    Nothing has to be installed for it. Its locks are those of `Server`, whose code it is. It serves
-    this machine alone, on a port that the system picks, and has no flags and no admin pages.
+    It needs no installed binary, and runs the same lock code as `Server`. It listens on an
+    ephemeral loopback port, and has no flags and no admin pages.
 
-    A child of a fork can connect to it. It ends with the process that started it.
+    A forked child can connect to it. It exits with the process that started it.
 
     >>> import ticketing
     >>> with InProcessServer() as server, ticketing.connect(server.address) as broker:
@@ -116,7 +116,7 @@ class InProcessServer:
     seat:12
     """
 
-    #: Where it serves, `127.0.0.1:PORT`, as `TicketBroker` takes it.
+    #: The listen address, `127.0.0.1:PORT`, to pass to `TicketBroker`.
     address: str
 
     def __init__(self) -> None:
@@ -124,7 +124,7 @@ class InProcessServer:
         self.address = self._server.address
 
     def stop(self) -> None:
-        """Ends it at once. Stopping twice does no harm."""
+        """Stops the server immediately. Idempotent."""
         self._server.stop()
 
     def __enter__(self) -> InProcessServer:
@@ -135,17 +135,17 @@ class InProcessServer:
 
 
 def _find() -> str:
-    """The server's program: the one that is set, or installed as a package, or on PATH."""
-    if program := os.environ.get(_SETTING) or _installed() or shutil.which("ticketing-server"):
+    """Finds the server binary: in the environment variable, the installed package, or PATH."""
+    if program := os.environ.get(_BIN_VARIABLE) or _installed() or shutil.which("ticketing-server"):
         return program
     raise ServerNotInstalled(
-        "there is no ticketing-server to test with: install the package `ticketing-server` "
-        f"(or this one as `ticketing[server]`), put the program on PATH, or name its file in {_SETTING}"
+        "ticketing-server not found: install the package `ticketing-server` "
+        f"(or `ticketing[server]`), put the binary on PATH, or set {_BIN_VARIABLE} to its path"
     )
 
 
 def _installed() -> str | None:
-    """Where the wheel of the server has put it; not on PATH if an environment is not activated."""
+    """Finds the binary from the server wheel, which is not on PATH unless its environment is activated."""
     with contextlib.suppress(metadata.PackageNotFoundError):
         for file in metadata.files("ticketing-server") or ():
             if file.stem == "ticketing-server":

@@ -1,7 +1,7 @@
-"""Fencing: what the lock promises, kept in your own database, in the transaction that writes.
+"""Fencing: enforces mutual exclusion in your own database, in the transaction that writes.
 
-A process can sleep through the end of its lease and go on writing. So each ticket has a token
-that is greater than all before it, and the database refuses the lesser one:
+A process can pause past its lease and then resume writing. Each ticket therefore has a token
+higher than all earlier ones, and the database rejects a token lower than one it has seen:
 
 >>> import ticketing, ticketing.fencing
 >>> def sell(connection, broker: "ticketing.TicketBroker", buyer: str) -> None:
@@ -9,12 +9,12 @@ that is greater than all before it, and the database refuses the lesser one:
 ...         ticketing.fencing.guard(connection, ticket)
 ...         connection.execute("UPDATE seats SET buyer = ? WHERE id = 12", (buyer,))
 
-`guard` takes a connection of sqlite3, psycopg, psycopg2 or PyMySQL, `guard_async` one of
-psycopg's for asyncio. For sessions of SQLAlchemy and transactions of Django, whatever their
-driver, there are `ticketing.fencing.sqlalchemy` and `ticketing.fencing.django`.
-All need a fence table, which `schema` makes, and nothing else to be installed.
+`guard` takes a sqlite3, psycopg, psycopg2 or PyMySQL connection, and `guard_async` takes an
+async psycopg connection. For SQLAlchemy sessions and Django transactions, with any driver, use
+`ticketing.fencing.sqlalchemy` and `ticketing.fencing.django`. All of them need a fence table
+(see `schema`), and none has additional dependencies.
 
-The rule and its reasons are in docs/fencing.md.
+docs/fencing.md explains the fencing rule.
 """
 
 from ._dbapi import Connection, guard, guard_async
@@ -36,7 +36,7 @@ __all__ = [
     "schema",
 ]
 
-# Where users know them from: in tracebacks, documentation and pickles.
+# Show the public import path in tracebacks, documentation and pickles.
 for _name in __all__:
     if isinstance(_public := globals()[_name], type):
         _public.__module__ = __name__

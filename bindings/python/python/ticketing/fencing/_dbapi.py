@@ -1,4 +1,4 @@
-"""The rule over the drivers that follow the DB-API, and over psycopg's asyncio."""
+"""Fencing for DB-API drivers and async psycopg."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
 
 from ._dialects import MYSQL, POSTGRESQL, SQLITE, TABLE, Dialect
 from ._errors import FencingError
-from ._rule import Answer, Held, Row, following, positional, steps
+from ._rule import Held, Response, Row, next_statement, steps, to_positional
 
 if TYPE_CHECKING:
     import psycopg
 
 
 class Connection(Protocol):
-    """What every driver's connection has."""
+    """The connection methods that all supported drivers provide."""
 
     def cursor(self) -> Any:
-        """A new cursor."""
+        """Returns a new cursor."""
         ...
 
     def rollback(self) -> Any:
-        """Ends the transaction, and nothing of it remains."""
+        """Rolls back the transaction."""
         ...
 
 
 class _Driver(NamedTuple):
     name: str
     dialect: Dialect
-    #: What stands for a value.
-    mark: str
+    #: The parameter placeholder.
+    placeholder: str
 
 
 _DRIVERS = {
@@ -43,72 +43,72 @@ _DRIVERS = {
     )
 }
 
-#: Fails, and after it PostgreSQL takes nothing more in this transaction.
-_POISON = "DO $$ BEGIN RAISE 'ticketing: a fence has refused this transaction'; END $$"
+#: Always fails, which makes PostgreSQL reject every later statement in the transaction.
+_POISON = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
 
 
 def guard(connection: Connection, ticket: Held, *, table: str = TABLE) -> None:
-    """Shows a ticket to the fence of its lock, within the transaction that will write.
+    """Checks a ticket against its lock's fence, in the transaction that will write.
 
-    Call it first in the transaction, write in the same one, and commit: then the comparison
-    with the highest token seen, its update and the write happen together or not at all.
+    Call this first in the transaction, then write and commit. The comparison with the highest
+    token seen, the update of that token and the write are then atomic.
 
-    The connection is one of sqlite3, psycopg, psycopg2 or PyMySQL, and does not commit each
-    statement by itself.
+    The connection must be from sqlite3, psycopg, psycopg2 or PyMySQL, and must not autocommit
+    each statement.
 
-    Raises `StaleToken` if a holder with a greater token was here, `ForeignDomain` if the fence
-    is of another fencing domain, `UnusableFence` if the table is missing or cannot hold every
-    token, and `NoTransaction`. Then the transaction is rolled back. What the driver itself
-    raises (a deadlock, say) is passed on as it is, and so is `ValueError` for what is no ticket.
+    Raises `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the fence belongs
+    to another fencing domain, `UnusableFence` if the table is missing or cannot store every token,
+    and `NoTransaction`. In each case the transaction is rolled back. Driver errors, such as a
+    deadlock, propagate unchanged. An invalid ticket raises `ValueError`.
 
     >>> import sqlite3
     >>> from ticketing import Grant
     >>> connection = sqlite3.connect(":memory:")
     >>> _ = connection.execute(schema("sqlite"))
-    >>> late, now = (Grant("seat:12", token, 1, "0" * 32, 9.5) for token in (7, 8))
+    >>> stale, current = (Grant("seat:12", token, 1, "0" * 32, 9.5) for token in (7, 8))
     >>> with connection:
-    ...     guard(connection, now)
+    ...     guard(connection, current)
     ...     # … write …
-    >>> guard(connection, late)
+    >>> guard(connection, stale)
     Traceback (most recent call last):
     ...
-    ticketing.fencing.StaleToken: lock 'seat:12': the token 7 is stale: 8 was here before. ...
+    ticketing.fencing.StaleToken: lock 'seat:12': stale fencing token 7: the fence has seen 8. ...
     """
     driver = _driver_of(connection)
-    asking = steps(driver.dialect, ticket, table, _transaction(connection, driver))
-    answer: Answer | Exception = None
+    check = steps(driver.dialect, ticket, table, _in_transaction(connection, driver))
+    response: Response | Exception = None
     try:
         with closing(connection.cursor()) as cursor:
-            _plain_rows(cursor, driver)
-            while (statement := following(asking, answer)) is not None:
+            _use_tuple_rows(cursor, driver)
+            while (statement := next_statement(check, response)) is not None:
                 try:
-                    cursor.execute(*positional(statement, driver.mark))
-                    # All of it: some cursors leave the rest on the line.
-                    answer = plain(*cursor.fetchall()) if statement.gives_row else None
+                    cursor.execute(*to_positional(statement, driver.placeholder))
+                    # Fetch all rows: unbuffered cursors would leave the rest unread on the connection.
+                    response = normalize_row(*cursor.fetchall()) if statement.returns_row else None
                 except Exception as error:
-                    answer = error
+                    response = error
     except FencingError:
-        _abandon(connection, driver)
+        _roll_back(connection, driver)
         raise
 
 
 async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Held, *, table: str = TABLE) -> None:
-    """Like `guard`, for an `AsyncConnection` of psycopg."""
+    """Like `guard`, for a psycopg `AsyncConnection`."""
     from psycopg import Error, ProgrammingError
 
     driver = _DRIVERS["psycopg"]
-    asking = steps(driver.dialect, ticket, table, _transaction(connection, driver))
-    answer: Answer | Exception = None
+    check = steps(driver.dialect, ticket, table, _in_transaction(connection, driver))
+    response: Response | Exception = None
     try:
         cursor: Any
         async with connection.cursor() as cursor:
-            _plain_rows(cursor, driver)
-            while (statement := following(asking, answer)) is not None:
+            _use_tuple_rows(cursor, driver)
+            while (statement := next_statement(check, response)) is not None:
                 try:
-                    await cursor.execute(*positional(statement, driver.mark))
-                    answer = plain(*await cursor.fetchall()) if statement.gives_row else None
+                    await cursor.execute(*to_positional(statement, driver.placeholder))
+                    response = normalize_row(*await cursor.fetchall()) if statement.returns_row else None
                 except Exception as error:
-                    answer = error
+                    response = error
     except FencingError:
         try:
             await connection.rollback()
@@ -118,24 +118,24 @@ async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Held, *,
         raise
 
 
-def plain(row: Any) -> Row:
-    """The values of a row, whatever form the program has asked for, with texts as texts."""
+def normalize_row(row: Any) -> Row:
+    """Converts a row of any row factory to a tuple, and decodes bytes to `str`."""
     values: Iterable[Any] = cast("Mapping[str, Any]", row).values() if isinstance(row, Mapping) else row
     return tuple(value.decode() if isinstance(value, (bytes, bytearray)) else value for value in values)
 
 
 def _driver_of(connection: Any) -> _Driver:
-    # Programs may have subclasses of their own.
+    # The application may have subclassed the driver's connection.
     for cls in type(connection).__mro__:
         driver = _DRIVERS.get(cls.__module__.partition(".")[0])
         if driver is not None:
             return driver
-    known = ", ".join(_DRIVERS)
-    raise TypeError(f"{type(connection).__qualname__} is no connection of a known driver; there are {known}")
+    supported = ", ".join(_DRIVERS)
+    raise TypeError(f"{type(connection).__qualname__} is not a connection from a supported driver: {supported}")
 
 
-def _plain_rows(cursor: Any, driver: _Driver) -> None:
-    """Undoes what a program has asked for, where that is known to be possible."""
+def _use_tuple_rows(cursor: Any, driver: _Driver) -> None:
+    """Overrides the application's row factory, if the driver allows that."""
     if driver.name == "sqlite3":
         cursor.row_factory = None
     elif driver.name == "psycopg":
@@ -144,29 +144,29 @@ def _plain_rows(cursor: Any, driver: _Driver) -> None:
         cursor.row_factory = tuple_row
 
 
-def _transaction(connection: Any, driver: _Driver) -> bool | None:
-    """Whether a transaction is open, or begins with the next statement; `None`: the driver cannot tell."""
+def _in_transaction(connection: Any, driver: _Driver) -> bool | None:
+    """Returns whether a transaction is open or starts with the next statement; `None` if unknown."""
     if driver.name == "sqlite3":
         return in_sqlite_transaction(connection)
     if driver.dialect is POSTGRESQL:
         idle = connection.info.transaction_status == 0
         return False if connection.autocommit and idle else None
-    # A transaction may be open though the connection would commit by itself.
-    open_now, autocommit = 1, 2
-    return bool(connection.server_status & open_now) or not connection.server_status & autocommit
+    # An explicit transaction can be open on an autocommit connection.
+    in_transaction, autocommit = 1, 2  # MySQL server status flags.
+    return bool(connection.server_status & in_transaction) or not connection.server_status & autocommit
 
 
 def in_sqlite_transaction(connection: Any) -> bool:
-    """Whether one is open, or begins with the next write."""
+    """Returns whether a transaction is open or starts with the next write."""
     if connection.in_transaction:
         return True
-    # Of Python 3.12; -1: as it was before.
+    # Added in Python 3.12. -1 selects legacy transaction control.
     autocommit = getattr(connection, "autocommit", -1)
     return connection.isolation_level is not None if autocommit == -1 else not autocommit
 
 
-def _abandon(connection: Any, driver: _Driver) -> None:
-    """Rolls back, so that nothing of the transaction remains."""
+def _roll_back(connection: Any, driver: _Driver) -> None:
+    """Rolls back the transaction, or aborts it if the driver forbids a rollback."""
     if driver.name != "psycopg":
         connection.rollback()
         return
@@ -175,7 +175,7 @@ def _abandon(connection: Any, driver: _Driver) -> None:
     try:
         connection.rollback()
     except ProgrammingError:
-        # In a block `transaction()`: it rolls back when the error leaves it. Should the program
-        # keep the error in the block, nothing can be written there any more.
+        # Inside a `transaction()` block, which rolls back when the exception leaves it. Abort the
+        # transaction so that no write succeeds if the application catches the exception in the block.
         with suppress(Error):
             connection.execute(_POISON)

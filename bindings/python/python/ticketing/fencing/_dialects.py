@@ -1,4 +1,4 @@
-"""The SQL of the rule, for each database. docs/fencing.md has it word for word."""
+"""The fencing SQL for each database. docs/fencing.md quotes it verbatim."""
 
 from __future__ import annotations
 
@@ -11,24 +11,23 @@ TABLE = "ticketing_fence"
 
 @dataclass(frozen=True)
 class Dialect:
-    """How one database says it. `:name` stands for a value."""
+    """The SQL for one database. `:name` is a parameter."""
 
     name: str
-    #: Makes the fence table.
+    #: Creates the fence table.
     create: str
-    #: What the fence table is: how it is stored, its columns, and the transaction (where the database
-    #: numbers them).
+    #: Returns the fence table's storage type and columns, and the transaction ID if the database has one.
     shape: str
-    #: Whether that is asked before the mark is raised. In PostgreSQL it must be: a transaction takes
-    #: nothing more after a statement that failed for want of a table. Elsewhere it must not: a plain
-    #: read fixes what the transaction sees, and the program would not see what the last holder wrote.
+    #: Whether `shape` runs before the token update. PostgreSQL requires that, because a statement that
+    #: fails on a missing table aborts the transaction. Elsewhere it must run afterwards: a plain read
+    #: fixes the transaction's snapshot, which would hide the previous holder's writes.
     shape_first: bool
-    #: How it must be stored.
+    #: The required storage type.
     storage: str
-    #: What columns that hold every key and token look like.
+    #: The accepted column definitions, which can store every key and token.
     columns: tuple[str, ...]
-    #: Raises the mark, unless it is higher already; the last of them tells what stands there then:
-    #: domain, token, transaction.
+    #: Statements that store the token unless the stored one is higher. The last returns the stored
+    #: domain and token, and the transaction ID.
     raise_and_look: tuple[str, ...]
 
 
@@ -49,7 +48,7 @@ SELECT (SELECT CAST(relpersistence AS text) FROM pg_class WHERE oid = to_regclas
            AND (attname IN ('lock_key', 'domain', 'token') OR indrelid IS NOT NULL)) AS columns,
        CAST(txid_current() AS text) AS tx""",
     shape_first=True,
-    # Not `u`, which a crash empties, and not `t`, which others do not see.
+    # Permanent. A crash truncates unlogged tables (`u`), and temporary ones (`t`) are per session.
     storage="p",
     columns=("domain text, lock_key text PRIMARY KEY, token numeric(20,0)",),
     raise_and_look=(
@@ -80,11 +79,11 @@ SELECT (SELECT CAST(engine AS CHAR) FROM information_schema.tables
            AND (column_name IN ('lock_key', 'domain', 'token') OR column_key = 'PRI')) AS columns,
        NULL AS tx""",
     shape_first=False,
-    # Others have no transactions.
+    # Other engines are not transactional.
     storage="InnoDB",
     columns=(
         "domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint unsigned",
-        # MariaDB tells a width, too, which means nothing.
+        # MariaDB also reports a display width, which does not affect the range.
         "domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint(20) unsigned",
     ),
     raise_and_look=(
@@ -128,20 +127,22 @@ ON CONFLICT (lock_key) DO UPDATE
 
 DIALECTS = {"postgresql": POSTGRESQL, "mysql": MYSQL, "mariadb": MYSQL, "sqlite": SQLITE}
 
-_LEGAL_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
+_VALID_TABLE_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 
 
-def named(sql: str, table: str) -> str:
-    """The same for a fence table of another name."""
-    if _LEGAL_NAME.fullmatch(table) is None:
-        raise ValueError(f"the fence table is named {table!r}; it must be of a-z, 0-9 and _, and at most 63 of them")
+def with_table(sql: str, table: str) -> str:
+    """Substitutes a custom fence table name into the SQL."""
+    if _VALID_TABLE_NAME.fullmatch(table) is None:
+        raise ValueError(
+            f"invalid fence table name {table!r}: expected 1 to 63 of a-z, 0-9 and _, with no leading digit"
+        )
     return sql.replace(TABLE, table)
 
 
 def schema(dialect: str, *, table: str = TABLE) -> str:
-    """The statement that makes the fence table, for `postgresql`, `mysql`, `mariadb` or `sqlite`.
+    """Returns the statement that creates the fence table, for `postgresql`, `mysql`, `mariadb` or `sqlite`.
 
-    For a migration, say. One table serves all keys and any number of programs.
+    Use it in a migration, for example. One table serves all keys and any number of applications.
 
     >>> print(schema("postgresql"))
     CREATE TABLE ticketing_fence (
@@ -150,11 +151,11 @@ def schema(dialect: str, *, table: str = TABLE) -> str:
         token    numeric(20, 0) NOT NULL
     )
     """
-    return named(known(dialect).create, table)
+    return with_table(get_dialect(dialect).create, table)
 
 
-def known(dialect: str) -> Dialect:
-    """The dialect of that name."""
+def get_dialect(dialect: str) -> Dialect:
+    """Looks up a dialect by name."""
     if dialect not in DIALECTS:
-        raise ValueError(f"the database is {dialect!r}; it must be one of {', '.join(DIALECTS)}")
+        raise ValueError(f"unsupported database {dialect!r}: expected one of {', '.join(DIALECTS)}")
     return DIALECTS[dialect]

@@ -1,4 +1,4 @@
-"""What refuses a write. All of it is raised before the write, and the transaction is rolled back."""
+"""Fencing errors. Each is raised before the write, and the transaction is rolled back."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import Any
 
 
 class FencingError(Exception):
-    """What every refusal of a fence is. Nothing was written; the transaction is rolled back."""
+    """Base class of fencing errors. Nothing was written, and the transaction is rolled back."""
 
-    #: The lock.
+    #: The key of the lock.
     key: str
-    #: The fencing token of the ticket that was shown.
+    #: The fencing token of the rejected ticket.
     token: int
 
     def __init__(self, message: str, *, key: str, token: int) -> None:
@@ -26,14 +26,14 @@ class FencingError(Exception):
         return _rebuild, (type(self), vars(self))
 
 
-def _rebuild(cls: type[FencingError], about: dict[str, Any]) -> FencingError:
-    error = cls.__new__(cls, about["message"])
-    vars(error).update(about)
+def _rebuild(cls: type[FencingError], state: dict[str, Any]) -> FencingError:
+    error = cls.__new__(cls, state["message"])
+    vars(error).update(state)
     return error
 
 
 class StaleToken(FencingError):
-    """A holder with a greater token was here: this one's lease is over, and its write must not happen.
+    """The fence has seen a higher token. This ticket's lease has expired, and the write must not proceed.
 
     >>> error = StaleToken(key="seat:12", token=7, seen=9)
     >>> error.key, error.token, error.seen
@@ -45,26 +45,26 @@ class StaleToken(FencingError):
 
     def __init__(self, *, key: str, token: int, seen: int) -> None:
         message = (
-            f"lock {key!r}: the token {token} is stale: {seen} was here before."
-            " The lease was over, and somebody else has had the lock since; nothing was written"
+            f"lock {key!r}: stale fencing token {token}: the fence has seen {seen}."
+            " The lease expired and another client acquired the lock; nothing was written"
         )
         super().__init__(message, key=key, token=token)
         self.seen = seen
 
 
 class ForeignDomain(FencingError):
-    """The token is of another fencing domain than the fence: they cannot be compared."""
+    """The ticket and the fence belong to different fencing domains, so their tokens are not comparable."""
 
     #: The fencing domain of the ticket, 32 hexadecimal digits.
     domain: str
-    #: That of the fence.
+    #: The fencing domain of the fence.
     seen_domain: str
 
     def __init__(self, *, key: str, token: int, domain: str, seen_domain: str) -> None:
         message = (
-            f"lock {key!r}: the ticket is of the fencing domain {domain}, and the fence of {seen_domain}."
-            " Either this client talks to the wrong lock service, or that was set up anew:"
-            ' then move the fence ("A new domain" in docs/fencing.md)'
+            f"lock {key!r}: fencing domain mismatch: the ticket has {domain}, the fence has {seen_domain}."
+            " Either the client is connected to the wrong lock service, or the service was reinitialized"
+            ' and the fence must be migrated (see "A new domain" in docs/fencing.md)'
         )
         super().__init__(message, key=key, token=token)
         self.domain = domain
@@ -72,8 +72,8 @@ class ForeignDomain(FencingError):
 
 
 class UnusableFence(FencingError):
-    """The fence table is missing, or cannot hold what it must."""
+    """The fence table is missing, or cannot durably store every key and token."""
 
 
 class NoTransaction(FencingError):
-    """There is no transaction that could hold the comparison and the write together."""
+    """No transaction is open, so the fence check and the write would not be atomic."""

@@ -1,4 +1,4 @@
-"""The fence in a transaction of Django, on PostgreSQL, MySQL, MariaDB or SQLite.
+"""Fencing in a Django transaction, on PostgreSQL, MySQL, MariaDB or SQLite.
 
 >>> from django.db import transaction
 >>> from ticketing import Ticket
@@ -7,7 +7,7 @@
 ...         guard(ticket)
 ...         # … write with the models …
 
-The table is made by a migration: `migrations.RunSQL(ticketing.fencing.schema("postgresql"))`.
+Create the fence table in a migration: `migrations.RunSQL(ticketing.fencing.schema("postgresql"))`.
 """
 
 from __future__ import annotations
@@ -16,32 +16,32 @@ from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from ._dbapi import plain
-from ._dialects import TABLE, known
+from ._dbapi import normalize_row
+from ._dialects import TABLE, get_dialect
 from ._errors import FencingError
-from ._rule import Answer, Held, following, positional, steps
+from ._rule import Held, Response, next_statement, steps, to_positional
 
 __all__ = ["guard"]
 
 
 def guard(ticket: Held, *, using: str = DEFAULT_DB_ALIAS, table: str = TABLE) -> None:
-    """`ticketing.fencing.guard` within `transaction.atomic()`, for the database `using`.
+    """Like `ticketing.fencing.guard`, inside `transaction.atomic()` on the database `using`.
 
-    Raises what that one raises. The whole atomic block is rolled back then, and refuses every
-    further query, even if the program keeps the error in it.
+    Raises the same errors. After a `FencingError`, the whole atomic block is rolled back and
+    rejects further queries, even if the application catches the error inside the block.
     """
     connection: Any = connections[using]
     in_transaction = connection.in_atomic_block or not connection.get_autocommit()
-    asking = steps(known(connection.vendor), ticket, table, in_transaction)
-    answer: Answer | Exception = None
+    check = steps(get_dialect(connection.vendor), ticket, table, in_transaction)
+    response: Response | Exception = None
     try:
-        while (statement := following(asking, answer)) is not None:
+        while (statement := next_statement(check, response)) is not None:
             try:
                 with connection.cursor() as cursor:
-                    cursor.execute(*positional(statement, "%s"))
-                    answer = plain(cursor.fetchone()) if statement.gives_row else None
+                    cursor.execute(*to_positional(statement, "%s"))
+                    response = normalize_row(cursor.fetchone()) if statement.returns_row else None
             except Exception as error:
-                answer = error
+                response = error
     except FencingError:
         if connection.in_atomic_block:
             connection.set_rollback(True)

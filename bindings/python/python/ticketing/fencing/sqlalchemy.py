@@ -1,4 +1,4 @@
-"""The fence in a transaction of SQLAlchemy 2 (2.0.43 or newer).
+"""Fencing in a SQLAlchemy transaction. Requires SQLAlchemy 2.0.43 or newer.
 
 >>> from sqlalchemy import Engine
 >>> from sqlalchemy.orm import Session
@@ -16,42 +16,43 @@ from typing import TYPE_CHECKING, Union
 from sqlalchemy import Connection, text
 from sqlalchemy.orm import Session
 
-from ._dbapi import in_sqlite_transaction, plain
-from ._dialects import TABLE, known
+from ._dbapi import in_sqlite_transaction, normalize_row
+from ._dialects import TABLE, get_dialect
 from ._errors import FencingError
-from ._rule import Answer, Held, following, steps
+from ._rule import Held, Response, next_statement, steps
 
 if TYPE_CHECKING:
-    # It needs greenlet, which others can do without.
+    # This import requires greenlet, which synchronous applications may not have.
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 
 __all__ = ["guard", "guard_async"]
 
 
 def guard(session: Union[Session, Connection], ticket: Held, *, table: str = TABLE) -> None:
-    """`ticketing.fencing.guard` for a session, or a connection, on PostgreSQL, MySQL, MariaDB or SQLite.
+    """Like `ticketing.fencing.guard`, for a session or connection on PostgreSQL, MySQL, MariaDB or SQLite.
 
-    Raises what that one raises, and rolls the session back with it.
+    Raises the same errors, and rolls back the session on a `FencingError`.
     """
     connection = session.connection() if isinstance(session, Session) else session
-    asking = steps(known(connection.dialect.name), ticket, table, _transaction(connection))
-    answer: Answer | Exception = None
+    check = steps(get_dialect(connection.dialect.name), ticket, table, _in_transaction(connection))
+    response: Response | Exception = None
     try:
-        while (statement := following(asking, answer)) is not None:
+        while (statement := next_statement(check, response)) is not None:
             try:
                 result = connection.execute(text(statement.sql), statement.values)
-                answer = plain(result.one()) if statement.gives_row else None
+                response = normalize_row(result.one()) if statement.returns_row else None
             except Exception as error:
-                answer = error
+                response = error
     except FencingError:
         session.rollback()
         raise
 
 
-def _transaction(connection: Connection) -> bool:
-    """Whether one is open, or begins with the next write, by what the driver's connection does.
+def _in_transaction(connection: Connection) -> bool:
+    """Returns whether a transaction is open or starts with the next write.
 
-    It is not always what the engine was told; and with SQLite a program may begin them itself.
+    Inspects the driver's connection, because its state can differ from the engine's configuration,
+    and SQLite applications may begin transactions themselves.
     """
     pooled = connection.connection
     if connection.dialect.name == "sqlite":
@@ -61,5 +62,5 @@ def _transaction(connection: Connection) -> bool:
 
 
 async def guard_async(session: Union[AsyncSession, AsyncConnection], ticket: Held, *, table: str = TABLE) -> None:
-    """The same with asyncio."""
+    """Like `guard`, for an `AsyncSession` or `AsyncConnection`."""
     await session.run_sync(lambda inner: guard(inner, ticket, table=table))
