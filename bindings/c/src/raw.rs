@@ -6,7 +6,7 @@ use std::ffi::{CStr, c_char};
 use std::slice;
 use std::time::Duration;
 
-use ticketing::embed::TOGETHER;
+use ticketing::embed::MULTI_LOCK_KEYS;
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::failure::Failure;
@@ -81,9 +81,9 @@ pub(crate) unsafe fn keys<'a>(
     lens: *const usize,
     count: usize,
 ) -> Result<Vec<&'a str>, Failure> {
-    if !TOGETHER.contains(&count) {
+    if !MULTI_LOCK_KEYS.contains(&count) {
         // None is followed: the core refuses them by their number.
-        return Ok(vec![""; count.min(TOGETHER.end() + 1)]);
+        return Ok(vec![""; count.min(MULTI_LOCK_KEYS.end() + 1)]);
     }
     if from.is_null() {
         return Err(Failure::null("keys"));
