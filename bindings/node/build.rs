@@ -1,4 +1,4 @@
-//! Tells the linker that Node brings the symbols of its interface.
+//! Configures the linker to leave Node-API symbols for Node.js to resolve at load time.
 
 fn main() {
     napi_build::setup();

@@ -1,9 +1,9 @@
 'use strict';
 
-// The rule over three drivers. Nothing of the addon is loaded here, and no driver is needed but the program's own.
+// Fencing helpers for three database drivers. This module loads neither the addon nor a driver.
 
 /**
- * What is needed of a client of `pg` (a `Client`, or a `PoolClient`; not a `Pool`, which has no transactions).
+ * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
  *
  * @typedef {{
  *   query(query: { text: string, values: unknown[], rowMode: 'array' }): Promise<{ rows: any[] }>,
@@ -12,7 +12,7 @@
  */
 
 /**
- * What is needed of a connection of `mysql2`, with promises. One with callbacks has it in its `promise()`.
+ * The required subset of a promise-based `mysql2` connection. A callback-based one provides it through `promise()`.
  *
  * @typedef {{
  *   query(options: { sql: string, values: unknown[], rowsAsArray: true }): Promise<[any, any]>,
@@ -21,7 +21,7 @@
  */
 
 /**
- * What is needed of a database of `better-sqlite3`.
+ * The required subset of a `better-sqlite3` database.
  *
  * @typedef {{
  *   readonly inTransaction: boolean,
@@ -42,14 +42,14 @@ const { positional, steps } = require('./lib/fencing/rule.js');
 const { FencingError } = errors;
 
 /**
- * Shows a ticket to the fence of its lock, in the transaction that `BEGIN` began on this client of `pg`.
+ * Checks a ticket against the fence of its lock, in the transaction that `BEGIN` opened on this `pg` client.
  *
- * Take the guard first in the transaction, write in the same one, and commit: then the comparison with the highest
- * token seen, its update and the write happen together or not at all. The rule and its reasons are in docs/fencing.md.
+ * Call the guard first, then write and commit in the same transaction. The comparison with the highest token seen, the
+ * update of that token and the write are then atomic. See docs/fencing.md for the rule and its rationale.
  *
- * Fails with `StaleToken` if a holder with a greater token was here, `ForeignDomain` if the fence is of another fencing
- * domain, `UnusableFence` if the table is missing or cannot hold every token, and `NoTransaction`. The transaction is
- * rolled back then. What the driver itself fails with (a deadlock, say) is passed on as it is.
+ * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
+ * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
+ * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * @param {PgClient} client
  * @param {Held} ticket
@@ -58,19 +58,19 @@ const { FencingError } = errors;
 async function guardPg(client, ticket, options = {}) {
   const { table = TABLE } = options;
   /** @param {Statement} statement */
-  const ask = async (statement) => {
-    const { text, list } = positional(statement, (place) => `$${place}`);
+  const execute = async (statement) => {
+    const { text, list } = positional(statement, (position) => `$${position}`);
     const { rows } = await client.query({ text, values: list, rowMode: 'array' });
     return rows[0];
   };
-  await follow(steps(dialects.postgresql, ticket, table), ask, () => client.query('ROLLBACK'));
+  await runSteps(steps(dialects.postgresql, ticket, table), execute, () => client.query('ROLLBACK'));
 }
 
-// Of the server's status.
+// A bit in MySQL's server status flags.
 const IN_TRANSACTION = 1;
 
 /**
- * The same as `guardPg`, in the transaction that `beginTransaction` began on this connection of `mysql2`.
+ * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
  * @param {MysqlConnection | { promise(): MysqlConnection }} connection
  * @param {Held} ticket
@@ -78,19 +78,19 @@ const IN_TRANSACTION = 1;
  */
 async function guardMysql(connection, ticket, options = {}) {
   const { table = TABLE } = options;
-  // Connections with callbacks have one with promises in them.
+  // Callback-based connections expose a promise wrapper.
   const promised = 'promise' in connection ? connection.promise() : connection;
   /** @param {Statement} statement */
-  const ask = async (statement) => {
+  const execute = async (statement) => {
     const { text, list } = positional(statement, () => '?');
     const [result] = await promised.query({ sql: text, values: list, rowsAsArray: true });
-    return statement.givesRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
+    return statement.returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
   };
-  await follow(steps(dialects.mysql, ticket, table), ask, () => promised.query('ROLLBACK'));
+  await runSteps(steps(dialects.mysql, ticket, table), execute, () => promised.query('ROLLBACK'));
 }
 
 /**
- * The same as `guardPg`, within `database.transaction(…).immediate(…)` of `better-sqlite3`.
+ * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
  * @param {SqliteDatabase} database
  * @param {Held} ticket
@@ -98,20 +98,20 @@ async function guardMysql(connection, ticket, options = {}) {
  */
 function guardSqlite(database, ticket, options = {}) {
   const { table = TABLE } = options;
-  const asking = steps(dialects.sqlite, ticket, table, database.inTransaction);
+  const statements = steps(dialects.sqlite, ticket, table, database.inTransaction);
   try {
-    let step = asking.next();
+    let step = statements.next();
     while (!step.done) {
       const { text, list } = positional(step.value, () => '?');
-      let answer;
+      let result;
       try {
         const prepared = database.prepare(text);
-        answer = step.value.givesRow ? prepared.raw().get(...list) : void prepared.run(...list);
+        result = step.value.returnsRow ? prepared.raw().get(...list) : void prepared.run(...list);
       } catch (error) {
-        step = asking.throw(error);
+        step = statements.throw(error);
         continue;
       }
-      step = asking.next(answer);
+      step = statements.next(result);
     }
   } catch (error) {
     if (error instanceof FencingError && database.inTransaction) database.exec('ROLLBACK');
@@ -120,25 +120,25 @@ function guardSqlite(database, ticket, options = {}) {
 }
 
 /**
- * @param {Generator<Statement, void, any>} asking
- * @param {(statement: Statement) => Promise<any>} ask
+ * @param {Generator<Statement, void, any>} statements
+ * @param {(statement: Statement) => Promise<any>} execute
  * @param {() => Promise<unknown>} rollback
  */
-async function follow(asking, ask, rollback) {
+async function runSteps(statements, execute, rollback) {
   try {
-    let step = asking.next();
+    let step = statements.next();
     while (!step.done) {
-      let answer;
+      let result;
       try {
-        answer = await ask(step.value);
+        result = await execute(step.value);
       } catch (error) {
-        step = asking.throw(error);
+        step = statements.throw(error);
         continue;
       }
-      step = asking.next(answer);
+      step = statements.next(result);
     }
   } catch (error) {
-    // What the driver itself says, a deadlock or a lost connection, is the caller's.
+    // The caller handles driver errors, such as a deadlock or a lost connection.
     if (error instanceof FencingError) await rollback();
     throw error;
   }

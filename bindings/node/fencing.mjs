@@ -1,4 +1,4 @@
-// There is one implementation, so that `instanceof` holds whichever way it was loaded.
+// Re-exports the CommonJS module, so that `instanceof` works across `import` and `require`.
 import fencing from './fencing.js';
 
 export const { guardPg, guardMysql, guardSqlite, schema, FencingError, StaleToken, ForeignDomain, UnusableFence, NoTransaction } = fencing;

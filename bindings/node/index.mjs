@@ -1,4 +1,4 @@
-// There is one implementation, so that `instanceof` holds whichever way it was loaded.
+// Re-exports the CommonJS module, so that `instanceof` works across `import` and `require`.
 import ticketing from './index.js';
 
 export const {

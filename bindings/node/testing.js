@@ -1,84 +1,84 @@
 'use strict';
 
-// A real server for tests. The addon is loaded only for one that runs in this process.
+// Starts real servers for tests. The addon is loaded only for an in-process server.
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const { createRequire } = require('node:module');
 const { createInterface } = require('node:readline');
 
-/** Names the server to start, where it is not installed as a package, nor on PATH. */
-const SETTING = 'TICKETING_SERVER_BIN';
+/** The environment variable with the path of the server binary. It overrides the package and PATH. */
+const SERVER_BIN_VAR = 'TICKETING_SERVER_BIN';
 
-/** Milliseconds within which a server must serve. It takes a few. */
-const PATIENCE_MS = 30_000;
+/** The startup timeout. Startup normally takes a few milliseconds. */
+const STARTUP_TIMEOUT_MS = 30_000;
 
-/** Those that run in this process. One that the garbage collector took would end, whoever still uses its address. */
+/** Keeps in-process servers reachable: garbage collection would stop one whose address is still in use. */
 const running = new Set();
 
 /** A lock server for tests. */
 class Server {
-  /** Where it serves, `127.0.0.1:PORT`, as `TicketBroker` takes it. */
+  /** The listen address, `127.0.0.1:PORT`, to pass to `TicketBroker`. */
   address;
-  #end;
+  #shutdown;
 
   /**
    * @internal
    * @param {string} address
-   * @param {() => Promise<void>} end
+   * @param {() => Promise<void>} shutdown
    */
-  constructor(address, end) {
+  constructor(address, shutdown) {
     this.address = address;
-    this.#end = end;
+    this.#shutdown = shutdown;
   }
 
-  /** Ends it at once. Stopping twice does no harm. */
+  /** Stops the server immediately. Idempotent. */
   async stop() {
-    await this.#end();
+    await this.#shutdown();
   }
 
-  /** For `await using`. */
+  /** Calls `stop`, for `await using`. */
   async [Symbol.asyncDispose]() {
     await this.stop();
   }
 }
 
 /**
- * Starts a lock server for tests, and waits until it serves.
+ * Starts a lock server for tests, and waits until it is listening.
  *
- * It keeps its locks in memory, and serves this machine alone, on a port that the system picks. It does not keep this
- * process alive, and ends with it, however that one dies. Variables of the environment do not reach it.
+ * The server stores its state in memory, and listens on an ephemeral loopback port. It does not keep this process
+ * alive, and exits when this process does, even after a crash. It does not inherit `TICKETING_*` environment variables.
  *
  * ```js
  * const server = await startServer();
  * const broker = new TicketBroker({ addrs: server.address });
  * ```
  *
- * Where the program `ticketing-server` is not installed, this is `startInProcess`. With flags it rejects then, with an
- * `Error` that says what to do; and so it does if the server does not serve.
+ * If `ticketing-server` is not installed, this falls back to `startInProcess`, or, if flags were given, rejects with an
+ * `Error` that explains how to install it. Also rejects if the server fails to start.
  *
- * @param {string[]} flags Further flags of `ticketing-server`.
+ * @param {string[]} flags Additional flags for `ticketing-server`.
  */
 async function startServer(...flags) {
   const program = find();
-  // What somebody has set for real servers is no part of a test.
+  // Settings for production servers must not affect a test.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('TICKETING_')));
   const child = spawn(program, ['--listen', '127.0.0.1:0', '--end-with-stdin', ...flags], { env, stdio: ['pipe', 'ignore', 'pipe'] });
   try {
     await once(child, 'spawn');
   } catch (error) {
     if (isMissing(error) && flags.length === 0) return startInProcess();
-    throw new Error(advice(program, error), { cause: error });
+    throw new Error(spawnErrorMessage(program, error), { cause: error });
   }
 
-  const watchdog = setTimeout(() => child.kill('SIGKILL'), PATIENCE_MS);
+  const watchdog = setTimeout(() => child.kill('SIGKILL'), STARTUP_TIMEOUT_MS);
   try {
     const address = await listening(child);
     child.unref();
     /** @type {import('node:net').Socket} */ (child.stdin).unref();
-    return new Server(address, () => end(child));
+    return new Server(address, () => kill(child));
   } catch (error) {
-    await end(child);
+    await kill(child);
     throw error;
   } finally {
     clearTimeout(watchdog);
@@ -86,10 +86,10 @@ async function startServer(...flags) {
 }
 
 /**
- * Starts a lock server on a thread of this process, for unit tests: nothing has to be installed for it. Its locks are
- * those of the program, whose code it is. It has no flags and no admin pages.
+ * Starts a lock server on a thread of this process, for unit tests. It needs no installation, and runs the same lock
+ * code as `ticketing-server`. It has no flags and no admin pages.
  *
- * It serves this machine alone, on a port that the system picks, and does not keep this process alive.
+ * The server listens on an ephemeral loopback port, and does not keep this process alive.
  */
 async function startInProcess() {
   const server = require('./lib/native.js').startLocalServer();
@@ -101,39 +101,39 @@ async function startInProcess() {
 }
 
 /**
- * Where it serves, as soon as it does.
+ * Resolves to the server's address once it is listening.
  *
  * @param {import('node:child_process').ChildProcessByStdio<any, null, import('node:stream').Readable>} child
  */
 async function listening({ stderr, spawnfile }) {
-  const said = [];
+  const lines = [];
   for await (const line of createInterface({ input: stderr })) {
     const [, address] = line.match(/listening client=(\S+)/) ?? [];
     if (address !== undefined) {
-      // It logs on into nothing, and minds that as little as a reader that stalls.
+      // The server tolerates a closed stderr, as it does a stalled reader.
       stderr.destroy();
       return address;
     }
-    said.push(line);
+    lines.push(line);
   }
-  throw new Error(`${spawnfile} does not serve; it said:\n${said.join('\n') || '(nothing)'}`);
+  throw new Error(`${spawnfile} failed to start; stderr:\n${lines.join('\n') || '(empty)'}`);
 }
 
 /** @param {import('node:child_process').ChildProcess} child */
-async function end(child) {
+async function kill(child) {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const ended = once(child, 'exit');
+  const exited = once(child, 'exit');
   child.ref();
   child.kill('SIGKILL');
-  await ended;
+  await exited;
 }
 
-/** The server's program: the one that is set, or installed as a package, or on PATH. */
+/** Locates the server binary: the environment variable first, then the package, then PATH. */
 function find() {
-  const program = process.env[SETTING];
+  const program = process.env[SERVER_BIN_VAR];
   if (program) return program;
   try {
-    // Not `require`: a bundler would want to have it.
+    // A plain `require` would make bundlers try to include the package.
     return createRequire(__filename)('ticketing-server').find('ticketing-server');
   } catch (error) {
     if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'MODULE_NOT_FOUND') throw error;
@@ -141,15 +141,15 @@ function find() {
   }
 }
 
-/** Whether there is no server to start. One that was named and is not there is a mistake. */
+/** Whether no server is installed. A configured path that does not exist is an error instead. */
 function isMissing(/** @type {any} */ error) {
-  return error.code === 'ENOENT' && !process.env[SETTING];
+  return error.code === 'ENOENT' && !process.env[SERVER_BIN_VAR];
 }
 
 /** @type {(program: string, error: any) => string} */
-function advice(program, error) {
-  if (!isMissing(error)) return `${program} cannot be run: ${error.message}`;
-  return `there is no ticketing-server to test with: install the package ticketing-server, put the program on PATH, or name its file in ${SETTING}`;
+function spawnErrorMessage(program, error) {
+  if (!isMissing(error)) return `cannot run ${program}: ${error.message}`;
+  return `ticketing-server not found: install the ticketing-server package, add the binary to PATH, or set ${SERVER_BIN_VAR} to its path`;
 }
 
 module.exports = { startInProcess, startServer };

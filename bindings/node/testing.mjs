@@ -1,4 +1,4 @@
-// There is one implementation, whichever way it was loaded.
+// Re-exports the CommonJS module, so that `import` and `require` share one implementation.
 import testing from './testing.js';
 
 export const { startInProcess, startServer } = testing;

@@ -1,5 +1,4 @@
-// The workloads of `ticketing bench`, from JavaScript; prints what
-// `ticketing bench --json` prints.
+// Runs the workloads of `ticketing bench` from JavaScript, and prints the same output as `ticketing bench --json`.
 //
 //   node bench/bench.mjs ADDR[,ADDR…] [contended|own-key|sequential] [--tasks N] [--keys N] [--cycles N]
 
@@ -11,8 +10,8 @@ import { TicketBroker } from '../index.mjs';
 const WAIT = 30;
 const LEASE = 60;
 
-/** In one of so many visits of a key, others get to run between reading and writing. */
-const VISITS_A_PAUSE = 16;
+/** Every Nth cycle on a key yields between the read and the write, to expose mutual exclusion violations. */
+const YIELD_INTERVAL = 16;
 
 const { positionals, values } = parseArgs({
   allowPositionals: true,
@@ -33,18 +32,18 @@ for (const [name, value] of Object.entries(values)) plan[name] = Number(value);
 
 const broker = new TicketBroker({ addrs: addrs.split(',') });
 await broker.waitReady(10);
-// Two runs at once shall not wait for each other.
+// Keys include the process ID, so that concurrent runs do not contend.
 const names = Array.from({ length: plan.keys }, (_, key) => `bench:${process.pid}:${key}`);
 const counters = new Array(plan.keys).fill(0);
 const times = new Float64Array(plan.cycles);
 let [taken, done, errors, firstError] = [0, 0, 0, null];
 
 async function cycle(number) {
-  // Cycles under way at one time are neighbours, so they spread over all keys evenly.
+  // Concurrent cycles have consecutive numbers, so they spread evenly over the keys.
   const key = number % plan.keys;
   const ticket = await broker.acquire(names[key], WAIT, LEASE);
   const seen = counters[key];
-  if (Math.floor(number / plan.keys) % VISITS_A_PAUSE === 0) await pause();
+  if (Math.floor(number / plan.keys) % YIELD_INTERVAL === 0) await pause();
   counters[key] = seen + 1;
   await ticket.release();
 }

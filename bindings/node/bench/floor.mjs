@@ -1,5 +1,5 @@
-// What JavaScript can do at best: 64 tasks exchange frames with the echo server of `bench/`, of the
-// sizes that an acquire and a release have, and nobody decides anything.
+// Measures the best case for JavaScript: 64 tasks exchange acquire-sized and release-sized frames with the echo server
+// in `bench/`, without any lock logic.
 //
 //   node bench/floor.mjs HOST:PORT CYCLES
 
@@ -10,8 +10,8 @@ const [address, count] = process.argv.slice(2);
 const [host, port] = address.split(':');
 const cycles = Number(count);
 
-const ACQUIRE = { request: frame('A', 20), answerBytes: 26 };
-const RELEASE = { request: frame('R', 18), answerBytes: 18 };
+const ACQUIRE = { request: frame('A', 20), responseBytes: 26 };
+const RELEASE = { request: frame('R', 18), responseBytes: 18 };
 
 function frame(op, bytes) {
   const frame = Buffer.alloc(bytes);
@@ -19,7 +19,7 @@ function frame(op, bytes) {
   return frame;
 }
 
-// One connection: requests of one turn leave in one write, answers come in their order.
+// Requests from one microtask batch are sent in a single write. Responses arrive in request order.
 class Connection {
   #socket = net.connect({ host, port: Number(port), noDelay: true });
   #requests = [];
@@ -29,20 +29,20 @@ class Connection {
   constructor() {
     this.#socket.on('data', (bytes) => {
       this.#received += bytes.length;
-      let answered = 0;
-      while (answered < this.#waiting.length && this.#received >= this.#waiting[answered].answerBytes) {
-        this.#received -= this.#waiting[answered].answerBytes;
-        this.#waiting[answered].resolve();
-        answered += 1;
+      let completed = 0;
+      while (completed < this.#waiting.length && this.#received >= this.#waiting[completed].responseBytes) {
+        this.#received -= this.#waiting[completed].responseBytes;
+        this.#waiting[completed].resolve();
+        completed += 1;
       }
-      this.#waiting.splice(0, answered);
+      this.#waiting.splice(0, completed);
     });
   }
 
-  ask({ request, answerBytes }) {
+  send({ request, responseBytes }) {
     if (this.#requests.length === 0) queueMicrotask(() => this.#socket.write(Buffer.concat(this.#requests.splice(0))));
     this.#requests.push(request);
-    return new Promise((resolve) => this.#waiting.push({ answerBytes, resolve }));
+    return new Promise((resolve) => this.#waiting.push({ responseBytes, resolve }));
   }
 }
 
@@ -52,8 +52,8 @@ let left = cycles;
 async function task() {
   while (left > 0) {
     left -= 1;
-    await connection.ask(ACQUIRE);
-    await connection.ask(RELEASE);
+    await connection.send(ACQUIRE);
+    await connection.send(RELEASE);
   }
 }
 

@@ -1,15 +1,16 @@
 'use strict';
 
 /**
- * Where an acquire stands in the queue of its key.
+ * The queue position of an acquire.
  *
  * @typedef {object} Place
- * @property {number} place 1 is the head of the queue. 0: not in the queue, since the acquire was not sent yet, or is over.
- * @property {number} waiters How many wait for the key.
+ * @property {number} place 1 is the head of the queue. 0 means not queued: the acquire has not been sent yet, or has
+ *   completed.
+ * @property {number} waiters The number of waiters for the key.
  */
 
 /**
- * @import { Wishes } from './broker.js'
+ * @import { AcquireParams } from './broker.js'
  * @import { Bridge } from './bridge.js'
  * @import { Failure } from './native.js'
  */
@@ -22,7 +23,7 @@ const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
 /**
- * An acquire under way: the promise of what it acquires.
+ * A pending acquire, which is a promise of its result.
  *
  * @template T
  * @extends {Promise<T>}
@@ -31,28 +32,28 @@ class Acquiring extends Promise {
   #call;
 
   /**
-   * `check` throws what is wrong with the arguments.
+   * `validate` throws if the arguments are invalid.
    *
    * @internal
    * @param {Call} call
-   * @param {() => Wishes} check
+   * @param {() => AcquireParams} validate
    */
-  constructor(call, check) {
+  constructor(call, validate) {
     super((resolve, reject) => {
       call.resolve = resolve;
       call.reject = reject;
     });
     this.#call = call;
     try {
-      call.begin(check());
+      call.begin(validate());
     } catch (error) {
-      call.refuse(error);
+      call.abandon(error);
     }
   }
 
   /**
-   * Ends it with this reason, by default an `AbortError`: a waiter leaves the queue, a late grant is given back.
-   * Does nothing once it is settled.
+   * Rejects the acquire with `reason`, by default an `AbortError`. The waiter leaves the queue, and a late grant is
+   * released. Has no effect once the promise has settled.
    *
    * @param {unknown} [reason]
    */
@@ -62,7 +63,7 @@ class Acquiring extends Promise {
 }
 
 /**
- * An acquire under way: the promise of a ticket.
+ * A pending acquire, which is a promise of a ticket.
  *
  * @extends {Acquiring<Ticket>}
  */
@@ -72,17 +73,17 @@ class Acquire extends Acquiring {
   /**
    * @internal
    * @param {Bridge} bridge
-   * @param {() => Wishes} check
+   * @param {() => AcquireParams} validate
    */
-  constructor(bridge, check) {
+  constructor(bridge, validate) {
     const call = new Call(bridge);
-    super(call, check);
+    super(call, validate);
     this.#call = call;
   }
 
   /**
-   * Asks the server where this acquire stands in its queue. Rejects with `TicketUnsupported` if the server does
-   * not tell places, and with `TicketNotConnected` when no answer came within 5 s.
+   * Queries the server for the queue position of this acquire. Rejects with `TicketUnsupported` if the server does not
+   * report positions, and with `TicketNotConnected` if no response arrives within 5 s.
    */
   place() {
     return this.#call.place();
@@ -90,7 +91,7 @@ class Acquire extends Acquiring {
 }
 
 /**
- * An acquire of several locks under way: the promise of their tickets.
+ * A pending acquire of multiple locks, which is a promise of their tickets.
  *
  * @extends {Acquiring<Tickets>}
  */
@@ -98,28 +99,28 @@ class AcquireAll extends Acquiring {
   /**
    * @internal
    * @param {Bridge} bridge
-   * @param {() => Wishes} check
+   * @param {() => AcquireParams} validate
    */
-  constructor(bridge, check) {
-    super(new Call(bridge), check);
+  constructor(bridge, validate) {
+    super(new Call(bridge), validate);
   }
 }
 
-// `await` takes a promise as it is if this says so, and makes another one of it otherwise. What `then`
-// makes is a plain promise, too.
+// With `Promise` as the constructor, `await` uses the promise directly instead of wrapping it, and `then` returns a
+// plain promise.
 for (const { prototype } of [Acquire, AcquireAll]) Object.defineProperty(prototype, 'constructor', { value: Promise });
 
-// The part of it that is not for callers.
+// The internal state of an acquire.
 class Call {
   /** @param {Bridge} bridge */
   constructor(bridge) {
     this.bridge = bridge;
-    // Those of its promise.
+    // These settle the acquire's promise.
     /** @type {any} */
     this.resolve = undefined;
     /** @type {any} */
     this.reject = undefined;
-    this.over = false;
+    this.settled = false;
     /** @type {any} */
     this.keys = undefined;
     this.throwOnReleaseError = false;
@@ -129,52 +130,52 @@ class Call {
     this.number = undefined;
   }
 
-  /** @param {Wishes} wishes */
-  begin(wishes) {
-    const { keys, signal, throwOnReleaseError } = wishes;
+  /** @param {AcquireParams} params */
+  begin(params) {
+    const { keys, signal, throwOnReleaseError } = params;
     if (signal?.aborted) throw signal.reason;
     this.keys = keys;
     this.throwOnReleaseError = throwOnReleaseError;
-    // First, since it may throw.
+    // Subscribe before submitting, because subscribing can throw.
     if (signal !== undefined) {
       this.signal = signal;
-      // One signal may end all acquires of a program; at the eleventh Node would warn of a leak.
+      // One signal can be shared by all acquires, and Node.js warns of a leak at the eleventh listener.
       if (signal instanceof AbortSignal) setMaxListeners(Infinity, signal);
       signal.addEventListener('abort', this, { once: true });
-      // One that is no AbortSignal may have called back at once.
-      if (this.over) return;
+      // A custom signal may have called the listener synchronously.
+      if (this.settled) return;
     }
-    this.number = this.bridge.acquire(this, wishes);
+    this.number = this.bridge.acquire(this, params);
   }
 
   /** @param {unknown} error */
-  refuse(error) {
-    this.leave();
+  abandon(error) {
+    this.markSettled();
     this.reject(error);
   }
 
-  // The signal calls this.
+  // The signal's `abort` listener.
   handleEvent() {
     this.cancel(this.signal.reason);
   }
 
   /** @param {unknown} reason */
   cancel(reason) {
-    if (this.over) return;
-    this.leave();
+    if (this.settled) return;
+    this.markSettled();
     this.reject(reason);
     if (this.number !== undefined) this.bridge.cancel(this.number);
   }
 
   /** @type {(failure?: Failure, held?: any) => void} */
   end(failure, held) {
-    if (this.over) {
-      // The grant was faster than the cancel.
+    if (this.settled) {
+      // The grant won the race against the cancellation.
       if (held) this.bridge.giveBack(held);
       return;
     }
-    this.leave();
-    this.resolve(failure ? this.explain(failure) : this.ticket(held));
+    this.markSettled();
+    this.resolve(failure ? this.rejectWith(failure) : this.ticket(held));
   }
 
   /** @type {(held: any) => any} */
@@ -185,27 +186,27 @@ class Call {
   }
 
   /** @type {(failure: Failure) => Promise<never>} */
-  explain(failure) {
+  rejectWith(failure) {
     return fail(failure, (uncertain, timeout) => {
-      const patience = input.seconds('timeout', timeout);
+      const secs = input.seconds('timeout', timeout);
       return this.bridge.ask(
-        (core, number) => core.verify(number, uncertain, patience),
+        (core, number) => core.verify(number, uncertain, secs),
         (held) => (held ? this.ticket(held) : null),
-        (again) => this.explain(again),
+        (nextFailure) => this.rejectWith(nextFailure),
       );
     });
   }
 
-  leave() {
-    this.over = true;
+  markSettled() {
+    this.settled = true;
     this.signal?.removeEventListener('abort', this);
   }
 
   /** @returns {Promise<Place>} */
   async place() {
-    if (this.number === undefined) throw new TicketInvalidInput('this acquire never began, so it has no place in a queue');
-    // Its number may be another call's by then.
-    const waiting = this.over ? undefined : this.number;
+    if (this.number === undefined) throw new TicketInvalidInput('no queue position: the acquire was never started');
+    // Once the acquire has settled, another call may reuse its number.
+    const waiting = this.settled ? undefined : this.number;
     return this.bridge.ask((core, number) => core.place(number, this.keys, waiting), ([place, waiters]) => ({ place, waiters }));
   }
 }

@@ -37,7 +37,7 @@ const SUBMISSION = 6;
 const [ACQUIRE, RELEASE, CANCEL] = [0, 1, 2];
 
 // Why most kept locks are lost that are.
-const OVER = 'its lease is over, or about to end, and is not renewed any more';
+const OVER = 'the lease has expired or is about to expire, and auto-renewal has stopped';
 
 class Bridge {
   #core;
@@ -129,7 +129,7 @@ class Bridge {
   async close() {
     const closed = this.ask((core, number) => core.close(number));
     this.#isClosing = true;
-    for (const kept of this.#kept.values()) kept.lose('the broker was closed', TicketClosed);
+    for (const kept of this.#kept.values()) kept.lose('the client was closed', TicketClosed);
     this.#kept.clear();
     await closed;
     // The core still answers what was asked meanwhile.
@@ -153,7 +153,7 @@ class Bridge {
    * @type {(held: Held, upTo: number, name: string, about: TicketErrorAbout) => Kept}
    */
   keep({ number, token }, upTo, name, about) {
-    if (this.#isClosing) throw new TicketClosed('the broker is closed');
+    if (this.#isClosing) throw new TicketClosed('client is closed');
     const failure = this.#core.keep(number, upTo);
     if (failure) throw errorOf(failure);
     const kept = new Kept(name, about);
@@ -195,14 +195,14 @@ class Bridge {
    * @type {(keys: string | readonly string[], held: Held) => void}
    */
   lose(keys, held) {
-    this.#unkeep(held.token)?.lose('it was given back, since the program kept no reference to its ticket');
+    this.#unkeep(held.token)?.lose('released because the ticket was garbage-collected');
     const wasHeld = this.#giveBack(held.number);
     // Over before, by its lease or with the broker.
     if (!wasHeld) return;
     const message =
-      `${nameOf(keys)} was given back in the middle of its lease, since the program kept no reference ` +
-      `to its ticket. Write \`await broker.withLock(${JSON.stringify(keys)}, async () => { … })\`, or keep the ` +
-      'ticket and call its `release()`; after `detach()` the lock is held until its lease ends';
+      `${nameOf(keys)} was released before its lease expired because the ticket was garbage-collected. ` +
+      `Use \`await broker.withLock(${JSON.stringify(keys)}, async () => { … })\`, or keep a reference to the ` +
+      'ticket and call `release()`. To hold the lock until its lease expires, call `detach()`';
     warn('TICKETING_TICKET_DROPPED', message);
   }
 
@@ -276,7 +276,7 @@ class Bridge {
   }
 
   #mustBeOpen() {
-    if (this.#isClosed) throw new TicketClosed('the broker is closed');
+    if (this.#isClosed) throw new TicketClosed('client is closed');
   }
 
   // One that neither a call nor a ticket has.

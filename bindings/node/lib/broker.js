@@ -1,37 +1,37 @@
 'use strict';
 
 /**
- * What an acquire asks for. Times are in seconds; fractions are rounded up.
+ * Options for an acquire. Durations are in seconds; fractions are rounded up.
  *
  * @typedef {object} AcquireOptions
- * @property {number | undefined} [wait] How long to wait for the lock, 0 (one immediate try that never queues) to 255.
+ * @property {number | undefined} [wait] How long to wait for the lock, 0 to 255. 0 is a try-lock, which never queues.
  *   Default: 30.
- * @property {number | undefined} [lease] After how long the server takes the lock back by itself, 1 to 250: longer than
- *   the slowest run of the critical section. Default: 60.
- * @property {number | undefined} [minRemaining] The least time that must be left of the lease at the grant; with less, it
- *   is given back. Default: any.
- * @property {boolean | undefined} [throwOnReleaseError] Whether the end of `withLock` or
- *   `await using` throws if the lock cannot be released there, in most cases because its lease had
- *   run out. Default: a warning of the process, since what was done under the lock stands.
- * @property {AbortSignal | undefined} [signal] Aborted, it ends the acquire with its reason: a waiter leaves the queue, a
- *   late grant is given back.
+ * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
+ *   exceed the slowest run of the critical section. Default: 60.
+ * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
+ *   with less is released. Default: no minimum.
+ * @property {boolean | undefined} [throwOnReleaseError] Whether `withLock` and `await using` throw if the final release
+ *   fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
+ *   undo the work.
+ * @property {AbortSignal | undefined} [signal] Aborting the signal rejects the acquire with the signal's reason. The
+ *   waiter leaves the queue, and a late grant is released.
  */
 
 /**
- * What `withLock` is told of a section that may take longer than a lease.
+ * The auto-renewal option of `withLock`, for a critical section that can outlast one lease.
  *
  * @typedef {object} Keeping
- * @property {number} keep For how many seconds, at most, the lease is renewed while the section runs.
+ * @property {number} keep The maximum time, in seconds, to auto-renew the lease while the callback runs.
  */
 
 /**
- * Several keys: an array, a set, or anything else that names one after the other. One text is one key.
+ * Multiple keys: an array, a set or any other iterable. A string is a single key.
  *
  * @typedef {Iterable<string> & object} Keys
  */
 
 /**
- * @typedef {ReturnType<typeof wishes>} Wishes
+ * @typedef {ReturnType<typeof acquireParams>} AcquireParams
  * @import { BrokerOptions, ConnectOptions } from './input.js'
  * @import { Ticket } from './ticket.js'
  * @import { Tickets } from './tickets.js'
@@ -41,33 +41,33 @@ const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
-const { wait: WAIT, lease: LEASE, together: TOGETHER } = require('./native.js').constants();
+const { wait: WAIT, lease: LEASE, together: MAX_KEYS } = require('./native.js').constants();
 
 const UNCLONEABLE = Symbol(
-  'a TicketBroker stays in its thread: send the options, and make another one there',
+  'a TicketBroker cannot be sent to another thread: send its options and create a new client there',
 );
 
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
-const WISHES = ['wait', 'lease', 'minRemaining', 'throwOnReleaseError', 'signal'];
+const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'throwOnReleaseError', 'signal'];
 
 /**
- * Acquires and releases locks, over connections that it keeps by itself.
+ * The client. It acquires and releases locks, and manages its own connections.
  *
- * It connects in the background: a server that is not there yet is found when it comes. Idle, it does not keep
- * the process alive; a call that somebody waits for does.
+ * The client connects in the background, and retries until a server is available. A pending call keeps the process
+ * alive; an idle client does not.
  *
  * ```js
  * const broker = new TicketBroker({ addrs: ['127.0.0.1:5225'] });
  * const ticket = await broker.acquire('seat:12', { wait: 30, lease: 10 });
- * // … write to the database, together with ticket.token …
+ * // … write to the database, with ticket.token …
  * await ticket.release();
  * await broker.close();
  * ```
  */
 class TicketBroker {
   /**
-   * As that of a ticket.
+   * See `Holding.uncloneable`.
    *
    * @internal
    */
@@ -77,8 +77,7 @@ class TicketBroker {
   #closed;
 
   /**
-   * Throws `TicketInvalidInput` for settings that make no sense, and `TicketTlsError` for certificates or names that
-   * cannot be used.
+   * Throws `TicketInvalidInput` for invalid options, and `TicketTlsError` for an unusable certificate or server name.
    *
    * @param {BrokerOptions} options
    */
@@ -87,13 +86,13 @@ class TicketBroker {
   }
 
   /**
-   * A broker for these servers: `TicketBroker.connect('a:5225', 'b:5225', 'c:5225', { secret })`.
+   * Creates a client for the given servers: `TicketBroker.connect('a:5225', 'b:5225', 'c:5225', { secret })`.
    *
    * @param {string[] | [...addrs: string[], options: ConnectOptions] | [addrs: readonly string[], options?: ConnectOptions]} addrs
    */
   static connect(...addrs) {
     const last = addrs.at(-1);
-    // Undefined after one address, it is rather another one that is missing.
+    // `undefined` after a single address is more likely a missing address than omitted options.
     const hasOptions = last === undefined ? Array.isArray(addrs[0]) : typeof last === 'object' && last !== null && !Array.isArray(last);
     /** @type {any} */
     const options = hasOptions ? addrs.pop() : {};
@@ -101,17 +100,17 @@ class TicketBroker {
   }
 
   /**
-   * Waits in the queue of `key`, then holds the lock for at most the lease. The lock is not re-entrant: its
-   * holder queues like anybody else.
+   * Waits in the queue of `key`, then holds the lock for at most the lease. Locks are not reentrant: a holder that
+   * acquires the same key again queues like any other client.
    *
-   * Rejects with one of these, of which only `TicketIndeterminate` leaves open whether the lock is held:
+   * Rejects with one of the following. The lock is not held, except possibly after `TicketIndeterminate`.
    * - `TicketTimeout`, `TicketBusy`, `TicketNotConnected`
-   * - `TicketIndeterminate`: sent, and no answer came. See its `verify`.
-   * - `TicketInsufficientLease`: granted too late to be of use, and given back
+   * - `TicketIndeterminate`: the request was sent, but no response arrived. See its `verify` method.
+   * - `TicketInsufficientLease`: the grant arrived with too little lease time left, and was released
    * - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
    * - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain`: every connection fails for that reason
-   * - the reason of the signal, if it was aborted
-   * - `TypeError` for arguments of a wrong type
+   * - the signal's reason, if the signal was aborted
+   * - `TypeError`: an argument has the wrong type
    *
    * @overload
    * @param {string} key
@@ -119,7 +118,7 @@ class TicketBroker {
    * @returns {Acquire}
    */
   /**
-   * The same, with the times alone.
+   * Overload that takes `wait` and `lease` as positional arguments.
    *
    * @overload
    * @param {string} key
@@ -133,18 +132,18 @@ class TicketBroker {
    * @param {number} [lease]
    */
   acquire(key, wait, lease) {
-    return new Acquire(this.#bridge, () => wishes(input.text('the key', key), wait, lease));
+    return new Acquire(this.#bridge, () => acquireParams(input.text('key', key), wait, lease));
   }
 
   /**
-   * Acquires 2 to 32 different locks, or none of them.
+   * Acquires 2 to 32 distinct locks, all or nothing.
    *
-   * Calls that name the same locks in another order do not block each other for ever: all take them in the order of the
-   * bytes of their names. `wait` counts for all of them together. What is held already is renewed while it waits for the
-   * next one, and given back if that fails, or if it is cancelled.
+   * Locks are acquired in the byte order of their keys, so calls that list them in different orders cannot deadlock.
+   * `wait` applies to the whole call. Locks that are already held are renewed while the call waits for the next one,
+   * and released if the call fails or is cancelled.
    *
-   * Rejects with what `acquire` rejects with, for the lock that could not be had. After `TicketIndeterminate` that one is
-   * given back in the background, too.
+   * Rejects with the same errors as `acquire`, for the lock that could not be acquired. After `TicketIndeterminate`,
+   * that lock is also released in the background.
    *
    * ```js
    * const both = await broker.acquireAll(['account:7', 'account:12'], { wait: 30, lease: 10 });
@@ -156,7 +155,7 @@ class TicketBroker {
    * @returns {AcquireAll}
    */
   /**
-   * The same, with the times alone.
+   * Overload that takes `wait` and `lease` as positional arguments.
    *
    * @overload
    * @param {Keys} keys
@@ -170,11 +169,11 @@ class TicketBroker {
    * @param {number} [lease]
    */
   acquireAll(keys, wait, lease) {
-    return new AcquireAll(this.#bridge, () => wishes(input.keys(keys, TOGETHER), wait, lease));
+    return new AcquireAll(this.#bridge, () => acquireParams(input.keys(keys, MAX_KEYS), wait, lease));
   }
 
   /**
-   * One immediate try that never enters the queue; rejects with `TicketTimeout` if the lock is held.
+   * Tries once to acquire the lock, without queueing. Rejects with `TicketTimeout` if the lock is held.
    *
    * @overload
    * @param {string} key
@@ -182,7 +181,7 @@ class TicketBroker {
    * @returns {Acquire}
    */
   /**
-   * The same, with the lease alone.
+   * Overload that takes `lease` as a positional argument.
    *
    * @overload
    * @param {string} key
@@ -195,21 +194,21 @@ class TicketBroker {
    */
   tryAcquire(key, lease) {
     return new Acquire(this.#bridge, () => {
-      const name = input.text('the key', key);
-      if (typeof lease !== 'object') return wishes(name, 0, lease);
+      const name = input.text('key', key);
+      if (typeof lease !== 'object') return acquireParams(name, 0, lease);
       /** @type {AcquireOptions} */
       const { wait, ...options } = lease ?? {};
-      if (wait !== undefined) throw input.typeError('wait', 'left out where nothing waits', wait);
-      return wishes(name, lease && { ...options, wait: 0 });
+      if (wait !== undefined) throw input.typeError('wait', 'omitted in tryAcquire', wait);
+      return acquireParams(name, lease && { ...options, wait: 0 });
     });
   }
 
   /**
-   * Runs `fn` while the lock is held, and releases it afterwards, whatever `fn` does.
+   * Acquires the lock, runs `fn`, and releases the lock however `fn` exits.
    *
-   * Ends with what `fn` returned or threw, always. If the lock cannot be released then, in most
-   * cases because its lease ran out before `fn` was through, so that it may not have been alone,
-   * that is a warning of the process; with `throwOnReleaseError` it is thrown, unless `fn` threw.
+   * Settles with the result or error of `fn`. The release can fail, usually because the lease expired while `fn` was
+   * running, in which case another client may have held the lock. A failed release emits a process warning. With
+   * `throwOnReleaseError` it throws instead, unless `fn` threw.
    *
    * @template T
    * @overload
@@ -218,9 +217,9 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
-   * The same with a lease that is renewed, as by the `keep` of a ticket: for a section that may take longer than a
-   * lease. `signal` aborts when the lock is lost all the same. Where the server renews no leases, this rejects with
-   * `TicketUnsupported`, and the section does not run.
+   * Runs `fn` under the lock and auto-renews the lease like `Ticket.keep`, for a critical section that can outlast one
+   * lease. `signal` aborts if the lock is lost. If the server does not renew leases, this rejects with
+   * `TicketUnsupported` and does not run `fn`.
    *
    * @template T
    * @overload
@@ -230,7 +229,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
-   * The same, with options.
+   * Runs `fn` under a lock that is acquired with `options`.
    *
    * @template T
    * @overload
@@ -240,7 +239,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
-   * The same with several locks, which are acquired as by `acquireAll`.
+   * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
    *
    * @template T
    * @overload
@@ -249,7 +248,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
-   * The same, with options. There is a `signal` if the leases are renewed.
+   * Runs `fn` under multiple locks that are acquired with `options`. With `keep`, `fn` also receives a `signal`.
    *
    * @template T
    * @template {number | undefined} [K=undefined]
@@ -267,56 +266,56 @@ class TicketBroker {
   async withLock(key, options, section) {
     const [given, critical] = section === undefined ? [undefined, options] : [options, section];
     if (typeof critical !== 'function') throw input.typeError('fn', 'a function', critical);
-    const [wishes, upTo] = keeping(given);
-    const isSeveral = typeof key === 'object' && key !== null;
-    return Holding.hold(await (isSeveral ? this.acquireAll(key, wishes) : this.acquire(key, wishes)), critical, upTo);
+    const [acquireOptions, upTo] = splitKeep(given);
+    const isMultiLock = typeof key === 'object' && key !== null;
+    const acquire = isMultiLock ? this.acquireAll(key, acquireOptions) : this.acquire(key, acquireOptions);
+    return Holding.hold(await acquire, critical, upTo);
   }
 
   /**
-   * Gives back the lock that was granted under exactly this token, wherever it was granted. A ticket does that by
-   * itself; this is for a `Grant`.
+   * Releases the lock that was granted with exactly this token, to any client. Use this for a `Grant`; a ticket has its
+   * own `release`.
    *
    * @param {string} key
    * @param {bigint} token
    */
   async release(key, token) {
-    const [name, exact] = [input.text('the key', key), input.u64('token', token)];
+    const [name, exact] = [input.text('key', key), input.u64('token', token)];
     await this.#bridge.ask((core, number) => core.releaseToken(number, name, exact));
   }
 
   /**
-   * Waits until a session is open that can be asked for locks. Rejects with `TicketAuthError`, `TicketTlsError` or
-   * `TicketWrongDomain` as soon as every connection fails for that reason; with `TicketNotConnected` when the time
-   * (in seconds, default 10) is over; with `TicketClosed`.
+   * Waits until a connection is ready to serve acquires. Rejects with `TicketAuthError`, `TicketTlsError` or
+   * `TicketWrongDomain` as soon as every connection fails for that reason, with `TicketNotConnected` after `timeout`
+   * seconds (default 10), and with `TicketClosed` if the client is closed.
    */
   async waitReady(timeout = 10) {
-    const patience = input.seconds('timeout', timeout);
-    await this.#bridge.ask((core, number) => core.waitReady(number, patience));
+    const secs = input.seconds('timeout', timeout);
+    await this.#bridge.ask((core, number) => core.waitReady(number, secs));
   }
 
-  /** How the connections stand, in the order of the addresses. */
+  /** Returns the status of each connection, in address order. */
   connections() {
     return this.#bridge.connections().map((status) => new ConnectionStatus(status));
   }
 
   /**
-   * Ends the broker in order, within 5 s, and within 2 s where no server answers. No acquire begins
-   * any more, those that wait end (`TicketClosed`, or `TicketIndeterminate` where that cannot be
-   * known), and every lock that a ticket still holds is given back: what shall outlive the broker is
-   * detached before. Closing twice does no harm.
+   * Closes the client gracefully, within 5 s, or within 2 s if no server responds. New acquires are rejected. Pending
+   * acquires reject with `TicketClosed`, or with `TicketIndeterminate` if their outcome is unknown. Every lock that a
+   * ticket still holds is released, so first detach any lock that must outlive the client. Idempotent.
    */
   close() {
     this.#closed ??= this.#bridge.close();
     return this.#closed;
   }
 
-  /** `close`, for `await using`. */
+  /** Calls `close`, for `await using`. */
   async [Symbol.asyncDispose]() {
     await this.close();
   }
 
   /**
-   * Plain data for `JSON.stringify`: how the connections stand.
+   * Returns the connection statuses, for `JSON.stringify`.
    *
    * @internal
    */
@@ -335,7 +334,7 @@ class TicketBroker {
   }
 }
 
-/** How one connection of a broker stands. */
+/** The status of one connection. */
 class ConnectionStatus {
   /**
    * @internal
@@ -343,7 +342,7 @@ class ConnectionStatus {
    */
   constructor({ address, open, domain = null, node = null, leads = null, extension, lastError = null }) {
     /**
-     * The address, as it was configured or as a server named it.
+     * The server address, as configured or as advertised by a server.
      *
      * @readonly
      */
@@ -355,31 +354,31 @@ class ConnectionStatus {
      */
     this.open = open;
     /**
-     * The server's fencing domain, where it named one.
+     * The server's fencing domain, if it reported one.
      *
      * @readonly
      */
     this.domain = domain;
     /**
-     * The server's node id, where it named one.
+     * The server's node ID, if it reported one.
      *
      * @readonly
      */
     this.node = node;
     /**
-     * Whether that node leads; `null`: nothing is known.
+     * Whether the node is the leader, or `null` if unknown.
      *
      * @readonly
      */
     this.leads = leads;
     /**
-     * Whether protocol extension 1 is spoken.
+     * Whether the connection uses protocol extension 1.
      *
      * @readonly
      */
     this.extension = extension;
     /**
-     * Why the last attempt failed or the last session ended; `null` while open.
+     * Why the last connection attempt failed or the last session closed; `null` while open.
      *
      * @readonly
      */
@@ -387,7 +386,7 @@ class ConnectionStatus {
   }
 
   /**
-   * Plain data for `JSON.stringify`, with 64-bit numbers as texts.
+   * Returns plain data for `JSON.stringify`, with 64-bit integers as strings.
    *
    * @returns {object}
    */
@@ -397,25 +396,25 @@ class ConnectionStatus {
 }
 
 /**
- * What an acquire asks for, in either form.
+ * Validates the arguments of an acquire, in positional or options form.
  *
  * @param {string | readonly string[]} keys
  * @param {unknown} [wait]
  * @param {unknown} [lease]
  */
-function wishes(keys, wait, lease) {
+function acquireParams(keys, wait, lease) {
   /** @type {Record<string, unknown>} */
   let options = { wait, lease };
   if (typeof wait === 'object') {
-    if (lease !== undefined) throw input.typeError('lease', 'among the options', lease);
-    options = input.options('the options', wait, WISHES);
+    if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
+    options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
-  const { wait: patience = WAIT, lease: holding = LEASE, minRemaining, signal } = options;
+  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining, signal } = options;
   const { throwOnReleaseError = false } = options;
   return {
     keys,
-    wait: input.seconds('wait', patience),
-    lease: input.seconds('lease', holding),
+    wait: input.seconds('wait', waitSecs),
+    lease: input.seconds('lease', leaseSecs),
     minRemaining: minRemaining === undefined ? undefined : input.seconds('minRemaining', minRemaining),
     throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
     signal: input.signal(signal),
@@ -423,14 +422,14 @@ function wishes(keys, wait, lease) {
 }
 
 /**
- * What `withLock` tells its acquire, and for how long the lease is renewed.
+ * Splits the options of `withLock` into the acquire options and the auto-renewal limit.
  *
  * @param {any} options
  */
-function keeping(options) {
+function splitKeep(options) {
   if (typeof options !== 'object' || options === null || !('keep' in options)) return [options];
-  const { keep, ...wishes } = options;
-  return [wishes, keep === undefined ? undefined : input.seconds('keep', keep)];
+  const { keep, ...acquireOptions } = options;
+  return [acquireOptions, keep === undefined ? undefined : input.seconds('keep', keep)];
 }
 
 module.exports = { TicketBroker };

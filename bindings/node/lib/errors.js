@@ -1,7 +1,6 @@
 'use strict';
 
-// One base class, and one class for each kind of failure: a kind exists where a
-// caller's next step differs. The codes are the same in every language.
+// One base class, and one subclass per error kind. Each kind calls for different handling by the caller.
 
 /**
  * @import { Failure } from './native.js'
@@ -11,7 +10,7 @@
  */
 
 /**
- * The kinds of failure; the same names in every language.
+ * The error kinds, which have the same names in every language.
  *
  * @typedef {'timeout' | 'busy' | 'not_connected' | 'indeterminate' | 'insufficient_lease' | 'not_held' |
  *   'release_unconfirmed' | 'auth' | 'tls' | 'wrong_domain' | 'invalid_input' | 'client_capacity' | 'closed' |
@@ -19,7 +18,7 @@
  */
 
 /**
- * What an error is about.
+ * The context of an error.
  *
  * @typedef {object} TicketErrorAbout
  * @property {string | undefined} [key]
@@ -29,18 +28,18 @@
  */
 
 /**
- * What every error of Ticketing is. Nothing was acquired, unless the class says that it cannot be known.
+ * The base class of all Ticketing errors. No lock was acquired, unless the subclass says that the outcome is unknown.
  *
  * @abstract
  */
 class TicketError extends Error {
   /**
-   * The kind of failure.
+   * The error kind.
    *
    * @readonly
    * @type {TicketErrorCode}
    */
-  // @ts-expect-error: each kind has its own
+  // @ts-expect-error: each subclass initializes it
   code;
   #others;
 
@@ -54,7 +53,7 @@ class TicketError extends Error {
     this.#others = others;
     if (key !== undefined) {
       /**
-       * The lock that was asked for, where it is a legal name.
+       * The requested key, if it is valid.
        *
        * @readonly
        */
@@ -62,7 +61,7 @@ class TicketError extends Error {
     }
     if (owner !== undefined) {
       /**
-       * The owner number of the acquire, as the server knows it.
+       * The owner ID that identifies the acquire to the server.
        *
        * @readonly
        */
@@ -70,7 +69,7 @@ class TicketError extends Error {
     }
     if (token !== undefined) {
       /**
-       * The fencing token that a renewal or a release named.
+       * The fencing token of the failed renewal or release.
        *
        * @readonly
        */
@@ -78,13 +77,13 @@ class TicketError extends Error {
     }
   }
 
-  /** What went wrong with other locks in the same call, where it was about several. */
+  /** The errors for the other locks of a multi-lock call. */
   get others() {
     return this.#others;
   }
 
   /**
-   * Plain data for `JSON.stringify`, with 64-bit numbers as texts.
+   * Returns plain data for `JSON.stringify`, with 64-bit integers as strings.
    *
    * @returns {object}
    */
@@ -95,19 +94,19 @@ class TicketError extends Error {
   }
 }
 
-/** The wait ran out in the queue. The lock was not acquired. */
+/** The wait timed out in the queue. The lock was not acquired. */
 class TicketTimeout extends TicketError {
   /** @readonly */
   code = 'timeout';
 }
 
-/** The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed. */
+/** The server is at a limit or is not the leader. The lock was not acquired, or the lease was not renewed. */
 class TicketBusy extends TicketError {
   /** @readonly */
   code = 'busy';
 }
 
-/** There was no usable connection in time. Not acquired: nothing was sent. Or not known to be renewed. */
+/** No connection was usable in time. For an acquire, nothing was sent. For a renewal, the outcome is unknown. */
 class TicketNotConnected extends TicketError {
   /** @readonly */
   code = 'not_connected';
@@ -118,93 +117,94 @@ class TicketIndeterminate extends TicketError {
   /** @readonly */
   code = 'indeterminate';
   /** @type {((timeout: number) => Promise<Ticket | null>) | undefined} */
-  #ask;
+  #verifier;
 
   /**
-   * With what can be asked how the acquire stands.
+   * Creates an error whose `verify` method calls `verifier`.
    *
    * @internal
-   * @param {(timeout: number) => Promise<Ticket | null>} ask
+   * @param {(timeout: number) => Promise<Ticket | null>} verifier
    * @param {string} message
    * @param {TicketErrorAbout} about
    */
-  static asking(ask, message, about) {
+  static withVerifier(verifier, message, about) {
     const error = new TicketIndeterminate(message, about);
-    error.#ask = ask;
+    error.#verifier = verifier;
     return error;
   }
 
   /**
-   * Asks the leading server for up to `timeout` seconds (default 5): a ticket, if the lock is held after all, or
-   * `null`, if it was not acquired and never will be.
+   * Queries the leader for the outcome, for up to `timeout` seconds (default 5). Resolves to a ticket if the lock is
+   * held, or to `null` if it was not acquired and never will be.
    *
-   * Rejects with `TicketIndeterminate` again while nobody could say, after which this can be called again.
+   * Rejects with `TicketIndeterminate` if the outcome is still unknown. The call can then be retried.
    */
   async verify(timeout = 5) {
-    if (this.#ask === undefined) throw new TicketInvalidInput('there is no acquire behind this error', this);
-    return this.#ask(timeout);
+    if (this.#verifier === undefined) throw new TicketInvalidInput('cannot verify: this error did not come from an acquire', this);
+    return this.#verifier(timeout);
   }
 }
 
-/** The lock came with too little of its lease left, and was released. */
+/** The grant arrived with too little lease time left, and was released. */
 class TicketInsufficientLease extends TicketError {
   /** @readonly */
   code = 'insufficient_lease';
 }
 
 /**
- * Not held under that token: the lease ran out, or it was released before. Others may have had the lock since.
+ * The lock is not held with this token: the lease expired, or the lock was already released. Another client may have
+ * acquired it since.
  *
- * As the reason of a signal: that will be so in a moment.
+ * As the reason of an aborted signal, it can also mean that the lease is about to expire.
  */
 class TicketNotHeld extends TicketError {
   /** @readonly */
   code = 'not_held';
 }
 
-/** The release was not confirmed in time. The lease will end the lock. */
+/** The release was not confirmed in time. At worst, the lock is held until its lease expires. */
 class TicketReleaseUnconfirmed extends TicketError {
   /** @readonly */
   code = 'release_unconfirmed';
 }
 
-/** The server refused the client secret. */
+/** The server rejected the client secret. */
 class TicketAuthError extends TicketError {
   /** @readonly */
   code = 'auth';
 }
 
-/** TLS could not be set up, or the certificate is not trusted. */
+/** TLS setup failed, or the certificate is untrusted. */
 class TicketTlsError extends TicketError {
   /** @readonly */
   code = 'tls';
 }
 
-/** The server belongs to another fencing domain than the expected one. */
+/** The server's fencing domain differs from the expected one. */
 class TicketWrongDomain extends TicketError {
   /** @readonly */
   code = 'wrong_domain';
 }
 
-/** An argument breaks a rule; nothing was sent. */
+/** An argument is invalid. Nothing was sent. */
 class TicketInvalidInput extends TicketError {
   /** @readonly */
   code = 'invalid_input';
 }
 
-/** Too many requests are pending in this client; nothing was sent. */
+/** The client has too many pending requests. Nothing was sent. */
 class TicketClientCapacity extends TicketError {
   /** @readonly */
   code = 'client_capacity';
 }
 
-/** The broker is closed. */
+/** The client is closed. */
 class TicketClosed extends TicketError {
   /** @readonly */
   code = 'closed';
 }
 
-/** The server does not speak the protocol extension that this needs. */
+/** The server lacks a required protocol extension. */
 class TicketUnsupported extends TicketError {
   /** @readonly */
   code = 'unsupported';
@@ -235,26 +235,25 @@ for (const kind of [TicketError, ...Object.values(kinds)]) {
 const byCode = new Map(Object.values(kinds).map((Kind) => [new Kind('').code, Kind]));
 
 /**
- * The error of a failure that the addon told. Where it is uncertain whether the lock is held,
- * `verify` clears that up.
+ * Converts a failure from the addon to an error. `verify` resolves an indeterminate outcome.
  *
  * @type {(failure: Failure, verify?: Verify) => Error}
  */
-function errorOf({ code, message, uncertain, others, ...facts }, verify) {
-  const about = { ...facts, others: others?.map((other) => /** @type {TicketError} */ (errorOf(other))) };
+function errorOf({ code, message, uncertain, others, ...context }, verify) {
+  const about = { ...context, others: others?.map((other) => /** @type {TicketError} */ (errorOf(other))) };
   if (uncertain && verify) {
-    return TicketIndeterminate.asking((timeout) => verify(uncertain, timeout), message, about);
+    return TicketIndeterminate.withVerifier((timeout) => verify(uncertain, timeout), message, about);
   }
   const Kind = byCode.get(code);
-  // A mistake of ours is no kind of failure that a caller can act upon.
+  // An internal bug has no error kind, because the caller cannot handle it.
   return Kind ? new Kind(message, about) : new Error(message);
 }
 
 /**
- * Rejects with that error, whose stack names the functions that await it.
+ * Rejects with the error for `failure`, with the awaiting functions in its stack trace.
  *
- * V8 finds them if the error is made in an async function whose promise leads to theirs. It takes
- * two turns until what this one returns was tied to the promise that the caller has.
+ * V8 records async frames only if the error is created in an async function whose promise is chained to theirs.
+ * Chaining the returned promise to the caller's takes two microtask ticks.
  *
  * @type {(failure: Failure, verify?: Verify) => Promise<never>}
  */

@@ -1,57 +1,57 @@
 'use strict';
 
-// Finds the tickets that were collected before anybody gave them back.
+// Detects tickets that are garbage-collected without being released.
 //
-// What a FinalizationRegistry watches outlives the collections of young objects, and costs more than the rest
-// of an acquire. Most tickets are given back within a moment, so only those that last longer are watched.
+// An object in a FinalizationRegistry survives young-generation collections, which costs more than the rest of an
+// acquire. Most tickets are released quickly, so only longer-lived ones are registered.
 
 /**
  * @import { Held } from './outcomes.js'
  *
- * @typedef {{ lose(keys: string | readonly string[], held: Held): void }} Keeper
- * @typedef {{ keeper: Keeper, keys: string | readonly string[], held: Held }} Remains
+ * @typedef {{ lose(keys: string | readonly string[], held: Held): void }} DropListener
+ * @typedef {{ listener: DropListener, keys: string | readonly string[], held: Held }} DropRecord
  */
 
-// Not the global one, which tests with fake timers replace.
+// Fake timers in tests replace the global `setTimeout`.
 const { setTimeout } = require('node:timers');
 
-// For so long a ticket may be kept from the collector.
+// How long a ticket can be strongly referenced before it is registered.
 const YOUNG_MS = 5;
 
-// So many tickets wait for that timer at most.
-const MOST_YOUNG = 4096;
+// The maximum number of tickets that await registration.
+const MAX_YOUNG = 4096;
 
-// One for all brokers: one of a broker that is collected together with its tickets would never say so.
-/** @type {FinalizationRegistry<Remains>} */
-const registry = new FinalizationRegistry(({ keeper, keys, held }) => keeper.lose(keys, held));
+// Shared by all clients: a per-client registry could be collected along with its tickets, and would never fire.
+/** @type {FinalizationRegistry<DropRecord>} */
+const registry = new FinalizationRegistry(({ listener, keys, held }) => listener.lose(keys, held));
 
-/** Watches the tickets of one broker, and tells their keeper of each one that is collected. */
+/** Watches the tickets of one client, and notifies the listener when one is collected. */
 class Forgotten {
-  #keeper;
+  #listener;
   /**
-   * Those that are not registered yet, by their numbers.
+   * Tickets that are not registered yet, indexed by call number.
    *
-   * @type {({ ticket: object, remains: Remains } | undefined)[]}
+   * @type {({ ticket: object, record: DropRecord } | undefined)[]}
    */
   #young = [];
   /**
-   * Where these may be: of a million numbers few are in use at a time.
+   * The indices of `#young` that may be occupied. The array can be large and sparse, so it is not scanned.
    *
    * @type {number[]}
    */
   #numbers = [];
 
-  /** @param {Keeper} keeper */
-  constructor(keeper) {
-    this.#keeper = keeper;
+  /** @param {DropListener} listener */
+  constructor(listener) {
+    this.#listener = listener;
   }
 
   /** @type {(ticket: object, keys: string | readonly string[], held: Held) => void} */
   watch(ticket, keys, held) {
-    this.#young[held.number] = { ticket, remains: { keeper: this.#keeper, keys, held } };
+    this.#young[held.number] = { ticket, record: { listener: this.#listener, keys, held } };
     const count = this.#numbers.push(held.number);
     if (count === 1) setTimeout(() => this.#register(), YOUNG_MS).unref();
-    else if (count === MOST_YOUNG) this.#register();
+    else if (count === MAX_YOUNG) this.#register();
   }
 
   /** @type {(ticket: object, held: Held) => void} */
@@ -64,7 +64,7 @@ class Forgotten {
     for (const number of this.#numbers.splice(0)) {
       const young = this.#young[number];
       this.#young[number] = undefined;
-      if (young) registry.register(young.ticket, young.remains, young.ticket);
+      if (young) registry.register(young.ticket, young.record, young.ticket);
     }
   }
 }

@@ -1,7 +1,7 @@
 'use strict';
 
 /**
- * A held lock as JSON has it: numbers of 64 bits are texts.
+ * The JSON form of a held lock, with 64-bit integers as strings.
  *
  * @typedef {object} LockJson
  * @property {string} key
@@ -16,7 +16,7 @@ function json({ key, token, owner, domain }, remaining) {
   return { key, token: token.toString(), owner: owner.toString(), domain, remaining };
 }
 
-/** A held lock as plain data, released by `TicketBroker.release(key, token)`. */
+/** A held lock as plain data. Release it with `TicketBroker.release(key, token)`. */
 class Grant {
   /**
    * @internal
@@ -33,14 +33,14 @@ class Grant {
     /** @readonly */
     this.domain = domain;
     /**
-     * What was surely left of the lease when the ticket was detached, in seconds.
+     * A lower bound on the lease time that remained when the ticket was detached, in seconds.
      *
      * @readonly
      */
     this.remaining = remaining;
   }
 
-  /** Plain data for `JSON.stringify`, with 64-bit numbers as texts. */
+  /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
   toJSON() {
     return json(this, this.remaining);
   }

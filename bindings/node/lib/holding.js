@@ -6,14 +6,14 @@ const { nameOf } = require('./names.js');
 const { warn } = require('./warnings.js');
 
 const UNCLONEABLE = Symbol(
-  'a ticket stays in its thread: send its key and token, or detach() it and send the plain data',
+  'a ticket cannot be sent to another thread: send its key and token, or the result of detach()',
 );
 
-/** What `Ticket` and `Tickets` have in common: how locks are renewed, given back and lost. */
+/** The base class of `Ticket` and `Tickets`, which implements renewal, release and loss notification. */
 class Holding {
   /**
-   * Makes `postMessage` and `structuredClone` refuse a ticket, of which they would make an empty
-   * object. They show this text.
+   * Makes `postMessage` and `structuredClone` throw instead of copying a ticket as an empty object. Their error message
+   * includes the symbol's description.
    *
    * @internal
    */
@@ -22,10 +22,10 @@ class Holding {
   #keys;
   #held;
   #throwOnReleaseError;
-  #gone = false;
+  #consumed = false;
 
   /**
-   * Collected before it was released, it is given back.
+   * If the ticket is garbage-collected while held, its lock is released.
    *
    * @internal
    * @param {import('./bridge.js').Bridge} bridge
@@ -42,87 +42,89 @@ class Holding {
   }
 
   /**
-   * Runs what is done under the lock, and releases it afterwards.
+   * Runs the critical section, then releases the lock.
    *
    * @internal
    * @template {Holding} H
    * @template T
    * @param {H} ticket
    * @param {(ticket: H, signal?: any) => T | PromiseLike<T>} section
-   * @param {number | undefined} [upTo] For so long its lease is renewed.
+   * @param {number | undefined} [upTo] The auto-renewal limit, in seconds.
    */
   static async hold(ticket, section, upTo) {
-    // Since the ticket was handed out, this thread may have been busy again.
-    const late = ticket.#bridge.core.checkLease(ticket.#held.number);
-    if (late) {
+    // The event loop may have been blocked since the ticket was delivered.
+    const leaseFailure = ticket.#bridge.core.checkLease(ticket.#held.number);
+    if (leaseFailure) {
       ticket[Symbol.dispose]();
-      throw errorOf(late);
+      throw errorOf(leaseFailure);
     }
     let result;
     try {
       result = await (upTo === undefined ? section(ticket) : section(ticket, ticket.keep(upTo).signal));
     } catch (error) {
-      // What went wrong inside is what the caller must hear.
-      await ticket.#leave(false, 'what was done under the lock failed, and so did its release');
+      // The critical section's error takes precedence over a release error.
+      await ticket.#exitScope(false, 'release failed after the critical section threw');
       throw error;
     }
-    await ticket.#leave(ticket.#throwOnReleaseError);
+    await ticket.#exitScope(ticket.#throwOnReleaseError);
     return result;
   }
 
   /**
-   * Takes away the duty to release: what is left of each lease, in seconds. After the end of the broker, nothing is.
+   * Disables automatic release. Returns the remaining time of each lease in seconds; none remains once the client is
+   * closed.
    *
    * @internal
    * @param {Holding} ticket
    */
   static detach(ticket) {
-    if (ticket.#gone) throw ticket.#notHeld();
-    ticket.#gone = true;
+    if (ticket.#consumed) throw ticket.#notHeld();
+    ticket.#consumed = true;
     return ticket.#bridge.detach(ticket, ticket.#held);
   }
 
-  /** The fencing domain, within which tokens compare, where the server named one: 32 hexadecimal digits. */
+  /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
   get domain() {
     return this.#held.domain;
   }
 
   /**
-   * Seconds that are surely left of the lease, of several locks the least; 0 when nothing is, or after the release.
+   * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
+   * this is the shortest lease.
    */
   remaining() {
-    return this.#gone ? 0 : this.#bridge.core.remaining(this.#held.number);
+    return this.#consumed ? 0 : this.#bridge.core.remaining(this.#held.number);
   }
 
   /**
-   * Asks for a lease that lasts `lease` seconds from now on, 1 to 250; fractions are rounded up. Tokens stay, and
-   * `remaining` tells the new end, which is never earlier than the old one. Tried for up to 5 s.
+   * Extends the lease to `lease` seconds from now, 1 to 250; fractions are rounded up. Tokens do not change.
+   * `remaining` reflects the new expiry, which is never earlier than the previous one. Retries for up to 5 s.
    *
-   * If it rejects, the lease ends as before:
-   * - `TicketNotHeld`: it is over already, and somebody else may have the lock
-   * - `TicketNotConnected`: no answer came
-   * - `TicketBusy`: the server renews it no further, or not yet
-   * - `TicketUnsupported`: the server is of an older version
-   * - and `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`, `TicketAuthError`, `TicketTlsError`,
-   *   `TicketWrongDomain`, as for an acquire
+   * If the call rejects, the previous expiry stands:
+   * - `TicketNotHeld`: the lease has already expired, and another client may hold the lock
+   * - `TicketNotConnected`: no response arrived
+   * - `TicketBusy`: the server will not extend the lease further, or cannot renew yet
+   * - `TicketUnsupported`: the server is too old to renew leases
+   * - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`, `TicketAuthError`, `TicketTlsError`,
+   *   `TicketWrongDomain`: as for an acquire
    *
-   * Where that fails for several locks, the `others` of the error have the rest.
+   * If the renewal fails for multiple locks, the error describes one and lists the rest in `others`.
    *
    * @param {number} lease
    */
   async renew(lease) {
     const secs = input.seconds('lease', lease);
-    if (this.#gone) throw this.#notHeld();
+    if (this.#consumed) throw this.#notHeld();
     await this.#bridge.ask((core, number) => core.renew(number, this.#held.number, secs));
   }
 
   /**
-   * Has the lease renewed each time a third of it is over, for at most `upTo` seconds from now, until the ticket is
-   * released, detached or disposed of. That goes on while the event loop is busy. What it returns tells if the lock, or
-   * the first of several, is lost all the same.
+   * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
+   * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
+   * the loss of the lock, or of any one of multiple locks.
    *
-   * Throws `TicketUnsupported` if the server renews no leases, `TicketInvalidInput` if the ticket is kept already,
-   * `TicketNotHeld` if it was released or detached, and `TicketClosed`.
+   * Throws `TicketUnsupported` if the server does not renew leases, `TicketInvalidInput` if auto-renewal is already
+   * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed.
    *
    * ```js
    * const { signal } = ticket.keep(6 * 3600);
@@ -134,61 +136,61 @@ class Holding {
    */
   keep(upTo) {
     const secs = input.seconds('upTo', upTo);
-    if (this.#gone) throw this.#notHeld();
-    return this.#bridge.keep(this.#held, secs, nameOf(this.#keys), this.#about());
+    if (this.#consumed) throw this.#notHeld();
+    return this.#bridge.keep(this.#held, secs, nameOf(this.#keys), this.#errorContext());
   }
 
   /**
-   * Gives the lock back. Tried for up to 5 s, over every connection that can serve. Rejects with `TicketNotHeld`
-   * if the lease had run out, and with `TicketReleaseUnconfirmed` if no word came.
+   * Releases the lock. Retries for up to 5 s, on any usable connection. Rejects with `TicketNotHeld` if the lease had
+   * expired, and with `TicketReleaseUnconfirmed` if no response arrived.
    *
-   * Where that fails for several locks, the `others` of the error have the rest. What is in neither was released.
+   * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
+   * were released.
    *
    * @returns {Promise<void>}
    */
   release() {
-    if (this.#gone) return Promise.reject(this.#notHeld());
-    this.#gone = true;
+    if (this.#consumed) return Promise.reject(this.#notHeld());
+    this.#consumed = true;
     return this.#bridge.release(this, this.#held);
   }
 
   /**
-   * `release`, for `await using`; nothing if it was released or detached. What was done under the
-   * lock stands whatever comes of its release, so a failure is a warning, unless the acquire asked
-   * for it with `throwOnReleaseError`.
+   * Calls `release`, for `await using`. Has no effect if the ticket was released or detached. A failed release does not
+   * undo the work, so it only emits a warning, unless the acquire set `throwOnReleaseError`.
    */
   async [Symbol.asyncDispose]() {
-    await this.#leave(this.#throwOnReleaseError);
+    await this.#exitScope(this.#throwOnReleaseError);
   }
 
-  /** Gives it back in the background, for `using`: whether it was still held is not told. */
+  /** Releases the lock in the background, for `using`. Does not report whether the lock was still held. */
   [Symbol.dispose]() {
-    if (this.#gone) return;
-    this.#gone = true;
+    if (this.#consumed) return;
+    this.#consumed = true;
     this.#bridge.giveBack(this.#held, this);
   }
 
   /**
    * @param {boolean} throws
-   * @param {string} [story] What has happened, for a warning.
+   * @param {string} [context] The prefix of the warning message.
    */
-  async #leave(throws, story = 'what was done under the lock is through, and then its release failed') {
-    if (this.#gone) return;
+  async #exitScope(throws, context = 'release failed after the critical section completed') {
+    if (this.#consumed) return;
     try {
       await this.release();
     } catch (error) {
       if (throws) throw error;
       const { message } = /** @type {Error} */ (error);
-      warn('TICKETING_RELEASE_FAILED', `${story}: ${message}`, error);
+      warn('TICKETING_RELEASE_FAILED', `${context}: ${message}`, error);
     }
   }
 
   #notHeld() {
-    return new TicketNotHeld(`${nameOf(this.#keys)}: this ticket was released or detached before`, this.#about());
+    return new TicketNotHeld(`${nameOf(this.#keys)}: the ticket was already released or detached`, this.#errorContext());
   }
 
-  // What its errors name: of several locks, none.
-  #about() {
+  // The error context, which is empty for multiple locks.
+  #errorContext() {
     if (typeof this.#keys !== 'string') return {};
     const { owner, token } = this.#held;
     return { key: this.#keys, owner, token };

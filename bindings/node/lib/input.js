@@ -1,83 +1,85 @@
 'use strict';
 
-// What JavaScript would let through, and the core has no value for: other types
-// are a TypeError, values without a meaning a TicketInvalidInput. All rules of
-// the service itself are the core's.
+// Rejects JavaScript values that the core's types cannot represent: a wrong type is a TypeError, and an unrepresentable
+// value is a TicketInvalidInput. The core enforces the service's own limits.
 
 /**
- * How TLS is spoken. By default the certificates that Node's machine trusts, and the host of each address.
+ * TLS options. By default, certificates are verified against the system trust store and the host of each address.
  *
  * @typedef {object} TlsOptions
- * @property {string | undefined} [caFile] A PEM file with the certificates to trust, in place of the system's.
- * @property {string | Uint8Array | undefined} [caPem] The same as text or bytes; both may be given.
- * @property {string | undefined} [serverName] The name that the certificate must have, in place of each address's host.
- * @property {boolean | undefined} [dangerouslyAcceptAnyCertificate] Turns every check of the certificate off: anyone on
- *   the path can then read and change all that is said, and hand out locks. For experiments only.
+ * @property {string | undefined} [caFile] A PEM file of certificates to trust instead of the system trust store.
+ * @property {string | Uint8Array | undefined} [caPem] PEM certificates to trust, as a string or bytes. Can be combined
+ *   with `caFile`.
+ * @property {string | undefined} [serverName] The name to verify the certificate against, instead of the host of each
+ *   address.
+ * @property {boolean | undefined} [dangerouslyAcceptAnyCertificate] Disables certificate verification. An on-path
+ *   attacker can then read and modify all traffic, and forge grants. For experiments only.
  */
 
 /**
- * What a broker is told.
+ * Client options.
  *
  * @typedef {object} BrokerOptions
- * @property {string | readonly string[]} addrs The servers, as `host:port`: all nodes of a cluster.
- *   One text may list several, with commas. An IPv6 address stands in brackets; without a port it
- *   is 5225.
+ * @property {string | readonly string[]} addrs The server addresses, as `host:port`. List all nodes of a cluster. A
+ *   string can contain several comma-separated addresses. Enclose IPv6 addresses in brackets. The default port is 5225.
  * @property {string | Uint8Array | undefined} [secret] The secret shared with the servers. Default: none.
- * @property {boolean | TlsOptions | undefined} [tls] `true` for TLS with the system's roots. Default: plain TCP.
- * @property {string | undefined} [expectDomain] Talk only to servers of this fencing domain (32 hexadecimal digits), so
- *   that tokens stay comparable. Default: any.
- * @property {number | undefined} [maxPending] How many acquires, and how many releases, may be pending at once; more are
- *   refused. Default: 16,384.
- * @property {boolean | undefined} [onlyConfigured] Dial only the addresses in `addrs`. By default a server may name
- *   another one as the leader, which is dialled too.
- * @property {string | undefined} [clientName] What operators see beside the locks that this broker holds; the first 48 bytes
- *   count. Default: program and host, such as `payroll.js@db3`; empty: no name.
- * @property {string | Uint8Array | undefined} [token] The older name of `secret`. Give one of the two.
+ * @property {boolean | TlsOptions | undefined} [tls] `true` enables TLS with the system trust store. Default: plain
+ *   TCP.
+ * @property {string | undefined} [expectDomain] Use only servers in this fencing domain (32 hexadecimal digits), so
+ *   that tokens stay comparable. Default: any domain.
+ * @property {number | undefined} [maxPending] The maximum number of pending acquires and, separately, of pending
+ *   releases. Further calls are rejected. Default: 16,384.
+ * @property {boolean | undefined} [onlyConfigured] Connect only to the addresses in `addrs`. By default, the client
+ *   also follows a redirect to a leader at another address.
+ * @property {string | undefined} [clientName] The name that operators see on this client's locks, truncated to 48
+ *   bytes. An empty string sends no name. Default: program and host, such as `payroll.js@db3`.
+ * @property {string | Uint8Array | undefined} [token] The former name of `secret`. Set only one of the two.
  */
 
 /**
- * What a broker is told besides where the servers are.
+ * Client options other than the server addresses.
  *
  * @typedef {Omit<BrokerOptions, 'addrs'>} ConnectOptions
  */
 
 const { TicketInvalidInput } = require('./errors.js');
 
-/** @type {(name: string, wanted: string, value: unknown) => TypeError} */
-function typeError(name, wanted, value) {
+/** @type {(name: string, expected: string, value: unknown) => TypeError} */
+function typeError(name, expected, value) {
   const found = value === null ? 'null' : typeof value;
-  return Object.assign(new TypeError(`${name} must be ${wanted}, not ${found}`), { code: 'ERR_INVALID_ARG_TYPE' });
+  return Object.assign(new TypeError(`${name} must be ${expected}, not ${found}`), { code: 'ERR_INVALID_ARG_TYPE' });
 }
 
 /** @type {(name: string, value: unknown) => string} */
 function text(name, value) {
   if (typeof value !== 'string') throw typeError(name, 'a string', value);
-  // Its UTF-8 would be another one.
-  if (!value.isWellFormed()) throw new TicketInvalidInput(`${name} is no valid Unicode: it has half a surrogate pair`);
+  // Encoding to UTF-8 would replace a lone surrogate and change the string.
+  if (!value.isWellFormed()) throw new TicketInvalidInput(`${name} is not valid Unicode: it contains a lone surrogate`);
   return value;
 }
 
 /**
- * Several keys, and one too many of those that name more than `most`. One text would be as many as it has characters.
+ * Collects at most `max + 1` keys, so that the core rejects an oversized or infinite iterable. A string is rejected
+ * because it would yield one key per character.
  *
- * @type {(value: any, most: number) => string[]}
+ * @type {(value: any, max: number) => string[]}
  */
-function keys(value, most) {
-  const wanted = "several names, such as ['a', 'b']";
-  if (typeof value === 'string' || typeof value?.[Symbol.iterator] !== 'function') throw typeError('keys', wanted, value);
-  const named = [];
+function keys(value, max) {
+  const expected = "an iterable of strings, such as ['a', 'b']";
+  if (typeof value === 'string' || typeof value?.[Symbol.iterator] !== 'function') throw typeError('keys', expected, value);
+  const collected = [];
   for (const key of value) {
-    named.push(text('a key', key));
-    if (named.length > most) break;
+    collected.push(text('each key', key));
+    if (collected.length > max) break;
   }
-  return named;
+  return collected;
 }
 
 /** @type {(name: string, value: unknown) => number} */
 function seconds(name, value) {
   if (typeof value !== 'number') throw typeError(name, 'a number of seconds', value);
   if (!(value >= 0 && value < Infinity)) {
-    throw new TicketInvalidInput(`${name} is ${value}; it must be a number of seconds that is neither negative nor endless`);
+    throw new TicketInvalidInput(`${name} must be a finite, non-negative number of seconds, not ${value}`);
   }
   return value;
 }
@@ -85,7 +87,7 @@ function seconds(name, value) {
 /** @type {(name: string, value: unknown) => bigint} */
 function u64(name, value) {
   if (typeof value !== 'bigint') throw typeError(name, 'a bigint', value);
-  if (BigInt.asUintN(64, value) !== value) throw new TicketInvalidInput(`${name} is ${value}; it must be 0 to 2^64 - 1`);
+  if (BigInt.asUintN(64, value) !== value) throw new TicketInvalidInput(`${name} must be 0 to 2^64 - 1, not ${value}`);
   return value;
 }
 
@@ -103,7 +105,7 @@ function bytes(name, value) {
 }
 
 /**
- * A misspelt option would silently mean its default.
+ * Rejects unknown options, because a misspelled option would silently fall back to its default.
  *
  * @type {(what: string, value: any, known: readonly string[]) => Record<string, unknown>}
  */
@@ -111,7 +113,7 @@ function options(what, value, known) {
   if (typeof value !== 'object' || value === null) throw typeError(what, 'an object', value);
   for (const name in value) {
     if (!known.includes(name)) {
-      const message = `${what}: there is no option ${name}; there are ${known.join(', ')}`;
+      const message = `${what}: unknown option ${name}; valid options are ${known.join(', ')}`;
       throw Object.assign(new TypeError(message), { code: 'ERR_INVALID_ARG_VALUE' });
     }
   }
@@ -136,7 +138,7 @@ function tls(value) {
 function count(name, value) {
   if (typeof value !== 'number') throw typeError(name, 'a number', value);
   if (!Number.isInteger(value) || value < 0 || value >= 2 ** 32) {
-    throw new TicketInvalidInput(`${name} is ${value}; it must be a whole number of requests, below 2^32`);
+    throw new TicketInvalidInput(`${name} must be a non-negative integer below 2^32, not ${value}`);
   }
   return value;
 }
@@ -144,11 +146,11 @@ function count(name, value) {
 /** @type {(value: unknown) => import('./native.js').Settings} */
 function settings(value) {
   const known = ['addrs', 'secret', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'token'];
-  const { addrs, secret, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('the options', value, known);
+  const { addrs, secret, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('options', value, known);
   const list = typeof addrs === 'string' ? [addrs] : addrs;
   if (!Array.isArray(list)) throw typeError('addrs', 'a string or an array of strings', addrs);
   return {
-    addresses: list.map((address) => text('an address', address)),
+    addresses: list.map((address) => text('each address', address)),
     secret: secret === undefined ? undefined : bytes('secret', secret),
     token: token === undefined ? undefined : bytes('token', token),
     tls: tls(tlsOptions),
@@ -162,8 +164,8 @@ function settings(value) {
 /** @type {(value: any) => AbortSignal | undefined} */
 function signal(value) {
   if (value === undefined) return value;
-  const listens = typeof value?.addEventListener === 'function' && typeof value.removeEventListener === 'function';
-  if (!listens || typeof value.aborted !== 'boolean') throw typeError('signal', 'an AbortSignal', value);
+  const isEventTarget = typeof value?.addEventListener === 'function' && typeof value.removeEventListener === 'function';
+  if (!isEventTarget || typeof value.aborted !== 'boolean') throw typeError('signal', 'an AbortSignal', value);
   return value;
 }
 

@@ -4,21 +4,21 @@
 
 const { TicketNotHeld } = require('./errors.js');
 
-/** A lock whose lease is renewed, or several. It holds nothing by itself: keep a reference to the ticket, too. */
+/** The auto-renewal of one or more locks. It does not keep the ticket alive: also keep a reference to the ticket. */
 class Kept {
   #name;
   #about;
   #controller = new AbortController();
   /** @type {any} */
-  #tell;
+  #resolveLost;
   /** @type {Promise<boolean>} */
-  #end = new Promise((resolve) => {
-    this.#tell = resolve;
+  #lost = new Promise((resolve) => {
+    this.#resolveLost = resolve;
   });
 
   /**
    * @internal
-   * @param {string} name As messages call what is kept.
+   * @param {string} name The name of the lock or lock set in messages.
    * @param {TicketErrorAbout} about
    */
   constructor(name, about) {
@@ -27,9 +27,9 @@ class Kept {
   }
 
   /**
-   * Aborts when the lock, or the first of several, is lost: a fifth of the lease, at most 2 s, before somebody else may
-   * have it. Stop what it protects. Its reason is a `TicketNotHeld`, or a `TicketClosed` if the broker was closed. Once
-   * the lock was given back, it never aborts.
+   * Aborts when the lock, or any one of multiple locks, is lost. Stop the protected work: another client can acquire
+   * the lock a fifth of the lease later, or 2 s later if that is shorter. The reason is a `TicketNotHeld`, or a
+   * `TicketClosed` if the client was closed. The signal never aborts after the lock is released.
    *
    * @type {AbortSignal}
    */
@@ -38,26 +38,26 @@ class Kept {
   }
 
   /**
-   * Waits until the lock ends: `true` if it is lost, `false` if it was released, detached or disposed of before that.
+   * Resolves to `true` if the lock is lost, or to `false` if the ticket is released, detached or disposed of first.
    * Never rejects, and does not keep the process alive.
    */
   lost() {
-    return this.#end;
+    return this.#lost;
   }
 
   /** @internal */
   giveBack() {
-    this.#tell(false);
+    this.#resolveLost(false);
   }
 
   /**
    * @internal
-   * @param {string} why
+   * @param {string} reason
    * @param {new (message: string, about: TicketErrorAbout) => Error} [Kind]
    */
-  lose(why, Kind = TicketNotHeld) {
-    this.#controller.abort(new Kind(`${this.#name} is lost: ${why}`, this.#about));
-    this.#tell(true);
+  lose(reason, Kind = TicketNotHeld) {
+    this.#controller.abort(new Kind(`${this.#name} was lost: ${reason}`, this.#about));
+    this.#resolveLost(true);
   }
 }
 

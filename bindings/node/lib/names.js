@@ -1,13 +1,13 @@
 'use strict';
 
 /**
- * What messages call one lock, or several that are held together.
+ * Formats a lock or a lock set for messages.
  *
  * @type {(keys: string | readonly string[]) => string}
  */
 function nameOf(keys) {
   if (typeof keys === 'string') return `lock ${JSON.stringify(keys)}`;
-  return `the set of locks ${keys.map((key) => JSON.stringify(key)).join(', ')}`;
+  return `lock set ${keys.map((key) => JSON.stringify(key)).join(', ')}`;
 }
 
 module.exports = { nameOf };

@@ -1,10 +1,10 @@
 'use strict';
 
-// Finds the compiled addon: what was built in this folder, or lies beside a bundle of which this is
-// a part; else the package of this platform.
+// Loads the native addon. A local build in the package directory or a copy next to a bundle takes precedence over the
+// platform package.
 
 /**
- * What it has; `src/core.rs` and `src/local_server.rs` say what that does.
+ * The addon's exports, documented in `src/core.rs` and `src/local_server.rs`.
  *
  * @typedef {object} Native
  * @property {() => { version: string, wait: number, lease: number, together: number, kinds: string[] }} constants
@@ -79,7 +79,7 @@ const path = require('node:path');
 const { version } = require('../package.json');
 const { PREBUILT, platform } = require('./platforms.js');
 
-// What it loads is not for bundlers, which have no place for an addon.
+// Hides the addon from bundlers, which cannot include native code.
 const requireAddon = createRequire(__filename);
 
 /** @returns {Native} */
@@ -93,21 +93,21 @@ function load() {
       return requireAddon(`ticketing-${here}`);
     } catch (error) {
       const message =
-        `the package ticketing-${here} with the compiled part of ticketing cannot be loaded; ` +
-        'it is an optional dependency, so install without --omit=optional, on the platform that runs the program. ' +
-        `Beside a bundle, put its ${file}`;
+        `cannot load the native addon package ticketing-${here}. ` +
+        'It is an optional dependency: install without --omit=optional, on the platform that runs the program. ' +
+        `If you use a bundler, copy ${file} next to the bundle`;
       throw new Error(message, { cause: error });
     }
   }
   throw new Error(
-    `ticketing has no compiled part for ${here}; there is one for ${PREBUILT.join(', ')}. ` +
-      'To build it, see "Other platforms" in docs/node.md of the repository',
+    `ticketing has no prebuilt native addon for ${here} (available: ${PREBUILT.join(', ')}). ` +
+      'To build from source, see "Other platforms" in docs/node.md in the repository',
   );
 }
 
 const native = load();
 if (native.constants().version !== version) {
-  throw new Error(`ticketing ${version} was given the compiled part of ${native.constants().version}; install both anew`);
+  throw new Error(`version mismatch: ticketing ${version}, native addon ${native.constants().version}; reinstall both`);
 }
 
 module.exports = native;

@@ -2,11 +2,10 @@
 
 const { readFileSync } = require('node:fs');
 
-// The platforms for which packages with the compiled addon are published: those
-// on which it is built and tested. Everywhere else it is built from source.
+// The platforms on which the addon is built, tested and published. Other platforms must build from source.
 const PREBUILT = ['linux-x64-gnu'];
 
-/** What this machine is called in the names of packages. */
+/** Returns the platform suffix of the addon package for this machine. */
 function platform() {
   const { platform: system, arch } = process;
   return system === 'linux' ? `${system}-${arch}-${isMusl() ? 'musl' : 'gnu'}` : `${system}-${arch}`;
@@ -16,7 +15,7 @@ function isMusl() {
   try {
     return readFileSync('/usr/bin/ldd', 'latin1').includes('musl');
   } catch {
-    // The report knows for sure, but resolves the name of every open socket first.
+    // The report is authoritative but slow: it does a reverse DNS lookup for every open socket.
     const { header } = /** @type {any} */ (process.report.getReport());
     return header.glibcVersionRuntime === undefined;
   }

@@ -6,10 +6,10 @@ const { Holding } = require('./holding.js');
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
 /**
- * A lock that is held. Give it back with `release`, which tells whether it was still held.
+ * A held lock. Release it with `release`, which reports whether it was still held.
  *
- * Holding a ticket proves little to a database: a process can sleep through the end of its lease. Store the token
- * with what the lock protects, and refuse writes with a smaller one, in the same transaction.
+ * A ticket alone does not protect a database, because a process can be paused past the expiry of its lease. Store the
+ * token with the protected data, and reject writes with a lower token in the same transaction.
  */
 class Ticket extends Holding {
   #key;
@@ -28,31 +28,31 @@ class Ticket extends Holding {
     this.#held = held;
   }
 
-  /** The lock's name. */
+  /** The lock key. */
   get key() {
     return this.#key;
   }
 
-  /** The fencing token: greater than that of every earlier grant in the domain, whatever the key. */
+  /** The fencing token, which is greater than that of every earlier grant in the domain, for any key. */
   get token() {
     return this.#held.token;
   }
 
-  /** The owner number of the acquire, as the server knows it. */
+  /** The owner ID that identifies the acquire to the server. */
   get owner() {
     return this.#held.owner;
   }
 
   /**
-   * Turns the ticket into plain data, for handing the lock to another process. Nothing releases it by itself then,
-   * but the end of its lease.
+   * Converts the ticket to plain data, to hand the lock to another process. The lock is then held until it is released
+   * by token or its lease expires.
    */
   detach() {
     const [remaining = 0] = Holding.detach(this);
     return new Grant(this, remaining);
   }
 
-  /** Plain data for `JSON.stringify`, with 64-bit numbers as texts. */
+  /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
   toJSON() {
     return json(this, this.remaining());
   }

@@ -1,7 +1,7 @@
 'use strict';
 
 /**
- * Several held locks as JSON has them: numbers of 64 bits are texts.
+ * The JSON form of multiple held locks, with 64-bit integers as strings.
  *
  * @typedef {object} LocksJson
  * @property {Record<string, string>} tokens
@@ -15,14 +15,14 @@ const { Holding } = require('./holding.js');
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
 /**
- * Several locks that are held, acquired together. They are used like a `Ticket`.
+ * Multiple locks that were acquired together. Used like a `Ticket`.
  *
- * Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and is written only
- * where neither stored one is greater.
+ * Each lock has its own fencing token. For data that two locks protect, store both tokens, and write only if neither
+ * stored token is greater.
  *
  * ```js
  * const both = await broker.acquireAll(['account:7', 'account:12']);
- * // … write to the database, together with both.tokens.get('account:7') and the other one …
+ * // … write to the database, with both.tokens.get('account:7') and both.tokens.get('account:12') …
  * await both.release();
  * ```
  */
@@ -44,7 +44,7 @@ class Tickets extends Holding {
   }
 
   /**
-   * The fencing token of each lock by its name, in the order in which they were taken: that of the bytes of their names.
+   * The fencing token for each key, in acquisition order, which is the byte order of the keys.
    *
    * @returns {ReadonlyMap<string, bigint>}
    */
@@ -53,8 +53,8 @@ class Tickets extends Holding {
   }
 
   /**
-   * Turns the tickets into plain data, one for each lock, in the order of `tokens`. Nothing releases the locks by itself
-   * then, but the end of their leases.
+   * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock is then held until it
+   * is released by token or its lease expires.
    */
   detach() {
     const { domain } = this;
@@ -63,7 +63,7 @@ class Tickets extends Holding {
   }
 
   /**
-   * Plain data for `JSON.stringify`, with 64-bit numbers as texts.
+   * Returns plain data for `JSON.stringify`, with 64-bit integers as strings.
    *
    * @returns {LocksJson}
    */

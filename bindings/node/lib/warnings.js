@@ -1,7 +1,7 @@
 'use strict';
 
 /**
- * Tells what no caller is there to hear, in the way of Node: on stderr, and to
+ * Reports a problem that cannot be returned to a caller as a process warning, which goes to stderr and to
  * `process.on('warning', …)`.
  *
  * @type {(code: string, message: string, cause?: unknown) => void}

@@ -99,7 +99,7 @@ impl Core {
     #[napi(catch_unwind)]
     pub fn release_token(&self, number: u32, key: String, token: BigInt) -> napi::Result<()> {
         let (false, token, true) = token.get_u64() else {
-            return Err(napi::Error::from_reason("a token is a number of 64 bits without a sign"));
+            return Err(napi::Error::from_reason("token must be an unsigned 64-bit integer"));
         };
         let broker = self.embedded()?.broker().clone();
         self.call(number, async move { broker.release(&key, token).await })
@@ -242,7 +242,7 @@ impl Core {
 impl Core {
     /// JavaScript asks for nothing after the end.
     fn embedded(&self) -> napi::Result<&Embedded> {
-        self.embedded.as_ref().ok_or_else(|| napi::Error::from_reason("the broker is closed"))
+        self.embedded.as_ref().ok_or_else(|| napi::Error::from_reason("client is closed"))
     }
 
     fn submit(&self, submissions: Submissions) -> napi::Result<()> {

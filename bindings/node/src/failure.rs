@@ -36,13 +36,13 @@ impl Failure {
     }
 
     pub(crate) fn closed() -> Self {
-        Self::new(ErrorKind::Closed.as_str(), "the broker is closed")
+        Self::new(ErrorKind::Closed.as_str(), "client is closed")
     }
 
     pub(crate) fn panicked() -> Self {
         Self::new(
             "panic",
-            "the client panicked in this call: a mistake in this library; if it was an acquire, its outcome is unknown",
+            "the client panicked (a bug in this library); if the call was an acquire, its outcome is unknown",
         )
     }
 }

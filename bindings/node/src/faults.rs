@@ -12,7 +12,7 @@ impl Core {
     /// A panic in a call of JavaScript.
     #[napi(catch_unwind)]
     pub fn panic_here(&self) {
-        panic!("on the thread of JavaScript");
+        panic!("injected panic on the JavaScript thread");
     }
 
     /// A panic on the broker's thread, in the middle of a call.
@@ -23,5 +23,5 @@ impl Core {
 }
 
 async fn panics() -> Result<(), TicketError> {
-    panic!("on the broker's thread");
+    panic!("injected panic on the client thread");
 }

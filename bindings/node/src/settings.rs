@@ -57,7 +57,7 @@ impl Settings {
         if let Some(digits) = self.expect_domain {
             let domain = Domain::parse(&digits).ok_or_else(|| {
                 let message =
-                    format!("expectDomain is {digits:?}; a fencing domain has 32 hexadecimal digits");
+                    format!("invalid expectDomain {digits:?}: must be exactly 32 hexadecimal digits");
                 Box::new(Failure::new(ErrorKind::InvalidInput.as_str(), message))
             })?;
             builder = builder.expect_domain(domain);

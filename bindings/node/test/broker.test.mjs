@@ -1,4 +1,4 @@
-// What a program sees of a broker, with a real server.
+// The public client API, tested against a real server.
 
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
@@ -43,7 +43,7 @@ test('a lock is acquired and released', async (t) => {
   await next.release();
 });
 
-test('both forms of an acquire mean the same, and have the defaults of the core', async (t) => {
+test('positional and options forms of acquire are equivalent and use the core defaults', async (t) => {
   const broker = await start(t);
   for (const args of [[], [{}], [undefined, undefined], [30], [30, 60], [{ wait: 30, lease: 60 }]]) {
     const ticket = await broker.acquire('k', ...args);
@@ -60,24 +60,24 @@ test('both forms of an acquire mean the same, and have the defaults of the core'
   await ticket.release();
 });
 
-test('a lock excludes, and its queue is first come, first served', async (t) => {
+test('a lock is exclusive and its queue is FIFO', async (t) => {
   const broker = await start(t);
   const held = await broker.acquire('k');
   const order = [];
   let inside = 0;
-  const turns = [];
-  for (let turn = 1; turn <= 50; turn += 1) {
+  const waiting = [];
+  for (let position = 1; position <= 50; position += 1) {
     const acquire = broker.acquire('k');
-    const placed = await until(`place ${turn}`, async () => {
+    const placed = await until(`place ${position}`, async () => {
       const { place, waiters } = await acquire.place();
       return place > 0 && { place, waiters };
     });
-    assert.deepEqual(placed, { place: turn, waiters: turn });
-    turns.push(
+    assert.deepEqual(placed, { place: position, waiters: position });
+    waiting.push(
       acquire.then(async (ticket) => {
         inside += 1;
         assert.equal(inside, 1);
-        order.push(turn);
+        order.push(position);
         await sleep(1);
         inside -= 1;
         await ticket.release();
@@ -85,11 +85,11 @@ test('a lock excludes, and its queue is first come, first served', async (t) => 
     );
   }
   await held.release();
-  await Promise.all(turns);
+  await Promise.all(waiting);
   assert.deepEqual(order, Array.from({ length: 50 }, (_, index) => index + 1));
 });
 
-test('a counter that loses additions without a lock loses none with it', async (t) => {
+test('a lock prevents lost updates to a counter', async (t) => {
   const broker = await start(t);
   let counter = 0;
   const visit = async () => {
@@ -109,17 +109,17 @@ test('an aborted acquire rejects with the reason and leaves the queue', async (t
   const held = await broker.acquire('k');
   const controller = new AbortController();
   const acquire = broker.acquire('k', { signal: controller.signal });
-  await until('it waits', async () => (await acquire.place()).place === 1);
+  await until('the acquire is queued', async () => (await acquire.place()).place === 1);
   const reason = new Error('the customer left');
   controller.abort(reason);
   const next = broker.acquire('k');
   assert.equal(await failure(acquire), reason);
-  await until('it left', async () => (await next.place()).place === 1);
+  await until('the waiter has left the queue', async () => (await next.place()).place === 1);
   assert.equal((await acquire.place()).place, 0);
   next.cancel();
   await failure(next);
 
-  // By default it is what every other function of the platform rejects with.
+  // The default reasons match those of other Node.js APIs.
   const timed = broker.acquire('k', { signal: AbortSignal.timeout(50) });
   assert.equal((await failure(timed)).name, 'TimeoutError');
   const cancelled = broker.acquire('k');
@@ -131,7 +131,7 @@ test('an aborted acquire rejects with the reason and leaves the queue', async (t
   await (await broker.acquire('k', 5)).release();
 });
 
-test('what was aborted before it began sends nothing', async (t) => {
+test('an acquire with an already aborted signal sends nothing', async (t) => {
   const broker = await start(t);
   const held = await broker.acquire('k');
   const waiting = broker.acquire('k', { signal: AbortSignal.abort() });
@@ -140,34 +140,34 @@ test('what was aborted before it began sends nothing', async (t) => {
   await held.release();
 });
 
-test('one signal ends any number of acquires, without a warning', async (t) => {
+test('one signal aborts any number of acquires without a warning', async (t) => {
   const broker = await start(t);
-  const heard = warnings(t);
+  const emitted = warnings(t);
   const held = await broker.acquire('k');
   const controller = new AbortController();
   const waiting = Array.from({ length: 50 }, () => broker.acquire('k', { signal: controller.signal }));
   controller.abort();
   for (const error of await failures(waiting)) assert.equal(error.name, 'AbortError');
   await held.release();
-  assert.deepEqual(heard, []);
+  assert.deepEqual(emitted, []);
 });
 
-test('a signal that fails leaves nothing behind', async (t) => {
+test('an acquire whose signal throws on subscription takes no lock', async (t) => {
   const broker = await start(t);
   const fails = () => {
-    throw new Error('it does not listen');
+    throw new Error('cannot add listener');
   };
   const signal = { aborted: false, addEventListener: fails, removeEventListener() {} };
   const error = await failure(broker.acquire('k', { signal, lease: 250 }));
-  assert.equal(error.message, 'it does not listen');
+  assert.equal(error.message, 'cannot add listener');
   await (await broker.tryAcquire('k')).release();
 });
 
-test('a signal that aborts while it is asked to listen ends its own acquire alone', async (t) => {
+test('a signal that aborts during subscription cancels only its own acquire', async (t) => {
   const broker = await start(t);
   const first = connect(t, broker.server.addr);
   const held = await first.acquire('k', 30, 250);
-  // The oldest call of its broker, which is the one that a cancel of nothing would hit.
+  // This is the client's first call, so a cancel without a call number would hit it.
   const other = broker.acquire('k', 30, 250);
   const signal = { aborted: false, reason: new Error('at once'), addEventListener: (_, call) => call.handleEvent(), removeEventListener() {} };
   assert.equal(await failure(broker.acquire('k', { signal })), signal.reason);
@@ -176,7 +176,7 @@ test('a signal that aborts while it is asked to listen ends its own acquire alon
   await (await broker.tryAcquire('k')).release();
 });
 
-test('a signal that was not aborted forgets the acquire', async (t) => {
+test('a settled acquire removes its abort listener', async (t) => {
   const broker = await start(t);
   const { signal } = new AbortController();
   let listeners = 0;
@@ -194,13 +194,13 @@ test('a signal that was not aborted forgets the acquire', async (t) => {
   assert.equal(listeners, 0);
 });
 
-test('a grant that meets its cancel is given back', async (t) => {
+test('a grant that races with a cancel is released', async (t) => {
   const broker = await start(t);
   let granted = 0;
   for (let round = 0; round < 300; round += 1) {
     const held = await broker.acquire('k', 5);
     const acquire = broker.acquire('k', { wait: 60, lease: 60 });
-    // The release grants it while the cancel is on its way.
+    // The release triggers the grant while the cancel is in flight.
     const releasing = held.release();
     if (round % 3 > 0) await sleep(round % 3 === 1 ? 0 : 1);
     acquire.cancel();
@@ -211,12 +211,12 @@ test('a grant that meets its cancel is given back', async (t) => {
     }
     await releasing;
   }
-  // Nobody holds it: otherwise this would wait for a lease of 60 s.
+  // If a grant had leaked, its 60 s lease would outlast this wait.
   await (await broker.acquire('k', 30)).release();
   t.diagnostic(`${granted} of 300 were granted before their cancel`);
 });
 
-test('withLock releases whatever happens inside', async (t) => {
+test('withLock releases the lock however the callback exits', async (t) => {
   const broker = await start(t);
   const isFree = async () => (await broker.tryAcquire('k')).release();
   assert.equal(await broker.withLock('k', (ticket) => ticket.key), 'k');
@@ -238,7 +238,7 @@ test('withLock releases whatever happens inside', async (t) => {
     await isFree();
   }
 
-  // Released inside: that is the section's own business.
+  // The callback may release the lock itself.
   await broker.withLock('k', (ticket) => ticket.release());
   await isFree();
 
@@ -279,7 +279,7 @@ test('a detached grant is released by key and token', async (t) => {
   assert.deepEqual([error.key, error.token], ['k', grant.token]);
 });
 
-test('tickets, errors and connections survive JSON and inspection', async (t) => {
+test('tickets, errors and connections support JSON and inspection', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
   const seen = JSON.parse(JSON.stringify({ ticket }));
@@ -288,8 +288,8 @@ test('tickets, errors and connections survive JSON and inspection', async (t) =>
   assert.match(inspect(ticket), /^Ticket \{\s+key: 'k',\s+token: \d+n/);
 
   const error = await failure(broker.tryAcquire('k'));
-  const told = JSON.parse(JSON.stringify(error));
-  assert.deepEqual([told.name, told.code, told.key, told.owner], ['TicketTimeout', 'timeout', 'k', String(error.owner)]);
+  const parsed = JSON.parse(JSON.stringify(error));
+  assert.deepEqual([parsed.name, parsed.code, parsed.key, parsed.owner], ['TicketTimeout', 'timeout', 'k', String(error.owner)]);
   assert.match(inspect(error), /^TicketTimeout: lock "k"/);
 
   const connections = JSON.parse(JSON.stringify(broker.connections()));
@@ -299,12 +299,12 @@ test('tickets, errors and connections survive JSON and inspection', async (t) =>
   await ticket.release();
 });
 
-test('what belongs to a thread is not copied to another one, and says what to send', async (t) => {
+test('cloning a ticket or client throws an error that says what to send instead', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
   const { port1, port2 } = new MessageChannel();
   t.after(() => port1.close());
-  for (const [bound, instead] of [[ticket, /detach\(\)/], [broker, /make another one/]]) {
+  for (const [bound, instead] of [[ticket, /detach\(\)/], [broker, /create a new client/]]) {
     for (const copy of [structuredClone, (value) => port1.postMessage(value)]) {
       for (const value of [bound, { inside: [bound] }]) assert.throws(() => copy(value), { name: 'DataCloneError', message: instead });
     }
@@ -315,17 +315,17 @@ test('what belongs to a thread is not copied to another one, and says what to se
 
   const grant = ticket.detach();
   port1.postMessage(grant);
-  const { message: there } = receiveMessageOnPort(port2);
-  assert.deepEqual(there, { ...grant });
-  await broker.release(there.key, there.token);
+  const { message: received } = receiveMessageOnPort(port2);
+  assert.deepEqual(received, { ...grant });
+  await broker.release(received.key, received.token);
 });
 
-test('the stack of an error names the functions that waited', async (t) => {
+test('error stacks include the awaiting functions', async (t) => {
   const broker = await start(t);
   const held = await broker.acquire('k');
   const ended = await broker.acquire('ended');
   await broker.release('ended', ended.token);
-  const nobody = connect(t, '127.0.0.1:1');
+  const unreachable = connect(t, '127.0.0.1:1');
   const calls = [
     () => broker.tryAcquire('k'),
     () => broker.withLock('k', { wait: 0 }, () => {}),
@@ -334,7 +334,7 @@ test('the stack of an error names the functions that waited', async (t) => {
     () => ended.renew(60),
     () => ended.release(),
     () => ended.release(),
-    () => nobody.waitReady(0.1),
+    () => unreachable.waitReady(0.1),
   ];
   for (const call of calls) {
     const sellOneSeat = async () => {
@@ -346,7 +346,7 @@ test('the stack of an error names the functions that waited', async (t) => {
   await held.release();
 });
 
-test('numbers of 64 bits are exact or refused', async (t) => {
+test('64-bit integers are preserved exactly or rejected', async (t) => {
   const broker = await start(t);
   for (const token of [0n, 2n ** 53n - 1n, 2n ** 53n + 1n, 2n ** 63n, 2n ** 64n - 1n]) {
     const error = await failure(broker.release('k', token));
@@ -358,37 +358,37 @@ test('numbers of 64 bits are exact or refused', async (t) => {
   for (const token of [7, '7', null, undefined, 1.5]) {
     assert.ok((await failure(broker.release('k', token))) instanceof TypeError, `${token}`);
   }
-  // The addon itself refuses them as well.
+  // The addon also rejects them.
   const { Bridge } = require('../lib/bridge.js');
   const { core } = new Bridge({ addresses: ['127.0.0.1:1'] });
-  for (const token of [-1n, 2n ** 64n]) assert.throws(() => core.releaseToken(0, 'k', token), /64 bits/);
+  for (const token of [-1n, 2n ** 64n]) assert.throws(() => core.releaseToken(0, 'k', token), /64-bit/);
 });
 
-test('what breaks a rule is refused before anything is sent', async (t) => {
-  // Nobody is there: whatever were to be sent would end as something else.
+test('invalid arguments are rejected before anything is sent', async (t) => {
+  // No server is listening, so a call that passed validation would fail with a different error.
   const broker = connect(t, '127.0.0.1:1');
-  const refused = async (what, ...calls) => {
+  const expectInvalid = async (what, ...calls) => {
     for (const error of await failures(calls)) assert.ok(error instanceof TicketInvalidInput, `${what}: ${error}`);
   };
   for (const key of ['', 'k'.repeat(129), 'two words', 'a\nb', '\ud800', 'x\udc00', 'é'.repeat(65)]) {
     const calls = [broker.acquire(key), broker.tryAcquire(key), broker.release(key, 7n), broker.withLock(key, () => {})];
-    await refused(JSON.stringify(key), ...calls);
+    await expectInvalid(JSON.stringify(key), ...calls);
   }
   for (const lease of [0, -0, 250.1, 251, -1, NaN, Infinity, -Infinity, 1e300, Number.MAX_VALUE, 256 + 10]) {
-    await refused(lease, broker.acquire('k', 1, lease), broker.acquire('k', { lease }), broker.tryAcquire('k', lease));
+    await expectInvalid(lease, broker.acquire('k', 1, lease), broker.acquire('k', { lease }), broker.tryAcquire('k', lease));
   }
   for (const wait of [255.1, 256, -1, NaN, Infinity, 1e300, 2 ** 32, 2 ** 64]) {
-    await refused(wait, broker.acquire('k', wait), broker.acquire('k', { wait }));
+    await expectInvalid(wait, broker.acquire('k', wait), broker.acquire('k', { wait }));
   }
   for (const minRemaining of [-1, NaN, Infinity, 60.1]) {
-    await refused(minRemaining, broker.acquire('k', { minRemaining }));
+    await expectInvalid(minRemaining, broker.acquire('k', { minRemaining }));
   }
   for (const timeout of [-1, NaN, Infinity]) {
-    await refused(timeout, broker.waitReady(timeout));
+    await expectInvalid(timeout, broker.waitReady(timeout));
   }
 });
 
-test('what has the wrong type is a TypeError', async (t) => {
+test('an argument of the wrong type is a TypeError', async (t) => {
   const broker = connect(t, '127.0.0.1:1');
   const calls = [
     broker.acquire(),
@@ -420,7 +420,7 @@ test('what has the wrong type is a TypeError', async (t) => {
   }
 });
 
-test('settings that make no sense are refused', () => {
+test('invalid client options are rejected', () => {
   for (const options of [
     { addrs: [] },
     { addrs: '' },
@@ -438,7 +438,7 @@ test('settings that make no sense are refused', () => {
   }
 });
 
-test('connect takes addresses one by one or as a list, also as a text', async (t) => {
+test('connect accepts separate addresses, an array, or a comma-separated string', async (t) => {
   const server = await startServer(t);
   for (const args of [[`${server.addr},localhost:1`], [` ${server.addr} , ${server.addr} `, {}], [server.addr], [server.addr, 'localhost:1'], [[server.addr]], [server.addr, {}], [[server.addr], { tls: false }]]) {
     const broker = TicketBroker.connect(...args);
@@ -447,22 +447,22 @@ test('connect takes addresses one by one or as a list, also as a text', async (t
   }
 });
 
-test('what may be left out may be undefined, too', async (t) => {
+test('optional arguments accept undefined', async (t) => {
   const { addr } = await startServer(t);
   const settings = { secret: undefined, token: undefined, tls: undefined, expectDomain: undefined, maxPending: undefined, onlyConfigured: undefined, clientName: undefined };
-  const wishes = { wait: undefined, lease: undefined, minRemaining: undefined, throwOnReleaseError: undefined, signal: undefined };
+  const options = { wait: undefined, lease: undefined, minRemaining: undefined, throwOnReleaseError: undefined, signal: undefined };
   for (const broker of [TicketBroker.connect([addr], undefined), TicketBroker.connect(addr, settings), new TicketBroker({ addrs: addr, ...settings })]) {
     await broker.waitReady(undefined);
     await broker.withLock('k', undefined, () => {});
-    for (const args of [[undefined], [undefined, undefined], [wishes], [wishes, undefined]]) await (await broker.acquire('k', ...args)).release();
+    for (const args of [[undefined], [undefined, undefined], [options], [options, undefined]]) await (await broker.acquire('k', ...args)).release();
     for (const lease of [undefined, { lease: undefined }]) await (await broker.tryAcquire('k', lease)).release();
     await broker.close();
   }
-  // A server that the environment should have named.
+  // For example, an address from an unset environment variable.
   assert.throws(() => TicketBroker.connect(addr, undefined), TypeError);
 });
 
-test('operators see the name of a broker', async (t) => {
+test('the admin API shows the client name', async (t) => {
   const server = await startServer(t, '--admin', '127.0.0.1:0');
   const [, admin] = await server.line(/listening.*admin=(\S+)/);
   const broker = connect(t, server.addr, { clientName: 'payroll 2' });
@@ -472,16 +472,16 @@ test('operators see the name of a broker', async (t) => {
   });
 });
 
-test('a secret is proven', async (t) => {
+test('the client authenticates with a secret', async (t) => {
   const secret = 'the secret of this test';
   const server = await startServer(t, '--client-secret-file', await secretFile(t, secret));
   const broker = new TicketBroker({ addrs: server.addr, secret: Buffer.from(secret) });
   await (await broker.acquire('k')).release();
   await broker.close();
-  const stranger = new TicketBroker({ addrs: server.addr, secret: 'another secret of 16+ bytes' });
-  const error = await failure(stranger.acquire('k'));
+  const unauthorized = new TicketBroker({ addrs: server.addr, secret: 'another secret of 16+ bytes' });
+  const error = await failure(unauthorized.acquire('k'));
   assert.ok(error instanceof ticketing.TicketAuthError);
-  await stranger.close();
+  await unauthorized.close();
 });
 
 async function secretFile(t, secret) {
@@ -490,11 +490,11 @@ async function secretFile(t, secret) {
   return file;
 }
 
-test('close ends what waits, is idempotent, and lets nothing begin', async (t) => {
+test('close rejects pending and new calls, and is idempotent', async (t) => {
   const broker = await start(t);
   const held = await broker.acquire('k', 5, 60);
   const waiting = Array.from({ length: 50 }, () => broker.acquire('k'));
-  await until('they wait', async () => (await waiting[0].place()).waiters === 50);
+  await until('all acquires are queued', async () => (await waiting[0].place()).waiters === 50);
   const ended = failures(waiting);
   const first = broker.close();
   assert.equal(broker.close(), first);
@@ -511,26 +511,26 @@ test('close ends what waits, is idempotent, and lets nothing begin', async (t) =
   assert.deepEqual(broker.connections().map(({ open }) => open), [false, false]);
 });
 
-test('without a server nothing is acquired, and the cause is told', async (t) => {
+test('without a server, acquire fails and reports the cause', async (t) => {
   const broker = connect(t, '127.0.0.1:1');
   const error = await failure(broker.acquire('k', 0));
   assert.ok(error instanceof TicketNotConnected);
   assert.match(error.message, /127\.0\.0\.1:1.*refused/);
 });
 
-test('every kind of the core has a class, and both ways to load have the same', async () => {
+test('every core error kind has a class, shared by ESM and CommonJS', async () => {
   const { constants } = require('../lib/native.js');
   const common = require('../index.js');
   const { kinds, version } = constants();
   assert.equal(version, require('../package.json').version);
   const classes = Object.values(ticketing).filter((value) => value.prototype instanceof TicketError);
-  assert.deepEqual(classes.map((Kind) => new Kind('a text').code).sort(), [...kinds].sort());
+  assert.deepEqual(classes.map((Kind) => new Kind('message').code).sort(), [...kinds].sort());
   assert.deepEqual(Object.keys(common).sort(), Object.keys(ticketing).filter((name) => name !== 'default').sort());
   for (const [name, value] of Object.entries(common)) assert.equal(ticketing[name], value, name);
   for (const Kind of classes) {
-    const error = new Kind('a text', { key: 'k', owner: 1n, token: 2n });
+    const error = new Kind('message', { key: 'k', owner: 1n, token: 2n });
     assert.ok(error instanceof common[Kind.name] && error instanceof common.TicketError && error instanceof Error);
     assert.deepEqual([error.name, error.key, error.owner, error.token], [Kind.name, 'k', 1n, 2n]);
   }
-  assert.ok((await failure(new TicketIndeterminate('made by hand').verify())) instanceof TicketInvalidInput);
+  assert.ok((await failure(new TicketIndeterminate('constructed directly').verify())) instanceof TicketInvalidInput);
 });

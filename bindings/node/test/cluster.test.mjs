@@ -1,4 +1,4 @@
-// A cluster of three real nodes.
+// Tests against a real three-node cluster.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,34 +14,34 @@ import {
 } from '../index.mjs';
 import { connect, failure, startCluster, until } from './support.mjs';
 
-/** The process of the node that leads. */
+/** Returns the leader's address and process ID. */
 async function leader(broker, cluster) {
   const connection = await until('a leader', () => broker.connections().find(({ leads }) => leads));
   return cluster.nodes.find(({ addr }) => addr === connection.address);
 }
 
-/** The section, again until it was entered; an uncertain acquire is cleared up first. */
+/** Retries until the lock is acquired, and verifies any indeterminate outcome first. */
 async function acquire(broker, key, lease = 30) {
-  return until(`a turn at ${key}`, async () => {
+  return until(`a grant of ${key}`, async () => {
     try {
       return await broker.acquire(key, 20, lease);
     } catch (error) {
       if (error instanceof TicketIndeterminate) return (await error.verify(20)) ?? undefined;
-      const harmless = [TicketBusy, TicketNotConnected, TicketTimeout].some((kind) => error instanceof kind);
-      if (!harmless) throw error;
+      const retryable = [TicketBusy, TicketNotConnected, TicketTimeout].some((kind) => error instanceof kind);
+      if (!retryable) throw error;
       await sleep(50);
       return undefined;
     }
   });
 }
 
-test('locks move on when their leader is killed, and tokens only grow', { timeout: 180_000 }, async (t) => {
+test('locks survive a leader kill and tokens keep increasing', { timeout: 180_000 }, async (t) => {
   const cluster = await startCluster(t);
   const broker = connect(t, cluster.addrs);
   const other = connect(t, cluster.addrs);
   await broker.waitReady(60);
 
-  // Held over the end of the leader, and by nobody else meanwhile.
+  // This lock must stay exclusively held across the failover.
   const held = await acquire(broker, 'held', 250);
   let [counter, highest, killed] = [0, held.token, false];
   const task = async (client) => {
@@ -55,7 +55,7 @@ test('locks move on when their leader is killed, and tokens only grow', { timeou
       try {
         await ticket.release();
       } catch (error) {
-        // The answer was lost with the leader; its second try found the lock released.
+        // The response was lost with the leader, and the retry found the lock released.
         const lost = error instanceof TicketReleaseUnconfirmed || error instanceof TicketNotHeld;
         if (!(killed && lost)) throw error;
       }
@@ -78,21 +78,21 @@ test('locks move on when their leader is killed, and tokens only grow', { timeou
   assert.equal(leading.domain, held.domain);
 });
 
-test('a queue is first come, first served in a cluster, and a waiter can leave it', { timeout: 180_000 }, async (t) => {
+test('a cluster queue is FIFO, and a waiter can leave it', { timeout: 180_000 }, async (t) => {
   const cluster = await startCluster(t);
   const broker = connect(t, cluster.addrs);
   await leader(broker, cluster);
   const held = await acquire(broker, 'k');
   const order = [];
   const waiting = [];
-  for (let turn = 1; turn <= 10; turn += 1) {
+  for (let position = 1; position <= 10; position += 1) {
     const next = broker.acquire('k', 100);
-    await until(`place ${turn}`, async () => (await next.place()).place === turn);
+    await until(`place ${position}`, async () => (await next.place()).place === position);
     waiting.push(next);
   }
   waiting[4].cancel();
   assert.equal((await failure(waiting[4])).name, 'AbortError');
-  await until('it left', async () => (await waiting[5].place()).place === 5);
+  await until('the waiter has left the queue', async () => (await waiting[5].place()).place === 5);
   await held.release();
   await Promise.all(
     waiting.map(async (next, index) => {
@@ -104,7 +104,7 @@ test('a queue is first come, first served in a cluster, and a waiter can leave i
   );
   assert.deepEqual(order, [0, 1, 2, 3, 5, 6, 7, 8, 9]);
 
-  // A lease that ends by itself hands the lock on.
+  // Lease expiry passes the lock to the next waiter.
   const short = await broker.acquire('k', 10, 1);
   const next = await broker.acquire('k', 60);
   assert.ok(next.token > short.token);

@@ -1,5 +1,4 @@
-// The whole table of scenarios. `CONFORMANCE_ONLY=text` plays only the cases with
-// that text in their name.
+// Runs the conformance scenarios. `CONFORMANCE_ONLY=text` runs only the cases whose name contains that text.
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
@@ -12,12 +11,12 @@ import { TicketBroker, TicketError, Tickets } from '../index.mjs';
 import { binary, built, repository } from './support.mjs';
 
 const SERVER = binary('ticketing-scripted-server');
-const TABLE = path.join(repository, 'tests', 'conformance', 'scenarios');
+const SCENARIOS = path.join(repository, 'tests', 'conformance', 'scenarios');
 
-/** Cases that run at the same time. Most of their time is spent waiting. */
-const AT_ONCE = 32;
+/** The number of concurrent cases. Cases spend most of their time waiting. */
+const CONCURRENCY = 32;
 
-/** What the calls of one case leave behind. */
+/** The objects created by the calls of one case. */
 class Session {
   brokers = new Map();
   acquires = new Map();
@@ -25,7 +24,7 @@ class Session {
   kept = new Map();
   errors = new Map();
 
-  /** Does what a line says; the outcome as fields. */
+  /** Executes one scripted call and returns its outcome. */
   async call(call) {
     switch (call.call) {
       case 'broker':
@@ -65,23 +64,23 @@ class Session {
         return { kind: (await this.kept.get(call.of).lost()) ? 'lost' : 'given_back' };
       case 'verify': {
         const ticket = await this.errors.get(call.of).verify(Number(call.timeout));
-        return ticket ? this.keep(call, ticket) : { kind: 'not_acquired' };
+        return ticket ? this.storeTicket(call, ticket) : { kind: 'not_acquired' };
       }
       case 'wait_ready':
         await this.brokers.get(call.broker).waitReady(Number(call.timeout));
         return { kind: 'ready' };
       case 'connections':
-        return { kind: 'connections', connections: this.brokers.get(call.broker).connections().map(seen) };
+        return { kind: 'connections', connections: this.brokers.get(call.broker).connections().map(connectionFields) };
       case 'close':
         await this.brokers.get(call.broker).close();
         return { kind: 'done' };
       default:
-        throw new Error(`an unknown call: ${call.call}`);
+        throw new Error(`unknown call: ${call.call}`);
     }
   }
 
   async acquire(call) {
-    // A string of JavaScript has no bytes.
+    // A JavaScript string cannot hold invalid UTF-8.
     if (call.key_hex !== undefined) return { kind: 'inexpressible' };
     const broker = this.brokers.get(call.broker);
     const [wait, lease, minRemaining] = [call.wait, call.lease, call.min_remaining].map(seconds);
@@ -93,7 +92,7 @@ class Session {
     const acquire = begin[call.call]();
     this.acquires.set(call.id, acquire);
     try {
-      return this.keep(call, await acquire);
+      return this.storeTicket(call, await acquire);
     } catch (error) {
       if (error.name === 'AbortError') return { kind: 'cancelled' };
       this.errors.set(call.id, error);
@@ -101,7 +100,7 @@ class Session {
     }
   }
 
-  keep(call, ticket) {
+  storeTicket(call, ticket) {
     this.tickets.set(call.id, ticket);
     const { token, owner, domain } = ticket;
     const remaining_ms = ticket.remaining() * 1000;
@@ -140,24 +139,24 @@ function seconds(text) {
   return text === 'inf' ? Infinity : Number(text);
 }
 
-function seen({ address, open, extension, leads, node, lastError }) {
+function connectionFields({ address, open, extension, leads, node, lastError }) {
   return { address, open, extension, leads, node: node?.toString() ?? null, last_error: lastError };
 }
 
-function told(error) {
+function errorOutcome(error) {
   if (!(error instanceof TicketError)) throw error;
   const { code, message, owner, token } = error;
   const others = error.others.length > 0 ? error.others.map((other) => String(other.token)) : undefined;
   return { kind: code, message, owner: owner?.toString(), token: token?.toString(), others };
 }
 
-/** Plays one case; its verdict. */
+/** Runs one case and returns its verdict. */
 async function play(name) {
-  const server = spawn(SERVER, ['play', TABLE, name], { stdio: ['pipe', 'pipe', 'inherit'] });
-  // After its verdict the server reads no more.
+  const server = spawn(SERVER, ['play', SCENARIOS, name], { stdio: ['pipe', 'pipe', 'inherit'] });
+  // The server stops reading after it sends the verdict.
   server.stdin.on('error', () => {});
   const session = new Session();
-  let verdict = { end: 'failed', why: 'the scripted server ended without a verdict' };
+  let verdict = { end: 'failed', why: 'the scripted server exited without a verdict' };
   for await (const line of createInterface({ input: server.stdout })) {
     const call = JSON.parse(line);
     if (call.end !== undefined) {
@@ -167,7 +166,7 @@ async function play(name) {
     const start = performance.now();
     session
       .call(call)
-      .catch(told)
+      .catch(errorOutcome)
       .then((outcome) => {
         const reply = { id: call.id, elapsed_ms: performance.now() - start, ...outcome };
         server.stdin.write(`${JSON.stringify(reply)}\n`);
@@ -178,20 +177,20 @@ async function play(name) {
   return verdict;
 }
 
-test('every promise of the table is kept', { timeout: 900_000 }, async () => {
+test('all conformance scenarios pass', { timeout: 900_000 }, async () => {
   const only = process.env.CONFORMANCE_ONLY ?? '';
-  const list = execFileSync(SERVER, ['list', TABLE], { encoding: 'utf8' });
+  const list = execFileSync(SERVER, ['list', SCENARIOS], { encoding: 'utf8' });
   const cases = list.split('\n').filter((name) => name !== '' && name.includes(only));
   const results = new Map();
   const queue = cases.values();
   const player = async () => {
     for (const name of queue) results.set(name, await play(name));
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, player));
+  await Promise.all(Array.from({ length: CONCURRENCY }, player));
 
-  const folder = path.join(built, '..', 'conformance');
-  mkdirSync(folder, { recursive: true });
-  const file = path.join(folder, 'node.jsonl');
+  const directory = path.join(built, '..', 'conformance');
+  mkdirSync(directory, { recursive: true });
+  const file = path.join(directory, 'node.jsonl');
   const lines = cases.map((name) => ({ case: name, end: results.get(name).end, why: results.get(name).why }));
   writeFileSync(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
   console.log(execFileSync(SERVER, ['report', file], { encoding: 'utf8' }));

@@ -1,4 +1,4 @@
-// Every example of the documentation is run as it stands.
+// Runs every example in the documentation.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -21,13 +21,13 @@ function examples(page, language) {
 }
 
 for (const page of PAGES) {
-  test(`the examples of ${page} run`, async (t) => {
+  test(`the examples in ${page} run`, async (t) => {
     const sources = examples(page, 'js');
     assert.ok(sources.length > 0);
     const { addr } = await startServer(t);
-    const folder = await project(t);
+    const directory = await project(t);
     for (const [index, source] of sources.entries()) {
-      const file = path.join(folder, `example-${index}.mjs`);
+      const file = path.join(directory, `example-${index}.mjs`);
       await writeFile(file, source.replaceAll(/[\w.-]+:5225/g, addr));
       const env = { ...process.env, TICKETING_CLIENT_SECRET: 'a secret of 16+ bytes', TICKETING_SERVERS: `${addr}, ${addr}` };
       const { code, text } = await new Process(t, process.execPath, [file], { env }).ended;
@@ -38,37 +38,37 @@ for (const page of PAGES) {
   });
 }
 
-test('the examples in TypeScript compile and run', async (t) => {
+test('the TypeScript examples compile and run', async (t) => {
   const { addr } = await startServer(t);
-  const folder = await project(t);
+  const directory = await project(t);
   const sources = examples('docs/node.md', 'ts');
   assert.ok(sources.length > 0);
   const files = await Promise.all(
     sources.map(async (source, index) => {
-      await writeFile(path.join(folder, `example-${index}.mts`), `${source.replaceAll(/[\w.-]+:5225/g, addr)}\nawait sell();`);
+      await writeFile(path.join(directory, `example-${index}.mts`), `${source.replaceAll(/[\w.-]+:5225/g, addr)}\nawait sell();`);
       return `example-${index}.mts`;
     }),
   );
   const options = ['--strict', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node'];
-  execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...options, ...files], { cwd: folder, stdio: 'inherit' });
+  execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...options, ...files], { cwd: directory, stdio: 'inherit' });
   for (const file of files) {
-    const { code, text } = await new Process(t, process.execPath, [path.join(folder, file.replace('.mts', '.mjs'))]).ended;
+    const { code, text } = await new Process(t, process.execPath, [path.join(directory, file.replace('.mts', '.mjs'))]).ended;
     assert.equal(code, 0, text);
     assert.match(text, /our turn, token \d+n/);
   }
 });
 
-test('docs/fencing.md has the statements of the fence, and the names of its errors', () => {
+test('docs/fencing.md contains the fence SQL and the error names', () => {
   const page = readFileSync(path.join(repository, 'docs', 'fencing.md'), 'utf8');
   const { dialects } = require('../lib/fencing/dialects.js');
-  const said = examples('docs/fencing.md', 'sql').map((block) => block.trim());
-  for (const { create, raiseAndLook } of Object.values(dialects)) {
-    for (const statement of [create, ...raiseAndLook]) assert.ok(said.includes(statement), statement);
+  const documented = examples('docs/fencing.md', 'sql').map((block) => block.trim());
+  for (const { create, raiseAndRead } of Object.values(dialects)) {
+    for (const statement of [create, ...raiseAndRead]) assert.ok(documented.includes(statement), statement);
   }
   for (const name of Object.keys(require('../lib/fencing/errors.js'))) assert.ok(name === 'FencingError' || page.includes(`| \`${name}\``), name);
 });
 
-test('the documentation names every kind of error', () => {
+test('docs/errors.md lists every error kind', () => {
   const page = readFileSync(path.join(repository, 'docs', 'errors.md'), 'utf8');
   const { byCode } = require('../lib/errors.js');
   for (const [code, { name }] of byCode) assert.match(page, new RegExp(`^\\| \`${code}\` \\| \`${name}\` \\|`, 'm'));

@@ -1,4 +1,4 @@
-// When processes, workers and objects end.
+// The lifecycle of processes, workers and garbage-collected objects.
 
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
@@ -11,11 +11,11 @@ import { packageRoot, program, run, start, startServer, until } from './support.
 const require = createRequire(import.meta.url);
 const index = require.resolve('../index.js');
 
-/** How many wait for `k`, which is held. */
+/** Returns the number of waiters for `k`, which must be held. */
 async function waiters(broker) {
   const acquire = broker.acquire('k');
   acquire.catch(() => {});
-  const place = await until('a place', async () => {
+  const place = await until('a queue position', async () => {
     const seen = await acquire.place();
     return seen.place > 0 && seen;
   });
@@ -23,7 +23,7 @@ async function waiters(broker) {
   return place.waiters - 1;
 }
 
-test('an idle broker does not keep the process alive', async (t) => {
+test('an idle client does not keep the process alive', async (t) => {
   const { ended } = await program(t, `
     await broker.waitReady(60);
     const ticket = await broker.acquire('k');
@@ -33,16 +33,16 @@ test('an idle broker does not keep the process alive', async (t) => {
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'idle, holding k' });
 });
 
-test('an acquire that somebody waits for does', async (t) => {
+test('a pending acquire keeps the process alive', async (t) => {
   const { ended } = await program(t, `
     const held = await broker.acquire('k', 30, 1);
-    // Nothing else is under way until that lease ends.
+    // Nothing else is pending until that lease expires.
     broker.acquire('k').then((ticket) => console.log('granted', ticket.token > held.token));
   `);
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'granted true' });
 });
 
-test('a process that exits in the middle of it all just ends', async (t) => {
+test('a process exits cleanly with calls in flight', async (t) => {
   for (const end of [
     'process.exit(7)',
     'broker.acquire("k").finally(() => {}); setImmediate(() => process.exit(7))',
@@ -60,22 +60,22 @@ test('a process that exits in the middle of it all just ends', async (t) => {
   }
 });
 
-test('what a callback throws goes where it always goes', async (t) => {
+test('exceptions in callbacks reach the usual handlers', async (t) => {
   const { ended } = await program(t, `
     const thrown = new Promise((resolve) => {
       let count = 0;
-      const told = (how) => (error) => {
+      const report = (how) => (error) => {
         console.log(how, error.message);
         if (++count === 2) resolve();
       };
-      process.on('uncaughtException', told('uncaught'));
-      process.on('unhandledRejection', told('unhandled'));
+      process.on('uncaughtException', report('uncaught'));
+      process.on('unhandledRejection', report('unhandled'));
     });
     broker.acquire('a').then((ticket) => { throw new Error('in then'); });
     broker.acquire('b').then((ticket) => process.nextTick(() => { throw new Error('in a tick'); }));
     await broker.withLock('c', () => { throw new Error('in a section'); }).catch((error) => console.log('caught', error.message));
     await thrown;
-    // Nothing of that has harmed anything.
+    // The client still works.
     await (await broker.acquire('c')).release();
     console.log('fine');
     await broker.close();
@@ -87,10 +87,10 @@ test('what a callback throws goes where it always goes', async (t) => {
   assert.deepEqual(lines.sort(), ['caught in a section', 'uncaught in a tick', 'unhandled in then']);
 });
 
-/** How often a worker is terminated. */
+/** The number of workers to terminate. */
 const TERMINATIONS = Number(process.env.TICKETING_TERMINATIONS ?? 500);
 
-test('workers are terminated with acquires under way', { timeout: 900_000 }, async (t) => {
+test('workers can be terminated with acquires in flight', { timeout: 900_000 }, async (t) => {
   const main = await start(t);
   const { addr } = main.server;
   const held = await main.acquire('k', 30, 250);
@@ -106,7 +106,7 @@ test('workers are terminated with acquires under way', { timeout: 900_000 }, asy
   const terminate = async (round) => {
     const worker = new Worker(source, { eval: true });
     const failed = new Promise((_, reject) => worker.once('error', reject));
-    // At every moment of its life.
+    // Terminate the worker at varying points in its lifetime.
     const moment = round % 2 === 0 ? new Promise((resolve) => worker.once('message', resolve)) : sleep(round % 97);
     await Promise.race([moment, failed]);
     await worker.terminate();
@@ -116,12 +116,12 @@ test('workers are terminated with acquires under way', { timeout: 900_000 }, asy
     for (const round of rounds) await terminate(round);
   };
   await Promise.all([terminator(), terminator(), terminator()]);
-  // What they waited for has ended with them.
-  await until('nobody waits', async () => (await waiters(main)) === 0);
+  // Terminating the workers cancelled their acquires.
+  await until('the queue is empty', async () => (await waiters(main)) === 0);
   await held.release();
 });
 
-test('an addon that only workers ever loaded survives them', async (t) => {
+test('an addon loaded only by workers survives their termination', async (t) => {
   const { addr } = await startServer(t);
   const { code, signal, text } = await run(t, `
     const { Worker } = require('node:worker_threads');
@@ -135,17 +135,17 @@ test('an addon that only workers ever loaded survives them', async (t) => {
     (async () => {
       for (let round = 0; round < 20; round += 1) {
         const worker = new Worker(source, { eval: true });
-        // The tickets of the last one were given back, or this would take 60 s.
+        // This takes 60 s unless the previous worker's tickets were released.
         await new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject));
         await worker.terminate();
       }
-      console.log('through');
+      console.log('done');
     })();
   `, { type: 'commonjs' });
-  assert.deepEqual({ code, signal, text }, { code: 0, signal: null, text: 'through' });
+  assert.deepEqual({ code, signal, text }, { code: 0, signal: null, text: 'done' });
 });
 
-test('a worker ends by itself when nothing is under way', async (t) => {
+test('an idle worker exits', async (t) => {
   const { addr } = await startServer(t);
   const worker = new Worker(
     `const { TicketBroker } = require(${JSON.stringify(index)});
@@ -156,7 +156,7 @@ test('a worker ends by itself when nothing is under way', async (t) => {
   assert.equal(await new Promise((resolve, reject) => worker.once('exit', resolve).once('error', reject)), 0);
 });
 
-test('it can be loaded again and again', async (t) => {
+test('the package can be reloaded repeatedly', async (t) => {
   const { addr } = await startServer(t);
   const seen = new Set();
   for (let round = 0; round < 30; round += 1) {
@@ -168,17 +168,17 @@ test('it can be loaded again and again', async (t) => {
     seen.add(again.TicketBroker);
     const broker = new again.TicketBroker({ addrs: addr });
     await (await broker.acquire('k')).release();
-    // Some are left as they are.
+    // Leave some clients open.
     if (round % 2 === 0) await broker.close();
   }
 });
 
-test('of a crowd of tickets only those are given back that were forgotten', async (t) => {
+test('among many tickets, only the unreferenced ones are released', async (t) => {
   const { ended } = await program(t, `
     const keys = (name) => Array.from({ length: 5000 }, (_, key) => name + key);
     const take = (name) => Promise.all(keys(name).map((key) => broker.acquire(key, 50, 250)));
     const release = (tickets) => Promise.all(tickets.map((ticket) => ticket.release()));
-    // Those that are kept get the numbers of these, of which some were watched already and some not.
+    // The retained tickets reuse these call numbers, only some of which were registered for finalization.
     await take('released').then(release);
     const kept = await take('kept');
     await take('forgotten').then(() => {});
@@ -190,7 +190,7 @@ test('of a crowd of tickets only those are given back that were forgotten', asyn
   assert.deepEqual(await ended, { code: 0, signal: null, text: '' });
 });
 
-test('a ticket that is collected is given back, and so is a broker that was forgotten', async (t) => {
+test('garbage collection releases a dropped ticket and the locks of a dropped client', async (t) => {
   const { ended } = await program(t, `
     import { createRequire } from 'node:module';
     const { Bridge } = createRequire(${JSON.stringify(index)})('./lib/bridge.js');
@@ -201,22 +201,22 @@ test('a ticket that is collected is given back, and so is a broker that was forg
       if (ticket) break;
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
-    console.log('given back');
+    console.log('released');
 
-    // With a cycle through it, and never closed.
+    // A client that is part of a reference cycle and is never closed.
     const addr = broker.connections()[0].address;
     const forget = async () => {
       const forgotten = new TicketBroker({ addrs: addr });
       forgotten.myself = { forgotten };
       await forgotten.acquire('other', 30, 250);
-      // What is behind a broker, and what the addon could hold.
+      // The bridge is the part of a client that the addon could keep alive.
       const bridge = new Bridge({ addresses: [addr] });
       await bridge.ask((core, number) => core.waitReady(number, 30));
       return [new WeakRef(forgotten), new WeakRef(bridge)];
     };
     const gone = await forget();
     do {
-      // A reference that was looked at holds until the next turn.
+      // A dereferenced WeakRef keeps its target alive until the next event loop iteration.
       await new Promise((resolve) => setTimeout(resolve, 10));
       gc();
     } while (gone.some((reference) => reference.deref()));
@@ -226,18 +226,18 @@ test('a ticket that is collected is given back, and so is a broker that was forg
   `, { args: ['--expose-gc'] });
   const { code, text } = await ended;
   assert.equal(code, 0, text);
-  // Somebody may believe to hold a lock: that is not for those alone who look for warnings.
+  // The program may assume that it still holds the lock, so the warning must be printed by default.
   const warnings = text.split('\n').filter((line) => line.includes('TICKETING_TICKET_DROPPED'));
   assert.equal(warnings.length, 2, text);
   for (const [index, key] of ['k', 'other'].entries()) assert.ok(warnings[index].includes(`broker.withLock("${key}", `), text);
-  assert.deepEqual(text.split('\n').filter((line) => /^(given back|gone)$/.test(line)), ['given back', 'gone']);
+  assert.deepEqual(text.split('\n').filter((line) => /^(released|gone)$/.test(line)), ['released', 'gone']);
 });
 
-test('a broker that was closed leaves nothing open, whether it is collected or not', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {
+test('a closed client leaves nothing open, even before it is collected', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {
   const { ended } = await program(t, `
     import { createHook } from 'node:async_hooks';
     import { readdirSync } from 'node:fs';
-    // As Jest finds them.
+    // Detect open handles the way Jest does.
     const handles = new Set();
     createHook({
       init: (id, type) => { if (type.startsWith('napi')) handles.add(id); },
@@ -246,33 +246,33 @@ test('a broker that was closed leaves nothing open, whether it is collected or n
     const open = () => ['fd', 'task'].map((what) => readdirSync('/proc/self/' + what).length);
     await broker.withLock('k', () => {});
     const before = open();
-    // With one that holds a lock, and one that is closed while somebody asks.
+    // Includes clients that hold a lock, and calls that are made during close.
     const kept = [];
     for (let call = 0; call < 50; call += 1) {
       const another = new TicketBroker({ addrs: broker.connections()[0].address });
       const ticket = await another.acquire('k' + call);
       if (call % 2 === 0) await ticket.release();
       const closing = another.close();
-      const asked = another.tryAcquire('other').catch((error) => error.code);
+      const pending = another.tryAcquire('other').catch((error) => error.code);
       await closing;
-      kept.push(another, ticket, await asked);
+      kept.push(another, ticket, await pending);
     }
     const after = open();
     console.log(handles.size > 0);
-    // A thread that was joined is listed until the kernel is done with it.
-    for (let look = 0; look < 3000 && after[1] > before[1]; look += 1) {
+    // A joined thread stays listed until the kernel has reaped it.
+    for (let attempt = 0; attempt < 3000 && after[1] > before[1]; attempt += 1) {
       await new Promise((resolve) => setTimeout(resolve, 10));
       after[1] = open()[1];
     }
     console.log(after.every((count, what) => count <= before[what]) ? 'nothing' : before + ' became ' + after);
-    // Node closes handles in the next turns.
+    // Node.js closes handles in later event loop iterations.
     while (handles.size > 0) await new Promise((resolve) => setTimeout(resolve, 10));
     console.log(kept.length);
   `);
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'true\nnothing\n150' });
 });
 
-test('a broker with an acquire under way is not collected', async (t) => {
+test('a client with a pending acquire is not collected', async (t) => {
   const { ended } = await program(t, `
     const held = await broker.acquire('k', 30, 2);
     const waiting = new TicketBroker({ addrs: broker.connections()[0].address }).acquire('k');

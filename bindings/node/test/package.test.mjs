@@ -1,4 +1,4 @@
-// The packages as they are published, installed in an empty folder elsewhere.
+// Tests the packed packages, installed in an empty directory.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -38,39 +38,39 @@ const CJS = `
   })();
 `;
 
-/** A folder with the packages as they are packed, and how to run something there. */
+/** Packs the packages into a temporary directory. Returns it with a function that runs commands there. */
 async function packed(t) {
-  const folder = await temporary(t);
-  const run = (command, args, options) => execFileSync(command, args, { cwd: folder, encoding: 'utf8', ...options });
-  run(process.execPath, [path.join(packageRoot, 'scripts', 'pack.mjs'), folder]);
-  await writeFile(path.join(folder, 'package.json'), '{ "private": true }');
-  return { folder, run };
+  const directory = await temporary(t);
+  const run = (command, args, options) => execFileSync(command, args, { cwd: directory, encoding: 'utf8', ...options });
+  run(process.execPath, [path.join(packageRoot, 'scripts', 'pack.mjs'), directory]);
+  await writeFile(path.join(directory, 'package.json'), '{ "private": true }');
+  return { directory, run };
 }
 
-/** Installs all archives that lie there, and nothing else: nothing may be asked for, and nothing may be built. */
-async function installPacked({ folder, run }, count) {
-  const archives = (await readdir(folder)).filter((file) => file.endsWith('.tgz'));
+/** Installs only the tarballs in the directory, without downloading or building anything. */
+async function installPacked({ directory, run }, count) {
+  const archives = (await readdir(directory)).filter((file) => file.endsWith('.tgz'));
   assert.equal(archives.length, count);
   const npm = process.platform === 'win32' ? 'npm.cmd' : 'npm';
   run(npm, ['install', '--offline', '--ignore-scripts', '--no-audit', '--no-fund', ...archives.map((file) => `./${file}`)], {
-    env: { PATH: path.dirname(process.execPath), HOME: folder },
+    env: { PATH: path.dirname(process.execPath), HOME: directory },
   });
 }
 
-/** A folder in which the packages are installed, with two programs; and how to run something there. */
+/** Like `packed`, but also installs the packages and writes an ESM and a CommonJS program. */
 async function install(t) {
-  const { folder, run } = await packed(t);
-  await installPacked({ folder, run }, 2);
-  await writeFile(path.join(folder, 'esm.mjs'), ESM);
-  await writeFile(path.join(folder, 'common.cjs'), CJS);
-  return { folder, run, addon: path.join('node_modules', `ticketing-${platform()}`, `ticketing.${platform()}.node`) };
+  const { directory, run } = await packed(t);
+  await installPacked({ directory, run }, 2);
+  await writeFile(path.join(directory, 'esm.mjs'), ESM);
+  await writeFile(path.join(directory, 'common.cjs'), CJS);
+  return { directory, run, addon: path.join('node_modules', `ticketing-${platform()}`, `ticketing.${platform()}.node`) };
 }
 
 const skip = !PREBUILT.includes(platform()) && `no package for ${platform()}`;
 
-test('packed, installed elsewhere without a compiler, and used from both kinds of modules', { skip }, async (t) => {
-  const { folder, run, addon } = await install(t);
-  const installed = path.join(folder, 'node_modules', 'ticketing');
+test('the packed package installs without a compiler and works from ESM and CommonJS', { skip }, async (t) => {
+  const { directory, run, addon } = await install(t);
+  const installed = path.join(directory, 'node_modules', 'ticketing');
   assert.deepEqual((await readdir(installed)).sort(), ['LICENSE', 'README.md', 'fencing.js', 'fencing.mjs', 'index.js', 'index.mjs', 'lib', 'package.json', 'testing.js', 'testing.mjs', 'types']);
   assert.doesNotMatch(run('readelf', ['--section-headers', '--wide', addon]), /\.debug_(info|line)/);
 
@@ -78,27 +78,27 @@ test('packed, installed elsewhere without a compiler, and used from both kinds o
   assert.equal(run(process.execPath, ['esm.mjs', addr]), 'true true\n');
   assert.equal(run(process.execPath, ['common.cjs', addr]), 'bigint\n');
 
-  // The fence is another entry, in both kinds of modules, and there once.
+  // The fencing entry point has a single instance across ESM and CommonJS.
   const fence = "import { StaleToken } from 'ticketing/fencing'; import { createRequire } from 'node:module'; console.log(StaleToken === createRequire(import.meta.url)('ticketing/fencing').StaleToken)";
-  await writeFile(path.join(folder, 'fence.mjs'), fence);
+  await writeFile(path.join(directory, 'fence.mjs'), fence);
   assert.equal(run(process.execPath, ['fence.mjs']), 'true\n');
 
-  // Without the package of the platform, what is missing is said.
-  await rm(path.join(folder, 'node_modules', `ticketing-${platform()}`), { recursive: true });
-  const said = run(process.execPath, ['-e', "try { require('ticketing') } catch (error) { console.log(error.message) }"]);
-  assert.match(said, new RegExp(`ticketing-${platform()}.*optional`));
+  // Without the platform package, the error names it.
+  await rm(path.join(directory, 'node_modules', `ticketing-${platform()}`), { recursive: true });
+  const output = run(process.execPath, ['-e', "try { require('ticketing') } catch (error) { console.log(error.message) }"]);
+  assert.match(output, new RegExp(`ticketing-${platform()}.*optional`));
 });
 
-test('without a compiler there are a server and a lock in a test', { skip }, async (t) => {
-  const { folder, run } = await packed(t);
-  // In release it would take many minutes.
-  run(process.execPath, [path.join(repository, 'packages', 'node', 'pack.mjs'), folder], { env: { ...process.env, TICKETING_PROGRAMS: built } });
+test('the client and server packages run a test without a compiler', { skip }, async (t) => {
+  const { directory, run } = await packed(t);
+  // Use the debug binaries, because a release build takes many minutes.
+  run(process.execPath, [path.join(repository, 'packages', 'node', 'pack.mjs'), directory], { env: { ...process.env, TICKETING_PROGRAMS: built } });
 
-  await installPacked({ folder, run }, 4);
-  await testManual(folder, { PATH: '' });
+  await installPacked({ directory, run }, 4);
+  await testManual(directory, { PATH: '' });
 
-  // The programs themselves, with their signals and their ends.
-  const bin = path.join(folder, 'node_modules', '.bin');
+  // The installed binaries propagate signals and exit codes.
+  const bin = path.join(directory, 'node_modules', '.bin');
   assert.equal(run(path.join(bin, 'ticketing'), ['--version']), `ticketing ${version}\n`);
   const server = new Process(t, path.join(bin, 'ticketing-server'), ['--listen', '127.0.0.1:0']);
   const [, addr] = await server.line(/listening client=(\S+)/);
@@ -108,29 +108,29 @@ test('without a compiler there are a server and a lock in a test', { skip }, asy
   assert.deepEqual([code, /stopping/.test(text)], [0, true]);
 });
 
-test('a bundle starts, with the package in it or beside it', { skip }, async (t) => {
-  const { folder, run, addon } = await install(t);
+test('a bundle runs with the package bundled or external', { skip }, async (t) => {
+  const { directory, run, addon } = await install(t);
   const { addr } = await startServer(t);
-  const common = { absWorkingDir: folder, bundle: true, platform: 'node', logLevel: 'error' };
+  const common = { absWorkingDir: directory, bundle: true, platform: 'node', logLevel: 'error' };
 
-  // Alone elsewhere, with the addon.
+  // Run the bundle in another directory, first without and then with the addon.
   await build({ ...common, entryPoints: ['common.cjs'], outfile: 'alone/app.js' });
   const elsewhere = await temporary(t);
-  await cp(path.join(folder, 'alone'), elsewhere, { recursive: true });
+  await cp(path.join(directory, 'alone'), elsewhere, { recursive: true });
   const app = path.join(elsewhere, 'app.js');
-  assert.throws(() => run(process.execPath, [app, addr], { stdio: 'pipe' }), new RegExp(`Beside a bundle, put its ${path.basename(addon)}`));
-  await cp(path.join(folder, addon), path.join(elsewhere, path.basename(addon)));
+  assert.throws(() => run(process.execPath, [app, addr], { stdio: 'pipe' }), new RegExp(`copy ${path.basename(addon)} next to the bundle`));
+  await cp(path.join(directory, addon), path.join(elsewhere, path.basename(addon)));
   assert.equal(run(process.execPath, [app, addr]), 'bigint\n');
 
   await build({ ...common, format: 'esm', external: ['ticketing'], entryPoints: ['esm.mjs'], outfile: 'beside/app.mjs' });
   assert.equal(run(process.execPath, ['beside/app.mjs', addr]), 'true true\n');
 });
 
-test('every package has the version of the workspace, and every platform that is named a package', () => {
+test('every package has the workspace version, and every prebuilt platform has a package', () => {
   const [, version] = readFileSync(path.join(repository, 'Cargo.toml'), 'utf8').match(/^\[workspace\.package\]\nversion = "(.*)"$/m);
-  for (const folder of ['.', '../../packages/node']) {
+  for (const directory of ['.', '../../packages/node']) {
     for (const part of ['.', ...PREBUILT.map((name) => `npm/${name}`)]) {
-      assert.equal(require(path.join(packageRoot, folder, part, 'package.json')).version, version, `${folder} ${part}`);
+      assert.equal(require(path.join(packageRoot, directory, part, 'package.json')).version, version, `${directory} ${part}`);
     }
   }
   const lock = require('../package-lock.json');

@@ -1,4 +1,4 @@
-// Leases that are renewed, once or until a lock is given back.
+// Manual renewal and auto-renewal.
 
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
@@ -14,7 +14,7 @@ const index = require.resolve('../index.js');
 
 const HOUR = 3600;
 
-test('a renewal moves the end of the lease, and never back', async (t) => {
+test('a renewal extends the lease and never shortens it', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k', 30, 5);
   const { token } = ticket;
@@ -26,7 +26,7 @@ test('a renewal moves the end of the lease, and never back', async (t) => {
   await ticket.release();
 });
 
-test('a lock that is over is not renewed', async (t) => {
+test('a lock that is no longer held cannot be renewed', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
   await broker.release('k', ticket.token);
@@ -42,19 +42,19 @@ test('a lock that is over is not renewed', async (t) => {
   assert.equal(kept.remaining(), 0);
 });
 
-test('no section begins where the server renews nothing', async (t) => {
+test('withLock does not run the callback if the server cannot renew', async (t) => {
   const broker = connect(t, (await startServer(t, '--max-hold', '0')).addr);
   for (const keys of ['k', ['k', 'l']]) {
-    const error = await failure(broker.withLock(keys, { keep: HOUR }, () => assert.fail('it began')));
+    const error = await failure(broker.withLock(keys, { keep: HOUR }, () => assert.fail('the callback ran')));
     assert.ok(error instanceof TicketUnsupported, String(error));
-    assert.match(error.message, /renews no leases/);
+    assert.match(error.message, /does not support lease renewal/);
     await (await broker.tryAcquire('k')).release();
     // This needs no renewal.
     assert.equal(await broker.withLock(keys, { lease: 10, keep: 10 }, (_, signal) => signal.aborted), false);
   }
 });
 
-test('a kept lock outlasts an event loop that is busy for longer than its lease', async (t) => {
+test('auto-renewal continues while the event loop is blocked for longer than the lease', async (t) => {
   const broker = await start(t);
   const other = connect(t, broker.server.addr);
   await other.waitReady(60);
@@ -64,12 +64,12 @@ test('a kept lock outlasts an event loop that is busy for longer than its lease'
   assert.ok(ticket.remaining() > 0);
   assert.ok((await failure(other.tryAcquire('k'))) instanceof TicketTimeout);
   assert.equal(kept.signal.aborted, false);
-  // It would fail if anybody else had had the lock.
+  // The release would fail if another client had acquired the lock.
   await ticket.release();
   assert.equal(await kept.lost(), false);
 });
 
-test('a lock that was given back is not lost', async (t) => {
+test('a released lock is not reported as lost', async (t) => {
   const broker = await start(t);
   const ends = [(ticket) => ticket.release(), (ticket) => ticket.detach(), (ticket) => ticket[Symbol.dispose](), (ticket) => ticket[Symbol.asyncDispose]()];
   const signals = [];
@@ -87,7 +87,7 @@ test('a lock that was given back is not lost', async (t) => {
   assert.ok(signals.every(({ aborted }) => !aborted));
 });
 
-test('without a server, whoever works under a lock hears of its loss before its end, however many there are', async (t) => {
+test('without a server, thousands of holders are notified before their leases expire', async (t) => {
   const broker = await start(t);
   const locks = await Promise.all(
     Array.from({ length: 2000 }, async (_, key) => {
@@ -111,19 +111,19 @@ test('without a server, whoever works under a lock hears of its loss before its 
   }
 });
 
-test('a lock is kept no longer than was asked for', async (t) => {
+test('auto-renewal stops at its time limit', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k', 30, 3);
   const kept = ticket.keep(5);
-  // It waits, which keeps the event loop going.
+  // The pending acquire keeps the event loop alive.
   const next = broker.acquire('k');
   assert.equal(await kept.lost(), true);
-  assert.match(kept.signal.reason.message, /^lock "k" is lost: /);
+  assert.match(kept.signal.reason.message, /^lock "k" was lost: /);
   await (await next).release();
   assert.ok((await failure(ticket.release())) instanceof TicketNotHeld);
 });
 
-test('a loss is told though the event loop was busy until the release', async (t) => {
+test('a loss is reported even if the event loop was blocked until the release', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k', 30, 1);
   const kept = ticket.keep(0);
@@ -134,7 +134,7 @@ test('a loss is told though the event loop was busy until the release', async (t
   assert.ok((await released) instanceof TicketNotHeld);
 });
 
-test('what a renewal cannot do is refused at once', async (t) => {
+test('invalid renew and keep calls are rejected immediately', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
   for (const lease of [0, -1, 250.1, 251, NaN, Infinity]) assert.ok((await failure(ticket.renew(lease))) instanceof TicketInvalidInput, `${lease}`);
@@ -143,7 +143,7 @@ test('what a renewal cannot do is refused at once', async (t) => {
   for (const upTo of [undefined, null, '60', 60n, {}]) assert.throws(() => ticket.keep(upTo), TypeError, `${upTo}`);
 
   const kept = ticket.keep(HOUR);
-  assert.throws(() => ticket.keep(HOUR), { code: 'invalid_input', message: /kept already/ });
+  assert.throws(() => ticket.keep(HOUR), { code: 'invalid_input', message: /keep was already called/ });
   await ticket.release();
   assert.equal(await kept.lost(), false);
   for (const ended of [ticket, await broker.acquire('k').then((next) => next.detach() && next)]) {
@@ -152,11 +152,11 @@ test('what a renewal cannot do is refused at once', async (t) => {
   }
 });
 
-test('a closed broker keeps and renews nothing', async (t) => {
+test('a closed client rejects keep and renew', async (t) => {
   const broker = await start(t);
   const [kept, held, again] = await Promise.all(['a', 'b', 'c'].map(async (key) => broker.acquire(key)));
   const { signal } = kept.keep(HOUR);
-  // Whoever is told may do anything.
+  // An abort listener may call back into the client.
   signal.addEventListener('abort', () => broker.close());
   const closing = broker.close();
   assert.throws(() => again.keep(HOUR), TicketClosed);
@@ -169,14 +169,14 @@ test('a closed broker keeps and renews nothing', async (t) => {
   for (const key of ['a', 'b', 'c']) await (await next.tryAcquire(key)).release();
 });
 
-test('withLock keeps its lock if it is told to', async (t) => {
+test('withLock auto-renews with the keep option', async (t) => {
   const broker = await start(t);
   const seen = await broker.withLock('k', { lease: 2, keep: HOUR }, async (ticket, signal) => {
     await sleep(4000);
     return [ticket.remaining() > 0, signal instanceof AbortSignal, signal.aborted];
   });
   assert.deepEqual(seen, [true, true, false]);
-  // The section is told when that time is over.
+  // The callback's signal aborts after the time limit.
   const stop = (ticket, signal) => sleep(60_000, undefined, { signal });
   const { cause } = await failure(broker.withLock('k', { lease: 2, keep: 3 }, stop));
   assert.ok(cause instanceof TicketNotHeld);
@@ -186,21 +186,21 @@ test('withLock keeps its lock if it is told to', async (t) => {
   assert.equal(await broker.withLock('k', { lease: 5 }, count), 1);
   assert.equal(await broker.withLock('k', { keep: undefined }, count), 1);
 
-  const never = () => assert.fail('it was entered');
-  const refused = [-1, NaN, '60', null].map((keep) => broker.withLock('k', { keep }, never));
-  const codes = (await failures(refused)).map(({ code }) => code);
+  const never = () => assert.fail('the callback ran');
+  const rejected = [-1, NaN, '60', null].map((keep) => broker.withLock('k', { keep }, never));
+  const codes = (await failures(rejected)).map(({ code }) => code);
   assert.deepEqual(codes, ['invalid_input', 'invalid_input', 'ERR_INVALID_ARG_TYPE', 'ERR_INVALID_ARG_TYPE']);
-  // Nobody would renew the lease of a ticket that is only handed out.
+  // Only withLock accepts `keep`.
   assert.ok((await failure(broker.acquire('k', { keep: HOUR }))) instanceof TypeError);
   await (await broker.tryAcquire('k')).release();
 });
 
-test('a kept lock does not keep the process alive, and nothing is left unhandled', async (t) => {
+test('auto-renewal does not keep the process alive or cause unhandled rejections', async (t) => {
   const { ended } = await program(t, `
     const ticket = await broker.acquire('k', 30, 30);
     const kept = ticket.keep(3600);
     kept.lost().then(() => console.log('never'));
-    // But a renewal does that somebody waits for.
+    // A pending renewal does keep the process alive.
     await ticket.renew(60);
     const another = await broker.acquire('another', 30, 1);
     const { signal } = another.keep(0);
@@ -210,7 +210,7 @@ test('a kept lock does not keep the process alive, and nothing is left unhandled
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'lost true' });
 });
 
-test('a ticket that is collected tells whoever works under its lock', async (t) => {
+test('collecting a ticket aborts its auto-renewal signal', async (t) => {
   const { ended } = await program(t, `
     const signal = await broker.acquire('k', 30, 60).then((ticket) => ticket.keep(3600).signal);
     while (!signal.aborted) {
@@ -223,11 +223,11 @@ test('a ticket that is collected tells whoever works under its lock', async (t) 
   assert.deepEqual(await ended, {
     code: 0,
     signal: null,
-    text: 'lock "k" is lost: it was given back, since the program kept no reference to its ticket',
+    text: 'lock "k" was lost: released because the ticket was garbage-collected',
   });
 });
 
-test('of thousands of kept locks nothing stays', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {
+test('thousands of auto-renewed locks leak nothing', { skip: process.platform !== 'linux' && 'needs /proc' }, async (t) => {
   const { ended } = await program(t, `
     import { readdirSync } from 'node:fs';
     const open = () => ['fd', 'task'].map((what) => readdirSync('/proc/self/' + what).length);
@@ -251,7 +251,7 @@ test('of thousands of kept locks nothing stays', { skip: process.platform !== 'l
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'nothing\ncollected' });
 });
 
-test('a worker that ends gives back what it keeps', async (t) => {
+test('a worker releases its auto-renewed locks when it exits', async (t) => {
   const broker = await start(t);
   const source = `
     const { parentPort, workerData } = require('node:worker_threads');
@@ -260,7 +260,7 @@ test('a worker that ends gives back what it keeps', async (t) => {
     const keys = Array.from({ length: 20 }, (_, key) => String(key));
     Promise.all(keys.map((key) => broker.acquire(key, 30, 250))).then((tickets) => {
       globalThis.kept = tickets.map((ticket) => [ticket, ticket.keep(3600)]);
-      // The lease of one ends just now.
+      // One lease expires at about the time of the termination.
       broker.acquire('short', 30, 1).then((ticket) => { globalThis.short = [ticket, ticket.keep(0)]; });
       parentPort.postMessage('kept');
       if (!workerData.ends) setInterval(() => {}, 1000);
@@ -276,7 +276,7 @@ test('a worker that ends gives back what it keeps', async (t) => {
       await worker.terminate();
     }
     await exited;
-    // Their leases would last for minutes.
+    // Unreleased leases would last for minutes.
     await Promise.all(Array.from({ length: 20 }, async (_, key) => (await broker.acquire(`${key}`, 30)).release()));
   }
 });

@@ -1,4 +1,4 @@
-// What is done under a lock: it begins with enough of the lease, and what it came to is what its caller gets.
+// Critical sections start with enough lease time left, and their outcome reaches the caller.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,39 +9,39 @@ import { transform } from 'esbuild';
 import { TicketInsufficientLease, TicketNotHeld } from '../index.mjs';
 import { busy, failure, run, start, startServer, until, warnings } from './support.mjs';
 
-test('a grant that came while the event loop was busy is given back, if too little is left of it', async (t) => {
+test('a grant that ages while the event loop is blocked is released if too little lease remains', async (t) => {
   const broker = await start(t);
-  const wishes = { lease: 60, minRemaining: 59 };
-  const ways = {
-    acquire: () => broker.acquire('k', wishes),
-    withLock: () => broker.withLock('k', wishes, () => 'it was entered'),
-    'a lease that is over': () => broker.acquire('k', { lease: 1 }),
+  const options = { lease: 60, minRemaining: 59 };
+  const variants = {
+    acquire: () => broker.acquire('k', options),
+    withLock: () => broker.withLock('k', options, () => 'the callback ran'),
+    'expired lease': () => broker.acquire('k', { lease: 1 }),
   };
-  for (const [name, acquire] of Object.entries(ways)) {
-    // Its end grants the lock to the next one in the middle of what keeps this thread busy.
+  for (const [name, acquire] of Object.entries(variants)) {
+    // This lease expires while the event loop is blocked, which grants the lock to the next waiter.
     (await broker.acquire('k', { lease: 1 })).detach();
     const late = failure(acquire());
     const behind = broker.acquire('k');
-    await until('both wait', async () => (await behind.place()).waiters === 2);
+    await until('both acquires are queued', async () => (await behind.place()).waiters === 2);
     behind.cancel();
     await failure(behind);
     busy(3);
     const error = await late;
     assert.ok(error instanceof TicketInsufficientLease, `${name}: ${error}`);
     assert.equal(error.key, 'k');
-    // It was given back.
+    // The late grant was released.
     await (await broker.acquire('k')).release();
   }
 });
 
-test('whoever is busy with one ticket does not make the next one old', async (t) => {
+test('blocking on one ticket does not deliver the next one with too little lease left', async (t) => {
   const broker = await start(t);
-  // The first one must be fresh enough, also where it comes a second late.
-  const wishes = { lease: 60, minRemaining: 58 };
+  // The first grant must pass the check even if it arrives a second late.
+  const options = { lease: 60, minRemaining: 58 };
   const work = () => busy(2.5);
-  const acquires = ['a', 'b'].map((key) => broker.acquire(key, wishes).then(work));
-  const sections = ['c', 'd'].map((key) => broker.withLock(key, wishes, work));
-  // So that all come at once.
+  const acquires = ['a', 'b'].map((key) => broker.acquire(key, options).then(work));
+  const sections = ['c', 'd'].map((key) => broker.withLock(key, options, work));
+  // Block briefly, so that all grants arrive in one batch.
   setImmediate(busy, 0.3);
   const outcomes = await Promise.allSettled([...acquires, ...sections]);
   const errors = outcomes.filter(({ status }) => status === 'rejected').map(({ reason }) => reason);
@@ -49,9 +49,9 @@ test('whoever is busy with one ticket does not make the next one old', async (t)
   for (const error of errors) assert.ok(error instanceof TicketInsufficientLease, String(error));
 });
 
-test('withLock ends as its section does, and a release that fails is a warning', async (t) => {
+test('withLock settles with the outcome of its callback, and a failed release is a warning', async (t) => {
   const broker = await start(t);
-  const heard = warnings(t);
+  const emitted = warnings(t);
   const late = () => sleep(1500, 'sold');
   const thrown = new Error('inside');
   const lateAndFailing = async () => {
@@ -64,19 +64,19 @@ test('withLock ends as its section does, and a release that fails is a warning',
   assert.ok((await failure(broker.withLock('c', { lease: 1, throwOnReleaseError: true }, late))) instanceof TicketNotHeld);
   assert.equal(await failure(broker.withLock('d', { lease: 1, throwOnReleaseError: true }, lateAndFailing)), thrown);
 
-  // They are told in the next turn.
-  await until('three warnings', () => heard.length === 3);
-  assert.deepEqual(heard.map(({ name, code, cause }) => [name, code, cause.code, cause.key]), [
+  // Warnings are emitted on the next tick.
+  await until('three warnings', () => emitted.length === 3);
+  assert.deepEqual(emitted.map(({ name, code, cause }) => [name, code, cause.code, cause.key]), [
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'a'],
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'b'],
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'd'],
   ]);
-  for (const { message, cause } of heard) assert.ok(message.includes(cause.message), message);
-  const failed = heard.map(({ message }) => message.includes('failed, and so did its release'));
+  for (const { message, cause } of emitted) assert.ok(message.includes(cause.message), message);
+  const failed = emitted.map(({ message }) => message.includes('release failed after the critical section threw'));
   assert.deepEqual(failed, [false, true, true]);
 });
 
-test('await using ends as its block does', async (t) => {
+test('await using preserves the outcome of its block', async (t) => {
   const { addr } = await startServer(t);
   const { code } = await transform(
     `
@@ -85,11 +85,11 @@ test('await using ends as its block does', async (t) => {
         await new Promise((resolve) => setTimeout(resolve, 1500));
         return section();
       }
-      const told = (promise) => promise.then((value) => console.log(value), (error) => console.log(error.name));
+      const report = (promise) => promise.then((value) => console.log(value), (error) => console.log(error.name));
       const stale = () => { throw Object.assign(new Error('inside'), { name: 'StaleToken' }); };
-      await told(sell({}, () => 'sold'));
-      await told(sell({}, stale));
-      await told(sell({ throwOnReleaseError: true }, () => 'sold'));
+      await report(sell({}, () => 'sold'));
+      await report(sell({}, stale));
+      await report(sell({ throwOnReleaseError: true }, () => 'sold'));
     `,
     { target: 'node20' },
   );

@@ -1,4 +1,4 @@
-// Several locks at once: all or none, in whatever order they are named.
+// Multi-lock acquires: all or nothing, in any key order.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,10 +10,10 @@ import { busy, connect, failure, failures, program, start, until, warnings } fro
 
 const HOUR = 3600;
 
-/** The most that one call takes. */
-const MOST = 32;
+/** The maximum number of keys in one call. */
+const MAX_KEYS = 32;
 
-/** Keys that are not in their order. */
+/** Returns keys in descending order. */
 function names(count) {
   return Array.from({ length: count }, (_, index) => `k:${String(count - index).padStart(2, '0')}`);
 }
@@ -34,9 +34,9 @@ async function areFree(broker, keys) {
   return (await Promise.all(keys.map((key) => isFree(broker, key)))).every((free) => free);
 }
 
-test('each lock has a token, and all end together', async (t) => {
+test('each lock has its own token, and all are released together', async (t) => {
   const broker = await start(t);
-  const keys = names(MOST);
+  const keys = names(MAX_KEYS);
   const held = await broker.acquireAll(keys, { wait: 5, lease: 60 });
   assert.ok(held instanceof Tickets);
   assert.deepEqual([...held.tokens.keys()], keys.toSorted());
@@ -51,11 +51,11 @@ test('each lock has a token, and all end together', async (t) => {
   assert.equal(held.remaining(), 0);
   assert.ok(await areFree(broker, keys));
   for (const error of await failures([held.release(), held.renew(60)])) assert.ok(error instanceof TicketNotHeld, String(error));
-  for (const late of [() => held.keep(HOUR), () => held.detach()]) assert.throws(late, { code: 'not_held', message: /released or detached before/ });
+  for (const late of [() => held.keep(HOUR), () => held.detach()]) assert.throws(late, { code: 'not_held', message: /already released or detached/ });
   await held[Symbol.asyncDispose]();
 });
 
-test('they are kept, and become plain data', async (t) => {
+test('a lock set can be auto-renewed and detached', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 2);
   const kept = held.keep(HOUR);
@@ -69,7 +69,7 @@ test('they are kept, and become plain data', async (t) => {
   for (const { key, token } of JSON.parse(JSON.stringify(grants))) await broker.release(key, BigInt(token));
 });
 
-test('none is held where one is not to be had', async (t) => {
+test('no lock stays held if one is unavailable', async (t) => {
   const broker = await start(t);
   const [one, two, last] = ['a', 'b', 'c'];
   const other = await broker.acquire(last);
@@ -85,17 +85,17 @@ test('none is held where one is not to be had', async (t) => {
   ];
   for (const [acquire, end, message] of waiting) {
     assert.equal(acquire.place, undefined);
-    await until('the first is held', async () => !(await areFree(broker, [one, two])));
+    await until('the first lock is held', async () => !(await areFree(broker, [one, two])));
     end(acquire);
     assert.equal((await failure(acquire)).message, message);
   }
-  await until('they are free', () => areFree(broker, [one, two]));
+  await until('the locks are released', () => areFree(broker, [one, two]));
   assert.equal((await failure(broker.acquireAll([one, two], { signal }))).message, 'the customer left');
   await other.release();
-  await until('it is free', () => isFree(broker, last));
+  await until('the last lock is released', () => isFree(broker, last));
 });
 
-test('those who name them in another order do not block each other', async (t) => {
+test('acquires with different key orders do not deadlock', async (t) => {
   const broker = await start(t);
   const keys = names(4);
   let inside = 0;
@@ -115,12 +115,12 @@ test('those who name them in another order do not block each other', async (t) =
   await Promise.all(Array.from({ length: 8 }, (_, worker) => work(worker)));
 });
 
-test('a release and a renewal tell of each lock that was not held', async (t) => {
+test('release and renew report every lock that was not held', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(['c', 'a', 'b']);
   const [, ...gone] = held.tokens;
   for (const [key, token] of gone) await broker.release(key, token);
-  // One after the other: the release could overtake the renewal on the other connection.
+  // Run these sequentially: the release could overtake the renewal on the other connection.
   for (const call of [() => held.renew(60), () => held.release()]) {
     const error = await failure(call());
     const errors = [error, ...error.others];
@@ -131,21 +131,21 @@ test('a release and a renewal tell of each lock that was not held', async (t) =>
   assert.ok(await isFree(broker, 'a'));
 });
 
-test('the loss of one is told for all', async (t) => {
+test('losing one lock aborts the signal of the set', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(['a', 'b'], { lease: 3 });
   const { signal } = held.keep(HOUR);
   await broker.release('b', held.tokens.get('b'));
   await until('the signal', () => signal.aborted);
   assert.ok(signal.reason instanceof TicketNotHeld);
-  assert.match(signal.reason.message, /^the set of locks "a", "b" is lost: /);
+  assert.match(signal.reason.message, /^lock set "a", "b" was lost: /);
   const error = await failure(held.release());
   assert.deepEqual([error.key, error.others], ['b', []]);
 });
 
-test('withLock takes several, and ends as its section does', async (t) => {
+test('withLock accepts multiple keys and settles with the outcome of its callback', async (t) => {
   const broker = await start(t);
-  const heard = warnings(t);
+  const emitted = warnings(t);
   const keys = ['a', 'b'];
   assert.deepEqual(await broker.withLock(new Set(keys), (both) => [...both.tokens.keys()]), keys);
   const thrown = new Error('inside');
@@ -156,25 +156,25 @@ test('withLock takes several, and ends as its section does', async (t) => {
   });
   assert.deepEqual(seen, [true, false]);
   assert.ok(await areFree(broker, keys));
-  assert.deepEqual(heard, []);
+  assert.deepEqual(emitted, []);
 
   const late = () => sleep(1500, 'sold');
   assert.equal(await broker.withLock(keys, { lease: 1 }, late), 'sold');
   const error = await failure(broker.withLock(keys, { lease: 1, throwOnReleaseError: true }, late));
   assert.deepEqual([error.code, error.others.length], ['not_held', 1]);
-  await until('a warning', () => heard.length === 1);
-  assert.deepEqual([heard[0].code, heard[0].cause.others.length], ['TICKETING_RELEASE_FAILED', 1]);
+  await until('a warning', () => emitted.length === 1);
+  assert.deepEqual([emitted[0].code, emitted[0].cause.others.length], ['TICKETING_RELEASE_FAILED', 1]);
 });
 
-test('what breaks a rule is refused before anything is sent', async (t) => {
-  // Nobody is there: whatever were to be sent would end as something else.
+test('invalid arguments are rejected before anything is sent', async (t) => {
+  // No server is listening, so a call that passed validation would fail with a different error.
   const broker = connect(t, '127.0.0.1:1');
   const wrong = [
-    [[], /not 0/],
-    [['a'], /not 1/],
-    [names(MOST + 1), /33/],
+    [[], /got 0/],
+    [['a'], /got 1/],
+    [names(MAX_KEYS + 1), /33/],
     [endless, /33/],
-    [['a', 'b', 'a'], /"a" is asked for twice/],
+    [['a', 'b', 'a'], /duplicate key "a"/],
     [['a', ''], /key 2/],
     [['a', '\ud800'], /surrogate/],
   ];
@@ -185,25 +185,25 @@ test('what breaks a rule is refused before anything is sent', async (t) => {
     }
   }
   const options = [{ lease: 251 }, { wait: -1 }, { minRemaining: 61 }];
-  for (const error of await failures(options.map((wishes) => broker.acquireAll(['a', 'b'], wishes)))) assert.ok(error instanceof TicketInvalidInput, String(error));
+  for (const error of await failures(options.map((invalid) => broker.acquireAll(['a', 'b'], invalid)))) assert.ok(error instanceof TicketInvalidInput, String(error));
   const types = ['ab', 7, null, undefined, {}, ['a', 1], Buffer.from('ab')].map((keys) => broker.acquireAll(keys));
   for (const error of await failures([...types, broker.acquireAll(['a', 'b'], { leese: 5 })])) assert.ok(error instanceof TypeError, String(error));
-  assert.match((await failure(types[0])).message, /several names, such as \['a', 'b'\], not string/);
+  assert.match((await failure(types[0])).message, /an iterable of strings, such as \['a', 'b'\], not string/);
 });
 
-test('grants that came while the event loop was busy are given back, if too little is left of them', async (t) => {
+test('grants that age while the event loop is blocked are released if too little lease remains', async (t) => {
   const broker = await start(t);
   const keys = ['a', 'b'];
-  for (const acquire of [() => broker.acquireAll(keys, { lease: 60, minRemaining: 59 }), () => broker.withLock(keys, { lease: 1 }, () => 'it was entered')]) {
+  for (const acquire of [() => broker.acquireAll(keys, { lease: 60, minRemaining: 59 }), () => broker.withLock(keys, { lease: 1 }, () => 'the callback ran')]) {
     const late = failure(acquire());
     busy(3);
     const error = await late;
     assert.ok(error instanceof TicketInsufficientLease, String(error));
-    await until('they are free', () => areFree(broker, keys));
+    await until('the locks are released', () => areFree(broker, keys));
   }
 });
 
-test('tickets that are disposed of, collected or left to the end of their broker are given back', async (t) => {
+test('a lock set is released on dispose, garbage collection and client close', async (t) => {
   const { addr, ended } = await program(t, `
     const keys = ['b', 'a'];
     (await broker.acquireAll(keys, 30, 250))[Symbol.dispose]();
@@ -220,9 +220,9 @@ test('tickets that are disposed of, collected or left to the end of their broker
   const { code, text } = await ended;
   assert.equal(code, 0, text);
   const lines = text.split('\n');
-  const told = lines.filter((line) => /^(the set|closed)/.test(line));
-  assert.deepEqual(told, [
-    'the set of locks "a", "b" is lost: it was given back, since the program kept no reference to its ticket',
+  const printed = lines.filter((line) => /^(lock set|closed)/.test(line));
+  assert.deepEqual(printed, [
+    'lock set "a", "b" was lost: released because the ticket was garbage-collected',
     'closed',
     'closed',
   ]);
@@ -232,7 +232,7 @@ test('tickets that are disposed of, collected or left to the end of their broker
   await (await connect(t, addr).acquireAll(['a', 'b'], 5)).release();
 });
 
-test('they are shown, and stay in their thread and with their broker', async (t) => {
+test('a lock set supports inspection and JSON, cannot be cloned, and has no lease left after close', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(['b', 'a']);
   assert.match(inspect(held), /^Tickets \{\s+tokens: Map\(2\) \{ 'a' => \d+n, 'b' => \d+n \},\s+domain: /);

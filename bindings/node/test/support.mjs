@@ -1,4 +1,4 @@
-// What the tests share: real servers, and waiting for conditions.
+// Shared test helpers: real servers, child processes and polling.
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
@@ -12,31 +12,31 @@ import { fileURLToPath } from 'node:url';
 
 import { TicketBroker } from '../index.mjs';
 
-/** Generous: other work may fill the machine. */
-const PATIENCE_MS = 60_000;
+/** Generous, because the machine may be under load. */
+const TIMEOUT_MS = 60_000;
 
 export const packageRoot = fileURLToPath(new URL('..', import.meta.url));
 export const repository = path.join(packageRoot, '..', '..');
 
-/** Where cargo put what it built. */
+/** Cargo's output directory. */
 export const built = process.env.TICKETING_BUILT ?? path.join(repository, 'target', 'debug');
 
 export function binary(name) {
   return path.join(built, process.platform === 'win32' ? `${name}.exe` : name);
 }
 
-/** Waits until `condition` gives something true, and returns that. */
+/** Polls until `condition` returns a truthy value, and returns that value. */
 export async function until(what, condition) {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   for (;;) {
     const seen = await condition();
     if (seen) return seen;
-    assert.ok(performance.now() < deadline, `never came: ${what}`);
+    assert.ok(performance.now() < deadline, `timed out waiting for: ${what}`);
     await sleep(10);
   }
 }
 
-/** A child process that ends with the test, and whose lines can be waited for. */
+/** A child process that is killed when the test finishes. `line` waits for a line of its output. */
 export class Process {
   constructor(t, command, args, options = {}) {
     this.child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'], ...options });
@@ -54,7 +54,7 @@ export class Process {
   async line(pattern) {
     return until(`${pattern} from ${this.child.spawnfile}:\n${this.lines.join('\n')}`, () => {
       const match = this.lines.map((line) => line.match(pattern)).find((match) => match);
-      assert.ok(match || this.child.exitCode === null, `it ended:\n${this.lines.join('\n')}`);
+      assert.ok(match || this.child.exitCode === null, `the process exited:\n${this.lines.join('\n')}`);
       return match;
     });
   }
@@ -65,14 +65,14 @@ export class Process {
   }
 }
 
-/** A server alone; its address. */
+/** Starts a standalone server. Returns its process, with the address in `addr`. */
 export async function startServer(t, ...args) {
   const server = new Process(t, binary('ticketing-server'), ['--listen', '127.0.0.1:0', ...args]);
   const [, addr] = await server.line(/listening.*?(127\.0\.0\.1:\d+)/);
   return Object.assign(server, { addr });
 }
 
-/** A cluster of three; its nodes' addresses and processes. */
+/** Starts a three-node cluster. Returns the addresses and process IDs of its nodes. */
 export async function startCluster(t) {
   const cluster = new Process(t, binary('ticketing-server'), ['dev', '--nodes', '3']);
   await cluster.line(/Take a lock/);
@@ -81,19 +81,19 @@ export async function startCluster(t) {
     return match ? [{ addr: match[1], pid: Number(match[2]) }] : [];
   });
   assert.equal(nodes.length, 3);
-  // It ends its nodes when it is asked to end, but not when it is killed.
+  // The `dev` command stops its nodes on SIGTERM, but not on SIGKILL.
   t.after(() => cluster.stop('SIGTERM'));
   return { nodes, addrs: nodes.map((node) => node.addr) };
 }
 
-/** A broker that is closed at the end of the test. */
+/** Creates a client that is closed when the test finishes. */
 export function connect(t, addrs, options) {
   const broker = new TicketBroker({ addrs, ...options });
   t.after(() => broker.close());
   return broker;
 }
 
-/** The same at a server of its own, and connected. */
+/** Starts a server and returns a connected client. */
 export async function start(t, options) {
   const server = await startServer(t);
   const broker = connect(t, server.addr, options);
@@ -101,40 +101,40 @@ export async function start(t, options) {
   return Object.assign(broker, { server });
 }
 
-/** The warnings of this process from now on, as they come. */
+/** Returns an array that collects subsequent process warnings. */
 export function warnings(t) {
-  const heard = [];
-  const hear = (warning) => heard.push(warning);
-  process.on('warning', hear);
-  t.after(() => process.off('warning', hear));
-  return heard;
+  const emitted = [];
+  const listener = (warning) => emitted.push(warning);
+  process.on('warning', listener);
+  t.after(() => process.off('warning', listener));
+  return emitted;
 }
 
-/** An empty folder that is removed at the end of the test. */
+/** Creates a temporary directory that is removed when the test finishes. */
 export async function temporary(t) {
-  const folder = await mkdtemp(path.join(tmpdir(), 'ticketing-node-'));
-  t.after(() => rm(folder, { recursive: true }));
-  return folder;
+  const directory = await mkdtemp(path.join(tmpdir(), 'ticketing-node-'));
+  t.after(() => rm(directory, { recursive: true }));
+  return directory;
 }
 
-/** A folder for programs, where the package lies under its name. */
+/** Creates a project directory in which the package is installed as a symlink. */
 export async function project(t) {
-  const folder = await temporary(t);
-  await mkdir(path.join(folder, 'node_modules'));
-  await symlink(packageRoot, path.join(folder, 'node_modules', 'ticketing'));
-  await symlink(path.join(packageRoot, 'node_modules', '@types'), path.join(folder, 'node_modules', '@types'));
-  return folder;
+  const directory = await temporary(t);
+  await mkdir(path.join(directory, 'node_modules'));
+  await symlink(packageRoot, path.join(directory, 'node_modules', 'ticketing'));
+  await symlink(path.join(packageRoot, 'node_modules', '@types'), path.join(directory, 'node_modules', '@types'));
+  return directory;
 }
 
-/** Runs a program of JavaScript in a process of its own, to its end. */
+/** Runs JavaScript source in a child process until it exits. */
 export async function run(t, source, { args = [], env = {}, type = 'module' } = {}) {
   const options = { cwd: packageRoot, env: { ...process.env, ...env } };
   const program = new Process(t, process.execPath, [...args, `--input-type=${type}`, '--eval', source], options);
-  const stuck = sleep(PATIENCE_MS, undefined, { ref: false }).then(() => program.stop());
+  const stuck = sleep(TIMEOUT_MS, undefined, { ref: false }).then(() => program.stop());
   return Promise.race([program.ended, stuck]);
 }
 
-/** A server, and a program in a process of its own that has a broker there. */
+/** Starts a server, and runs `source` in a child process in which `broker` is a client of that server. */
 export async function program(t, source, options) {
   const { addr } = await startServer(t);
   const head = `
@@ -144,16 +144,16 @@ export async function program(t, source, options) {
   return { addr, ended: run(t, head + source, options) };
 }
 
-/** Puts the modules that the manual has about tests into a folder, and runs them there, as Node does it by itself. */
-export async function testManual(folder, env) {
+/** Writes the example modules of docs/testing.md to `directory`, and runs them with `node --test`. */
+export async function testManual(directory, env) {
   const page = readFileSync(path.join(repository, 'docs', 'testing.md'), 'utf8');
   const modules = [...page.matchAll(/^```js\n\/\/ (\S+)\n([^]*?)^```/gm)];
   assert.deepEqual(modules.map(([, name]) => name), ['invoices.mjs', 'invoices.test.mjs']);
-  for (const [, name, text] of modules) await writeFile(path.join(folder, name), text);
-  // As if no test ran this one: that would be told, and not us.
+  for (const [, name, text] of modules) await writeFile(path.join(directory, name), text);
+  // With NODE_TEST_CONTEXT set, the child would report to the parent test runner instead of printing TAP.
   const { NODE_TEST_CONTEXT, ...outside } = { ...process.env, ...env };
-  const said = execFileSync(process.execPath, ['--test', '--test-reporter=tap'], { cwd: folder, encoding: 'utf8', env: outside });
-  assert.match(said, /^# pass 2$/m);
+  const output = execFileSync(process.execPath, ['--test', '--test-reporter=tap'], { cwd: directory, encoding: 'utf8', env: outside });
+  assert.match(output, /^# pass 2$/m);
 }
 
 /** Blocks the event loop without using CPU time, which concurrent tests need. */
@@ -161,15 +161,15 @@ export function busy(secs) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, secs * 1000);
 }
 
-/** The error that a promise is rejected with. */
+/** Expects the promise to reject, and returns the error. */
 export async function failure(promise) {
   return promise.then(
-    (value) => assert.fail(`it came to ${value}`),
+    (value) => assert.fail(`expected a rejection, got ${value}`),
     (error) => error,
   );
 }
 
-/** The same of several, all of which are expected to fail. */
+/** Expects every promise to reject, and returns the errors. */
 export async function failures(promises) {
   return Promise.all(promises.map(failure));
 }

@@ -1,4 +1,4 @@
-// `ticketing/testing`: a real server for the tests of others.
+// `ticketing/testing`, which starts real servers for application tests.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -11,14 +11,14 @@ import { binary, failure, packageRoot, project, run, testManual, until } from '.
 
 process.env.TICKETING_SERVER_BIN = binary('ticketing-server');
 
-async function serves(address) {
+async function isListening(address) {
   const [host, port] = address.split(':');
   const socket = connect(Number(port), host);
   try {
     await once(socket, 'connect');
     return true;
   } catch (error) {
-    // It still listened when it was asked, and closed before it took the connection.
+    // The server was still listening, but closed before it accepted the connection.
     if (error.code === 'ECONNRESET') return true;
     assert.equal(error.code, 'ECONNREFUSED');
     return false;
@@ -27,11 +27,11 @@ async function serves(address) {
   }
 }
 
-test('the examples of the manual run', async (t) => {
+test('the examples in docs/testing.md run', async (t) => {
   await testManual(await project(t));
 });
 
-test('a server takes flags and no variables, and ends when it is told to', async () => {
+test('a server accepts flags, ignores environment variables, and stops on request', async () => {
   process.env.TICKETING_CLIENT_SECRET = 'of another server';
   const server = await startServer('--max-held', '1');
   delete process.env.TICKETING_CLIENT_SECRET;
@@ -42,11 +42,11 @@ test('a server takes flags and no variables, and ends when it is told to', async
   await broker.close();
 
   await server.stop();
-  assert.equal(await serves(server.address), false);
+  assert.equal(await isListening(server.address), false);
   await server.stop();
 });
 
-test('it neither holds its process up nor outlives it, and the addon is not loaded', async (t) => {
+test('a server neither keeps its parent alive nor outlives it, and does not load the addon', async (t) => {
   const source = `
     import { createRequire } from 'node:module';
     import { startServer } from './testing.mjs';
@@ -58,11 +58,11 @@ test('it neither holds its process up nor outlives it, and the addon is not load
     const ended = await run(t, source + last);
     const [, address] = ended.text.match(/^(127\.0\.0\.1:\d+) 0$/) ?? assert.fail(ended.text);
     assert.equal(ended.signal, signal);
-    await until('the end of the server', async () => !(await serves(address)));
+    await until('the server has exited', async () => !(await isListening(address)));
   }
 });
 
-test('a server in the process grants locks until it is stopped', async () => {
+test('an in-process server grants locks until it is stopped', async () => {
   const servers = [await startInProcess(), await startInProcess()];
   const brokers = servers.map(({ address }) => new TicketBroker({ addrs: address }));
   const [ticket, other] = await Promise.all(brokers.map((broker) => broker.acquire('seat:12')));
@@ -74,12 +74,12 @@ test('a server in the process grants locks until it is stopped', async () => {
   await Promise.all(brokers.map((broker) => broker.close()));
   for (const server of servers) {
     await server.stop();
-    assert.equal(await serves(server.address), false);
+    assert.equal(await isListening(server.address), false);
     await server.stop();
   }
 });
 
-test('a server goes on for those who know only its address', async (t) => {
+test('a server survives garbage collection when only its address is kept', async (t) => {
   const source = `
     import { TicketBroker } from './index.mjs';
     import { startInProcess, startServer } from './testing.mjs';
@@ -98,7 +98,7 @@ test('a server goes on for those who know only its address', async (t) => {
   assert.deepEqual([ended.text, ended.code], ['seat:12\nseat:12', 0]);
 });
 
-test('where no server is installed, it runs in the process, and does not hold that up', async (t) => {
+test('without a server binary, startServer runs in-process and does not keep the process alive', async (t) => {
   const source = `
     import { TicketBroker } from './index.mjs';
     import { startServer } from './testing.mjs';
@@ -110,12 +110,12 @@ test('where no server is installed, it runs in the process, and does not hold th
   assert.deepEqual([ended.text, ended.code], ['seat:12', 0]);
 });
 
-test('a server that does not serve says why', async (t) => {
+test('a server that fails to start reports why', async (t) => {
   assert.match((await failure(startServer('--no-such-flag'))).message, /unexpected argument '--no-such-flag'/);
 
   const missing = "await (await import('./testing.mjs')).startServer('--max-hold', '0')";
   const { text } = await run(t, missing, { env: { TICKETING_SERVER_BIN: '', PATH: '' } });
-  assert.match(text, /install the package ticketing-server/);
+  assert.match(text, /install the ticketing-server package/);
   const { text: wrong } = await run(t, missing, { env: { TICKETING_SERVER_BIN: packageRoot } });
-  assert.match(wrong, /cannot be run: .*EACCES/);
+  assert.match(wrong, /cannot run .*: .*EACCES/);
 });

@@ -1,4 +1,4 @@
-// What the types allow and what they refuse; compiled, never run.
+// Usage that the types must accept or reject. This file is compiled but never run.
 
 import {
   TicketBroker,
@@ -24,7 +24,7 @@ const broker = new TicketBroker({
 TicketBroker.connect('a:5225', 'b:5225');
 TicketBroker.connect('a:5225', { tls: true });
 TicketBroker.connect(['a:5225', 'b:5225'], { secret: 'a secret of 16+ bytes' });
-TicketBroker.connect('a:5225', { token: 'the same under its older name' });
+TicketBroker.connect('a:5225', { token: 'a secret under the legacy name' });
 
 export async function use(signal: AbortSignal): Promise<bigint> {
   const acquire: Acquire = broker.acquire('k', { wait: 5, lease: 10, minRemaining: 1, signal });
@@ -54,7 +54,7 @@ export async function use(signal: AbortSignal): Promise<bigint> {
   return token + owner;
 }
 
-export async function useSeveral(keys: Set<string>): Promise<bigint | undefined> {
+export async function useMultiple(keys: Set<string>): Promise<bigint | undefined> {
   const acquire: AcquireAll = broker.acquireAll(['a', 'b'], { wait: 5 });
   acquire.cancel();
   await using both: Tickets = await acquire;
@@ -67,7 +67,7 @@ export async function useSeveral(keys: Set<string>): Promise<bigint | undefined>
   return both.tokens.get('a');
 }
 
-export function seeTo(error: unknown): string {
+export function handleError(error: unknown): string {
   if (error instanceof TicketIndeterminate) {
     error.verify(5).then((ticket: Ticket | null) => ticket?.release());
     const code: 'indeterminate' = error.code;
@@ -89,29 +89,29 @@ export function seeTo(error: unknown): string {
   return 'something else';
 }
 
-export function mistakes(ticket: Ticket): void {
+export function invalidUsage(ticket: Ticket): void {
   // @ts-expect-error: a token is a bigint
   broker.release('k', 7);
   // @ts-expect-error: seconds are numbers
   broker.acquire('k', '5');
   // @ts-expect-error: there is no such option
   broker.acquire('k', { leese: 5 });
-  // @ts-expect-error: nothing waits in a try
+  // @ts-expect-error: tryAcquire has no wait option
   broker.tryAcquire('k', { wait: 5 });
-  // @ts-expect-error: nobody would renew the lease of a ticket that is only handed out
+  // @ts-expect-error: only withLock accepts keep
   broker.acquire('k', { keep: 5 });
   // @ts-expect-error: without keep there is no signal
   broker.withLock('k', { wait: 5 }, (_held: Ticket, signal: AbortSignal) => signal.aborted);
-  // @ts-expect-error: one text is not several
+  // @ts-expect-error: a string is not a list of keys
   broker.acquireAll('ab');
   // @ts-expect-error: without keep there is no signal
   broker.withLock(['a', 'b'], { wait: 5 }, (_held: Tickets, signal: AbortSignal) => signal.aborted);
   // @ts-expect-error: seconds are numbers
   ticket.keep();
-  // @ts-expect-error: the servers must be named
+  // @ts-expect-error: addrs is required
   new TicketBroker({ secret: 'a secret of 16+ bytes' });
-  // @ts-expect-error: only the client makes tickets
+  // @ts-expect-error: the constructor is private
   new (ticket.constructor as typeof Ticket)();
-  // @ts-expect-error: it cannot be changed
+  // @ts-expect-error: token is read-only
   ticket.token = 7n;
 }

@@ -1,4 +1,4 @@
-// The types: compiled strictly, and true to what is there.
+// The type declarations compile in strict mode and match the runtime exports.
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -15,28 +15,28 @@ import { packageRoot, project } from './support.mjs';
 const require = createRequire(import.meta.url);
 const typeFiles = path.join(packageRoot, 'types');
 
-// A project, and `compile`, which gives what the compiler says there.
+// Creates a project, and a `compile` function that returns the compiler's output.
 async function strictProject(t) {
-  const folder = await project(t);
+  const directory = await project(t);
   const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--noUncheckedIndexedAccess'];
   const tsc = [require.resolve('typescript/bin/tsc'), ...strict, '--target', 'es2022', '--types', 'node', '--lib', 'es2022,esnext.disposable'];
   const compile = (...args) => {
-    const { stdout, stderr } = spawnSync(process.execPath, [...tsc, ...args], { cwd: folder, encoding: 'utf8' });
+    const { stdout, stderr } = spawnSync(process.execPath, [...tsc, ...args], { cwd: directory, encoding: 'utf8' });
     return stdout + stderr;
   };
-  return { folder, compile };
+  return { directory, compile };
 }
 
-test('programs in TypeScript compile, and mistakes do not', async (t) => {
-  const { folder, compile } = await strictProject(t);
-  for (const file of ['types.mts', 'types.cts']) await cp(path.join(packageRoot, 'test', file), path.join(folder, file));
+test('valid TypeScript compiles and invalid TypeScript does not', async (t) => {
+  const { directory, compile } = await strictProject(t);
+  for (const file of ['types.mts', 'types.cts']) await cp(path.join(packageRoot, 'test', file), path.join(directory, file));
   assert.equal(compile('--module', 'node16', 'types.mts', 'types.cts'), '');
-  // The default for CommonJS, which knows nothing of exports.
+  // The default module resolution for CommonJS ignores `exports`.
   assert.equal(compile('--module', 'commonjs', 'types.cts'), '');
 });
 
-test('the compiler names a misspelt option, whatever takes it', async (t) => {
-  const { folder, compile } = await strictProject(t);
+test('the compiler names a misspelled option in every options type', async (t) => {
+  const { directory, compile } = await strictProject(t);
   const calls = {
     BrokerOptions: "new TicketBroker({ addrs: 'a', misspelt: 1 })",
     ConnectOptions: "TicketBroker.connect('a', { misspelt: 1 })",
@@ -46,16 +46,16 @@ test('the compiler names a misspelt option, whatever takes it', async (t) => {
     FenceOptions: "schema('sqlite', { misspelt: 1 })",
   };
   const imports = "import { TicketBroker } from 'ticketing';\nimport { schema } from 'ticketing/fencing';\ndeclare const broker: TicketBroker;";
-  await writeFile(path.join(folder, 'misspelt.mts'), [imports, ...Object.values(calls)].join('\n'));
-  const said = compile('--module', 'node16', 'misspelt.mts');
-  for (const options of Object.keys(calls)) assert.ok(said.includes(`'misspelt' does not exist in type '${options}'`), said);
+  await writeFile(path.join(directory, 'misspelt.mts'), [imports, ...Object.values(calls)].join('\n'));
+  const output = compile('--module', 'node16', 'misspelt.mts');
+  for (const options of Object.keys(calls)) assert.ok(output.includes(`'misspelt' does not exist in type '${options}'`), output);
 });
 
-test('the type files are those that the JavaScript makes', () => {
+test('the generated declarations are up to date', () => {
   execFileSync(process.execPath, [path.join(packageRoot, 'scripts', 'types.mjs'), '--check']);
 });
 
-test('what the types name is there, and nothing else', () => {
+test('the declarations match the runtime exports', () => {
   const types = readFileSync(path.join(typeFiles, 'index.d.ts'), 'utf8');
   const declared = [...types.matchAll(/^export (?:abstract )?class (\w+)/gm)];
   assert.deepEqual(declared.map(([, name]) => name).sort(), Object.keys(ticketing).sort());
@@ -68,7 +68,7 @@ test('what the types name is there, and nothing else', () => {
   }
 });
 
-test('the same of the fence', () => {
+test('the fencing declarations match the runtime exports', () => {
   const declared = [...readFileSync(path.join(typeFiles, 'fencing.d.ts'), 'utf8').matchAll(/^export (?:abstract )?(?:class|function) (\w+)/gm)];
   assert.deepEqual(declared.map(([, name]) => name).sort(), Object.keys(fencing).sort());
 });

@@ -1,17 +1,17 @@
 'use strict';
 
-// The SQL of the rule, for each database. docs/fencing.md has it word for word, and Python the same.
+// The SQL of the fencing rule for each database. It must match docs/fencing.md and the Python SDK exactly.
 //
-// `create` makes the fence table. `shape` tells what it is: how it is stored, its columns, and the transaction (where
-// the database numbers them). `raiseAndLook` raises the mark, unless it is higher already; the last of it tells what
-// stands there then: domain, token, transaction. `:name` stands for a value.
+// `create` creates the fence table. `shape` returns the table's storage type, its columns, and the transaction ID if
+// the database has one. `raiseAndRead` raises the high-water mark unless it is already higher; its last statement
+// returns the stored domain, the stored token and the transaction ID. `:name` is a bind parameter.
 //
-// `shapeFirst`: whether the shape is asked for before the mark is raised. In PostgreSQL it must be: a transaction takes
-// nothing more after a statement that failed for want of a table. Elsewhere it must not: a plain read fixes what the
-// transaction sees, and the program would not see what the last holder wrote.
+// `shapeFirst` runs `shape` before the mark is raised. PostgreSQL requires this, because a statement that fails on a
+// missing table aborts the transaction. The other databases require the opposite: a plain read would pin the
+// transaction's snapshot, and hide the previous holder's writes from the application.
 
 /**
- * Where the fence is.
+ * The location of the fence.
  *
  * @typedef {object} FenceOptions
  * @property {string | undefined} [table] The name of the fence table. Default: `ticketing_fence`.
@@ -34,10 +34,10 @@ const postgresql = {
            AND (attname IN ('lock_key', 'domain', 'token') OR indrelid IS NOT NULL)) AS columns,
        CAST(txid_current() AS text) AS tx`,
   shapeFirst: true,
-  // Not `u`, which a crash empties, and not `t`, which others do not see.
+  // Permanent. A crash truncates an unlogged table (`u`), and other sessions cannot see a temporary one (`t`).
   storage: 'p',
   columns: ['domain text, lock_key text PRIMARY KEY, token numeric(20,0)'],
-  raiseAndLook: [
+  raiseAndRead: [
     `INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
 VALUES (:key, :domain, CAST(CAST(:token AS text) AS numeric))
 ON CONFLICT (lock_key) DO UPDATE
@@ -62,14 +62,14 @@ const mysql = {
            AND (column_name IN ('lock_key', 'domain', 'token') OR column_key = 'PRI')) AS columns,
        NULL AS tx`,
   shapeFirst: false,
-  // Others have no transactions.
+  // Other engines are not transactional.
   storage: 'InnoDB',
   columns: [
     'domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint unsigned',
-    // MariaDB tells a width, too, which means nothing.
+    // MariaDB also reports a display width, which does not affect the range.
     'domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint(20) unsigned',
   ],
-  raiseAndLook: [
+  raiseAndRead: [
     `INSERT INTO ticketing_fence (lock_key, domain, token)
 VALUES (:key, :domain, CAST(:token AS UNSIGNED))
 ON DUPLICATE KEY UPDATE token = IF(domain = :domain, GREATEST(token, CAST(:token AS UNSIGNED)), token)`,
@@ -94,7 +94,7 @@ const sqlite = {
   shapeFirst: false,
   storage: 'file',
   columns: ['domain TEXT, lock_key TEXT PRIMARY KEY, token TEXT'],
-  raiseAndLook: [
+  raiseAndRead: [
     `INSERT INTO ticketing_fence (lock_key, domain, token)
 VALUES (:key, :domain, :token)
 ON CONFLICT (lock_key) DO UPDATE
@@ -106,19 +106,20 @@ ON CONFLICT (lock_key) DO UPDATE
 const dialects = { postgresql, mysql, mariadb: mysql, sqlite };
 
 /**
- * The same for a fence table of another name.
+ * Substitutes a custom fence table name into `sql`.
  *
  * @type {(sql: string, table: string) => string}
  */
-function named(sql, table) {
+function withTable(sql, table) {
   if (typeof table !== 'string' || !/^[a-z_][a-z0-9_]{0,62}$/.test(table)) {
-    throw new RangeError(`the fence table is named ${table}; it must be of a-z, 0-9 and _, and at most 63 of them`);
+    throw new RangeError(`invalid fence table name ${table}: must be 1 to 63 characters of a-z, 0-9 and _, not starting with a digit`);
   }
   return sql.replaceAll(TABLE, table);
 }
 
 /**
- * The statement that makes the fence table, for a migration. One table serves all keys and any number of programs.
+ * Returns the statement that creates the fence table, for a migration. One table serves all keys and any number of
+ * applications.
  *
  * @param {'postgresql' | 'mysql' | 'mariadb' | 'sqlite'} database
  * @param {FenceOptions} [options]
@@ -126,9 +127,9 @@ function named(sql, table) {
 function schema(database, options = {}) {
   const { table = TABLE } = options;
   if (!Object.hasOwn(dialects, database)) {
-    throw new RangeError(`the database is ${database}; it must be one of ${Object.keys(dialects).join(', ')}`);
+    throw new RangeError(`unsupported database ${database}: must be one of ${Object.keys(dialects).join(', ')}`);
   }
-  return named(dialects[database].create, table);
+  return withTable(dialects[database].create, table);
 }
 
-module.exports = { TABLE, dialects, named, schema };
+module.exports = { TABLE, dialects, withTable, schema };

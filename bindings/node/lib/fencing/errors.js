@@ -1,26 +1,26 @@
 'use strict';
 
-// What refuses a write: raised before it, and the transaction is rolled back.
+// Errors that reject a write. They are thrown before the write, and the transaction is rolled back.
 
 /**
- * The kinds of refusal.
+ * The fencing error kinds.
  *
  * @typedef {'stale_token' | 'foreign_domain' | 'unusable_fence' | 'no_transaction'} FencingErrorCode
  */
 
 /**
- * What every refusal of a fence is. Nothing was written; the transaction is rolled back.
+ * The base class of all fencing errors. Nothing was written, and the transaction was rolled back.
  *
  * @abstract
  */
 class FencingError extends Error {
   /**
-   * The kind of refusal.
+   * The error kind.
    *
    * @readonly
    * @type {FencingErrorCode}
    */
-  // @ts-expect-error: each kind has its own
+  // @ts-expect-error: each subclass initializes it
   code;
 
   /**
@@ -30,13 +30,13 @@ class FencingError extends Error {
   constructor(message, about = /** @type {any} */ ({})) {
     super(message);
     /**
-     * The lock.
+     * The lock key.
      *
      * @readonly
      */
     this.key = about.key;
     /**
-     * The fencing token of the ticket that was shown.
+     * The fencing token of the rejected ticket.
      *
      * @readonly
      */
@@ -44,7 +44,7 @@ class FencingError extends Error {
   }
 
   /**
-   * Plain data for `JSON.stringify`, with 64-bit numbers as texts.
+   * Returns plain data for `JSON.stringify`, with 64-bit integers as strings.
    *
    * @returns {object}
    */
@@ -55,7 +55,7 @@ class FencingError extends Error {
   }
 }
 
-/** A holder with a greater token was here: this one's lease is over, and its write must not happen. */
+/** The fence has seen a higher token: this ticket's lease has expired, and its write must not proceed. */
 class StaleToken extends FencingError {
   /** @readonly */
   code = 'stale_token';
@@ -64,7 +64,7 @@ class StaleToken extends FencingError {
   constructor(about) {
     const { key, token, seen } = about;
     const lock = `lock ${JSON.stringify(key)}`;
-    super(`${lock}: the token ${token} is stale: ${seen} was here before. The lease was over, and somebody else has had the lock since; nothing was written`, { key, token });
+    super(`${lock}: stale fencing token ${token}: the fence has seen ${seen}. The lease expired and another client acquired the lock; nothing was written`, { key, token });
     /**
      * The highest token seen for the key.
      *
@@ -74,7 +74,7 @@ class StaleToken extends FencingError {
   }
 }
 
-/** The token is of another fencing domain than the fence: they cannot be compared. */
+/** The ticket and the fence belong to different fencing domains, so their tokens are not comparable. */
 class ForeignDomain extends FencingError {
   /** @readonly */
   code = 'foreign_domain';
@@ -83,8 +83,8 @@ class ForeignDomain extends FencingError {
   constructor(about) {
     const { key, token, domain, seenDomain } = about;
     const lock = `lock ${JSON.stringify(key)}`;
-    const cure = 'Either this client talks to the wrong lock service, or that was set up anew: then move the fence ("A new domain" in docs/fencing.md)';
-    super(`${lock}: the ticket is of the fencing domain ${domain}, and the fence of ${seenDomain}. ${cure}`, { key, token });
+    const hint = 'Either the client is connected to the wrong lock service, or the service was reinitialized and the fence must be migrated (see "A new domain" in docs/fencing.md)';
+    super(`${lock}: fencing domain mismatch: the ticket has ${domain}, the fence has ${seenDomain}. ${hint}`, { key, token });
     /**
      * The fencing domain of the ticket.
      *
@@ -92,7 +92,7 @@ class ForeignDomain extends FencingError {
      */
     this.domain = domain;
     /**
-     * That of the fence.
+     * The fencing domain stored in the fence.
      *
      * @readonly
      */
@@ -100,13 +100,13 @@ class ForeignDomain extends FencingError {
   }
 }
 
-/** The fence table is missing, or cannot hold what it must. */
+/** The fence table is missing, or cannot reliably store every key and token. */
 class UnusableFence extends FencingError {
   /** @readonly */
   code = 'unusable_fence';
 }
 
-/** There is no transaction that could hold the comparison and the write together. */
+/** No transaction is open, so the fence check and the write would not be atomic. */
 class NoTransaction extends FencingError {
   /** @readonly */
   code = 'no_transaction';
