@@ -5,7 +5,7 @@
 // its number. What is called in one turn begins together.
 
 /**
- * @import { Wishes } from './broker.js'
+ * @import { AcquireParams } from './broker.js'
  * @import { TicketErrorAbout } from './errors.js'
  * @import { Holding } from './holding.js'
  * @import { Connection, Core, Failure, Settings } from './native.js'
@@ -88,7 +88,7 @@ class Bridge {
   /**
    * Begins an acquire; `call.end` will be given its failure or its ticket.
    *
-   * @type {(call: Waiting, wishes: Wishes) => number}
+   * @type {(call: Waiting, wishes: AcquireParams) => number}
    */
   acquire(call, { keys, wait, lease, minRemaining = -1 }) {
     if (typeof keys !== 'string') {

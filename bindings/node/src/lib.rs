@@ -27,7 +27,7 @@ mod settings;
 mod submissions;
 
 use napi_derive::napi;
-use ticketing::embed::TOGETHER;
+use ticketing::embed::MULTI_LOCK_KEYS;
 use ticketing::{AcquireOptions, ErrorKind};
 
 /// What JavaScript must know as the core does.
@@ -54,7 +54,7 @@ pub fn constants() -> Constants {
         version: env!("CARGO_PKG_VERSION"),
         wait: wait.as_secs_f64(),
         lease: lease.as_secs_f64(),
-        together: u32::try_from(*TOGETHER.end()).unwrap_or(u32::MAX),
+        together: u32::try_from(*MULTI_LOCK_KEYS.end()).unwrap_or(u32::MAX),
         kinds: ErrorKind::ALL.iter().map(|kind| kind.as_str()).collect(),
     }
 }
