@@ -1,9 +1,7 @@
-//! One acquire, from the caller's side.
+//! The caller side of an acquire.
 //!
-//! It runs in the caller's own task: choose a session, push the request to its
-//! queue, await the answer. A hand-written future, so that it costs one
-//! allocation for its answer and none for itself, and so that dropping it at
-//! any point leaves nothing behind.
+//! It runs in the caller's task: choose a session, enqueue the request, await the response. The future is
+//! written by hand so that only the response channel allocates, and so that it is cancel-safe at every point.
 
 use std::fmt;
 use std::future::Future;
@@ -29,21 +27,20 @@ use crate::session::{Kind, Request, UnansweredReason};
 use crate::ticket::Ticket;
 use crate::verify::Verdict;
 
-/// How long an immediate try waits for a session, and how long there is at least to find another one
-/// when a session is lost.
-const IMMEDIATE_PATIENCE: u64 = SECOND;
+/// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
+const MIN_SESSION_WAIT: u64 = SECOND;
 
-/// Before a server is asked again that does not know of the acquire (it may be on its way still), or
-/// does not lead.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay before retrying a server that is not the leader or does not know the acquire, which may still be in
+/// flight.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// An acquire under way: a future of a [`Ticket`].
+/// A pending acquire: a future that resolves to a [`Ticket`].
 ///
-/// It begins when it is first polled, and its wait counts from there. Dropping
-/// it is safe at any moment: what was not sent never is; what was sent leaves
-/// the server's queue (with protocol extension 1), and if the grant comes
-/// anyway, the lock is given back at once, however many are dropped together. Requests beside it are not disturbed.
-/// Polled again after its end, it says so with an `InvalidInput`.
+/// The request and its wait start on the first poll. Polling after completion returns `InvalidInput`.
+///
+/// The future can be dropped at any time without affecting other requests. An unsent request is never sent. A
+/// sent request is removed from the server's queue (with protocol extension 1). If a grant still arrives, the
+/// client releases it immediately, however many acquires are dropped at once.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -58,8 +55,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 ///
 /// let mut acquire = broker.acquire("seat:12", wait, lease);
 /// let placement = acquire.placement();
-/// let patience = Duration::from_millis(500);
-/// assert!(tokio::time::timeout(patience, &mut acquire).await.is_err());
+/// let limit = Duration::from_millis(500);
+/// assert!(tokio::time::timeout(limit, &mut acquire).await.is_err());
 /// assert_eq!(placement.place().await?.place, 1, "the head of the queue");
 ///
 /// held.release().await?;
@@ -74,38 +71,39 @@ pub struct Acquire {
     key: Arc<str>,
     owner: u64,
     params: AcquireParams,
-    began_at: u64,
-    /// While nothing was sent, or no session was found to go on, it ends here.
+    started_at: u64,
+    /// Deadline for sending the request, or for finding a session to reattach on.
     until: u64,
-    /// The session on which it was sent is over, and the server may have kept its place.
-    lost: Option<Lost>,
+    /// Set after the session is lost, when the server may still have the queue entry.
+    lost: Option<Reattach>,
     permit: Option<Permit>,
     handle: Option<Arc<SessionHandle>>,
     step: Step,
-    /// Who asks for the place in the queue, if anybody does.
+    /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<SentTo>>,
     span: Span,
 }
 
 enum Step {
-    /// Refused before it began.
-    Refused(Option<TicketError>),
+    /// Validation failed.
+    Invalid(Option<TicketError>),
     Begin,
     Choose,
     Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
     Sent(oneshot::Receiver<Response>),
-    /// Its wait has run out, and nobody knows of it: asks for good. The cause is the outcome if nobody can say.
+    /// The wait has elapsed and the leader does not know the acquire, so a verify settles it. The cause is
+    /// returned if that fails.
     Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
-    Over,
+    Done,
 }
 
-/// An acquire that goes on without the session on which it was sent.
-struct Lost {
+/// The state of an acquire that is reattaching after losing its session.
+struct Reattach {
     unanswered: Unanswered,
-    /// Whether a server has said that it does not know of it.
+    /// Whether a server has reported the acquire as unknown.
     is_unknown: bool,
-    /// The server to which it was sent has said that it decides no more about it: whoever leads then
-    /// and does not know of it never will.
+    /// The original server has confirmed that it will not decide the acquire. If the next leader does not
+    /// know it, it can never be granted.
     is_settled: bool,
 }
 
@@ -114,8 +112,8 @@ impl Acquire {
         let checked = check_key(key).and_then(|()| AcquireParams::check(options));
         let (key, params, step) = match checked {
             Ok(params) => (key, params, Step::Begin),
-            // An illegal key may be of any size, and nobody will ask for it.
-            Err(invalid) => ("", AcquireParams::NONE, Step::Refused(Some(invalid.into()))),
+            // An invalid key can be arbitrarily large and is never sent, so do not copy it.
+            Err(invalid) => ("", AcquireParams::NONE, Step::Invalid(Some(invalid.into()))),
         };
         let owner = broker_ref.0.next_owner();
         Self {
@@ -123,7 +121,7 @@ impl Acquire {
             key: key.into(),
             owner,
             params,
-            began_at: 0,
+            started_at: 0,
             until: 0,
             lost: None,
             permit: None,
@@ -134,19 +132,18 @@ impl Acquire {
         }
     }
 
-    /// Its number, which no other acquire has. Tickets, errors and events name it too.
+    /// Returns the unique owner ID of this acquire. It also appears in tickets, errors and tracing events.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.owner
     }
 
-    /// A handle that tells the place in the queue while this acquire waits,
-    /// from any task.
+    /// Returns a handle that any task can use to query the queue position of this acquire.
     #[must_use]
     pub fn placement(&self) -> Placement {
         let sent_to = Arc::clone(self.sent_to.get_or_init(Arc::default));
         if let Some(handle) = &self.handle {
-            sent_to.take(handle);
+            sent_to.set(handle);
         }
         Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.owner, sent_to)
     }
@@ -154,12 +151,12 @@ impl Acquire {
     fn begin(&mut self) -> Result<(), Cause> {
         self.span = tracing::debug_span!("acquire", key = &*self.key, owner = self.owner);
         let shared = &self.broker_ref.0;
-        let patience = match self.params.wait_secs {
-            0 => IMMEDIATE_PATIENCE,
+        let timeout = match self.params.wait_secs {
+            0 => MIN_SESSION_WAIT,
             secs => u64::from(secs) * SECOND,
         };
-        self.began_at = shared.now();
-        self.until = self.began_at.saturating_add(patience);
+        self.started_at = shared.now();
+        self.until = self.started_at.saturating_add(timeout);
         self.permit = shared.quotas.admit(QuotaClass::Acquire);
         if self.permit.is_none() {
             return Err(Cause::ClientCapacity(shared.quotas.max_pending()));
@@ -190,10 +187,12 @@ impl Acquire {
     }
 
     fn submit(&mut self, handle: Arc<SessionHandle>) {
-        // It is here: every way back to this place brings it.
-        let permit =
-            self.permit.take().unwrap_or_else(|| self.broker_ref.0.quotas.admit_beyond(QuotaClass::Acquire));
-        let (caller, answer) = Caller::new(permit);
+        // The fallback is not expected to run: every path to this point restores the permit.
+        let permit = self
+            .permit
+            .take()
+            .unwrap_or_else(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
+        let (caller, response) = Caller::new(permit);
         let AcquireParams { wait_secs, lease_secs, .. } = self.params;
         let kind = match self.lost {
             None => Kind::Acquire { owner: self.owner, wait_secs, lease_secs },
@@ -203,13 +202,13 @@ impl Acquire {
         match handle.send(Command::Submit(request, caller)) {
             Ok(()) => {
                 if let Some(sent_to) = self.sent_to.get() {
-                    sent_to.take(&handle);
+                    sent_to.set(&handle);
                 }
                 self.handle = Some(handle);
-                self.step = Step::Sent(answer);
+                self.step = Step::Sent(response);
             }
             Err(Command::Submit(_, caller)) => {
-                // That session has just ended.
+                // The session has just closed.
                 self.permit = caller.into_permit();
                 self.wait(Duration::ZERO);
             }
@@ -219,30 +218,30 @@ impl Acquire {
 
     fn wait(&mut self, pause: Duration) {
         let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
-        // Only the server that leads knows the places.
+        // Only the leader has the queue entries to reattach to.
         let any = self.lost.is_none();
         self.step = Step::Wait(Box::pin(async move {
             shared.pause(pause).await;
-            let turns = Arc::clone(&shared);
+            let chooser = Arc::clone(&shared);
             let choose = move |route: &Route| {
-                let handle = route.pick(turns.next_turn(route));
+                let handle = route.pick(chooser.next_turn(route));
                 handle.filter(|_| any || route.leads).cloned()
             };
             shared.session(until, Phase::Open, choose).await
         }));
     }
 
-    fn settle(&mut self, answer: Response) -> Option<Result<Ticket, Cause>> {
+    fn handle_response(&mut self, response: Response) -> Option<Result<Ticket, Cause>> {
         let closing = || self.broker_ref.0.directory.route().phase > Phase::Open;
-        Some(match answer {
-            // The hold is dropped with the answer, and so given back.
+        Some(match response {
+            // Dropping the response drops the guard, which releases the lock.
             Response::Granted { .. } if closing() => Err(Cause::Closed),
             Response::Granted { hold, ends_at } => {
                 let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
                 Ticket::accept(hold, Arc::clone(&self.broker_ref), self.owner, domain, ends_at, self.params)
             }
             Response::TimedOut => Err(Cause::Timeout),
-            // The broker may have taken the waiter out itself.
+            // Shutdown may have cancelled the waiter.
             Response::Busy if closing() => Err(Cause::Closed),
             Response::Busy => Err(Cause::Busy),
             Response::Unsent(permit) => {
@@ -253,90 +252,91 @@ impl Acquire {
                     return None;
                 }
                 let why = self.broker_ref.0.directory.route().error.clone();
-                Err(self.nobody(NoSession::Late(why)))
+                Err(self.no_session_error(NoSession::Late(why)))
             }
-            Response::Unanswered(unanswered) => Err(self.lose(unanswered)?),
+            Response::Unanswered(unanswered) => Err(self.handle_unanswered(unanswered)?),
             Response::Elsewhere => {
-                self.lost.get_or_insert_with(|| Lost {
+                self.lost.get_or_insert_with(|| Reattach {
                     unanswered: Unanswered {
-                        sent_at: self.began_at,
+                        sent_at: self.started_at,
                         why: UnansweredReason::Moved,
                         claim: Arc::default(),
                     },
                     is_unknown: false,
                     is_settled: true,
                 });
-                Err(self.ask_again(false)?)
+                Err(self.retry_attach(false)?)
             }
             Response::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
-                Err(if self.has_waited() { Cause::Timeout } else { Cause::Busy })
+                Err(if self.wait_elapsed() { Cause::Timeout } else { Cause::Busy })
             }
-            Response::Unknown => Err(self.ask_again(true)?),
-            // No answers of an acquire.
+            Response::Unknown => Err(self.retry_attach(true)?),
+            // Not valid responses to an acquire.
             Response::Moved(_)
             | Response::Renewed { .. }
             | Response::NotRenewed
             | Response::Released
             | Response::NotHeld
-            | Response::Place { .. } => Err(self.unheard()),
+            | Response::Place { .. } => Err(self.runtime_gone()),
         })
     }
 
-    /// It was sent and has no answer. Gives back the end, if it is one: where the session is over, the
-    /// server may have kept the place, or the lock.
-    fn lose(&mut self, unanswered: Unanswered) -> Option<Cause> {
+    /// Handles a sent request that got no response. If the session was lost, the server may still have the
+    /// queue entry or the lock, so this starts to reattach and returns `None`. Otherwise returns the final
+    /// error.
+    fn handle_unanswered(&mut self, unanswered: Unanswered) -> Option<Cause> {
         let before = self.lost.take();
         let sent_at = before.as_ref().map_or(unanswered.sent_at, |lost| lost.unanswered.sent_at);
         let unanswered = Unanswered { sent_at, ..unanswered };
-        let is_over = match &unanswered.why {
+        let is_session_lost = match &unanswered.why {
             UnansweredReason::Lost(why) => {
                 !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeGone)
             }
             UnansweredReason::Overdue | UnansweredReason::Moved => false,
         };
-        if !is_over || !self.handle.as_deref().is_some_and(keeps_places) {
+        if !is_session_lost || !self.handle.as_deref().is_some_and(supports_reattach) {
             return Some(self.indeterminate(unanswered));
         }
         let is_unknown = before.is_some_and(|lost| lost.is_unknown);
-        self.lost = Some(Lost { unanswered, is_unknown, is_settled: false });
+        self.lost = Some(Reattach { unanswered, is_unknown, is_settled: false });
         let shared = &self.broker_ref.0;
-        self.permit = Some(shared.quotas.admit_beyond(QuotaClass::Acquire));
-        self.until = self.until.max(shared.now().saturating_add(IMMEDIATE_PATIENCE));
+        self.permit = Some(shared.quotas.admit_unbounded(QuotaClass::Acquire));
+        self.until = self.until.max(shared.now().saturating_add(MIN_SESSION_WAIT));
         self.wait(Duration::ZERO);
         None
     }
 
-    /// The server that was asked for the place does not have it. Gives back the end, if it is one.
-    fn ask_again(&mut self, is_unknown: bool) -> Option<Cause> {
-        let Some(lost) = self.lost.take() else { return Some(self.unheard()) };
+    /// Handles a server that does not have the queue entry. Returns the final error, or `None` to continue.
+    fn retry_attach(&mut self, is_unknown: bool) -> Option<Cause> {
+        let Some(lost) = self.lost.take() else { return Some(self.runtime_gone()) };
         if is_unknown && lost.is_unknown {
             let cause = self.indeterminate(lost.unanswered);
-            let Cause::Indeterminate { uncertain, .. } = &cause else { return Some(cause) };
-            if !self.has_waited() {
+            let Cause::Indeterminate { unresolved, .. } = &cause else { return Some(cause) };
+            if !self.wait_elapsed() {
                 return Some(cause);
             }
-            // It may have run out while nobody led.
-            let uncertain = uncertain.clone();
+            // The wait may have timed out while there was no leader.
+            let unresolved = unresolved.clone();
             let verdict =
-                Box::pin(async move { uncertain.ask(Duration::from_nanos(IMMEDIATE_PATIENCE)).await });
+                Box::pin(async move { unresolved.query(Duration::from_nanos(MIN_SESSION_WAIT)).await });
             self.step = Step::Verify(verdict, Some(cause));
             return None;
         }
-        self.lost = Some(Lost { is_unknown, ..lost });
-        self.permit = Some(self.broker_ref.0.quotas.admit_beyond(QuotaClass::Acquire));
-        self.wait(PAUSE);
+        self.lost = Some(Reattach { is_unknown, ..lost });
+        self.permit = Some(self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
+        self.wait(RETRY_DELAY);
         None
     }
 
-    /// Whether it has waited for as long as it was to. A try that does not wait never has: that somebody else
-    /// holds the key, only a server can say.
-    fn has_waited(&self) -> bool {
-        let waited = self.broker_ref.0.now().saturating_sub(self.began_at);
+    /// Whether the full wait has elapsed. Always `false` for a try-lock, whose `Timeout` means that the key
+    /// is held, which only a server can report.
+    fn wait_elapsed(&self) -> bool {
+        let waited = self.broker_ref.0.now().saturating_sub(self.started_at);
         self.params.wait_secs > 0 && waited >= u64::from(self.params.wait_secs) * SECOND
     }
 
-    /// There is no session to ask.
-    fn nobody(&mut self, no_session: NoSession) -> Cause {
+    /// Returns the error for when no session is available.
+    fn no_session_error(&mut self, no_session: NoSession) -> Cause {
         match (self.lost.take(), no_session) {
             (Some(lost), _) => self.indeterminate(lost.unanswered),
             (None, NoSession::Closed) => Cause::Closed,
@@ -346,7 +346,7 @@ impl Acquire {
     }
 
     fn indeterminate(&self, Unanswered { sent_at, why, claim }: Unanswered) -> Cause {
-        let asked = match &self.handle {
+        let pending_on = match &self.handle {
             Some(handle) if matches!(why, UnansweredReason::Overdue) => Some(Arc::clone(handle)),
             Some(_) | None => None,
         };
@@ -360,52 +360,51 @@ impl Acquire {
         let broker_ref = Arc::downgrade(&self.broker_ref);
         let key = Arc::clone(&self.key);
         let (owner, params, is_disowned) = (self.owner, self.params, false);
-        let uncertain =
-            IndeterminateAcquire { broker_ref, key, owner, params, sent_at, claim, asked, is_disowned };
-        Cause::Indeterminate { why: error, uncertain: Box::new(uncertain) }
+        let unresolved =
+            IndeterminateAcquire { broker_ref, key, owner, params, sent_at, claim, pending_on, is_disowned };
+        Cause::Indeterminate { why: error, unresolved: Box::new(unresolved) }
     }
 
-    /// No word at all: the tasks went away with their runtime. Whether a byte
-    /// was sent cannot be known then.
-    fn unheard(&self) -> Cause {
+    /// Returns the error for when runtime shutdown dropped the tasks. Whether anything was sent is unknown.
+    fn runtime_gone(&self) -> Cause {
         let address: Arc<str> =
             self.handle.as_ref().map_or_else(|| "".into(), |handle| Arc::clone(&handle.address));
         let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeGone }));
-        self.indeterminate(Unanswered { sent_at: self.began_at, why, claim: Arc::default() })
+        self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default() })
     }
 
-    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
+    fn poll_steps(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
         loop {
             match &mut self.step {
                 Step::Begin => self.begin()?,
                 Step::Choose => self.choose()?,
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
-                    Ok(handle) if self.lost.is_none() || keeps_places(&handle) => self.submit(handle),
-                    // A node of an older version leads now.
-                    Ok(_) => return Poll::Ready(Err(self.nobody(NoSession::Late(None)))),
-                    Err(no_session) => return Poll::Ready(Err(self.nobody(no_session))),
+                    Ok(handle) if self.lost.is_none() || supports_reattach(&handle) => self.submit(handle),
+                    // The new leader runs an older version that cannot reattach.
+                    Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Late(None)))),
+                    Err(no_session) => return Poll::Ready(Err(self.no_session_error(no_session))),
                 },
-                Step::Sent(answer) => {
-                    let answer = ready!(Pin::new(answer).poll(cx));
-                    // Nothing is left to be taken back, whatever it says.
-                    self.step = Step::Over;
-                    let outcome = match answer {
-                        Ok(answer) => self.settle(answer),
-                        Err(_) => Some(Err(self.unheard())),
+                Step::Sent(response) => {
+                    let response = ready!(Pin::new(response).poll(cx));
+                    // Once there is a response, `drop` has nothing to cancel.
+                    self.step = Step::Done;
+                    let outcome = match response {
+                        Ok(response) => self.handle_response(response),
+                        Err(_) => Some(Err(self.runtime_gone())),
                     };
                     if let Some(outcome) = outcome {
                         return Poll::Ready(outcome);
                     }
                 }
-                Step::Verify(verdict, otherwise) => {
+                Step::Verify(verdict, fallback) => {
                     let verdict = ready!(verdict.as_mut().poll(cx));
-                    return Poll::Ready(match (verdict, otherwise.take()) {
+                    return Poll::Ready(match (verdict, fallback.take()) {
                         (Ok(Verdict::Held(ticket)), _) => Ok(ticket),
                         (Ok(Verdict::NotAcquired), _) => Err(Cause::Timeout),
                         (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
                     });
                 }
-                Step::Refused(_) | Step::Over => {
+                Step::Invalid(_) | Step::Done => {
                     return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));
                 }
             }
@@ -413,7 +412,7 @@ impl Acquire {
     }
 }
 
-fn keeps_places(handle: &SessionHandle) -> bool {
+fn supports_reattach(handle: &SessionHandle) -> bool {
     handle.server_info.extensions.has(Extensions::PLACES)
 }
 
@@ -422,29 +421,29 @@ impl Future for Acquire {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        if let Step::Refused(error) = &mut this.step {
-            // It has no key to name.
+        if let Step::Invalid(error) = &mut this.step {
+            // The error carries no key.
             return Poll::Ready(Err(error.take().unwrap_or_else(|| Invalid::AlreadyCompleted.into())));
         }
         let span = this.span.clone();
         let _inside = span.enter();
-        let outcome = ready!(this.turn(cx));
-        this.step = Step::Over;
+        let outcome = ready!(this.poll_steps(cx));
+        this.step = Step::Done;
         this.permit = None;
-        Poll::Ready(outcome.map_err(|cause| cause.about_acquire(&this.key, this.owner)))
+        Poll::Ready(outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner)))
     }
 }
 
 impl Drop for Acquire {
     fn drop(&mut self) {
-        let Step::Sent(answer) = &mut self.step else { return };
-        // From here on the session cannot answer; what it has answered by now
-        // is dropped, and a grant is given back by that.
-        answer.close();
-        if answer.try_recv().is_err()
+        let Step::Sent(response) = &mut self.step else { return };
+        // Closing the channel prevents further responses. One that already arrived is dropped here, which
+        // releases its grant.
+        response.close();
+        if response.try_recv().is_err()
             && let Some(handle) = &self.handle
         {
-            // The session may be over: then there is nothing to take back.
+            // If the session is closed, there is nothing to cancel.
             let _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
         }
     }

@@ -1,10 +1,8 @@
-//! The same client for code without async: the same names, and each call
-//! blocks its thread.
+//! The synchronous client. It mirrors the async API, and each call blocks its thread.
 //!
-//! A broker brings one thread of its own, with a small runtime for its
-//! connections. Calls poll on the thread that makes them, so there may be as
-//! many at once as there are threads, and none can panic for being made inside
-//! an async runtime (where they block it all the same: use the async client).
+//! Each client has one background thread with a small runtime for its connections. Calls are polled on the
+//! calling thread, so any number of threads can call concurrently. A call inside an async runtime does not
+//! panic, but it blocks that runtime: use the async client there.
 //!
 //! ```
 //! # let server = ticketing_test_support::Server::start(&[]);
@@ -24,146 +22,141 @@ use std::time::Duration;
 use crate::embed::{Embedded, block_on};
 use crate::{AcquireOptions, ConnectionStatus, Domain, Grant, Secret, TicketError, TlsOptions};
 
-/// Acquires and releases locks, over connections that it keeps by itself;
-/// [the async one](crate::TicketBroker) for threads.
+/// The blocking counterpart of the async [`TicketBroker`](crate::TicketBroker). It acquires and releases
+/// locks, and manages its own connections.
 ///
-/// Cheap to clone; all clones are one broker. Its thread ends with
-/// [`close`](TicketBroker::close), or within seconds when the last clone and
-/// ticket is gone.
+/// Cheap to clone; clones share one client. Its thread exits on [`close`](TicketBroker::close), or within
+/// seconds after the last clone and ticket are dropped.
 #[derive(Clone, Debug)]
 pub struct TicketBroker(Embedded);
 
-/// Builds a [`TicketBroker`]; the same settings as the async [`Builder`](crate::Builder).
+/// Builds a [`TicketBroker`], with the same settings as the async [`Builder`](crate::Builder).
 #[derive(Clone, Debug, Default)]
 #[must_use = "a builder does nothing before build()"]
 pub struct Builder(crate::Builder);
 
-/// A lock that is held. Dropped, it is given back in the background.
+/// A handle to a held lock. Dropping it releases the lock in the background.
 #[derive(Debug)]
-#[must_use = "a ticket that is dropped is released at once"]
+#[must_use = "dropping a ticket releases the lock immediately"]
 pub struct Ticket(crate::Ticket);
 
-/// Several locks that are held; see [`TicketBroker::acquire_all`]. Dropped, they are given back in the
-/// background.
+/// A set of held locks. Dropping it releases them in the background. See [`TicketBroker::acquire_all`].
 #[derive(Debug)]
-#[must_use = "tickets that are dropped are released at once"]
+#[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets(crate::Tickets);
 
-/// A lock whose lease is renewed; see [`Ticket::keep`].
+/// A handle that monitors an auto-renewed lock. See [`Ticket::keep`].
 #[derive(Clone, Debug)]
 pub struct Kept(crate::Kept);
 
-/// How an acquire that was cleared up stands.
+/// The resolved outcome of an indeterminate acquire.
 #[derive(Debug)]
 pub enum Verdict {
-    /// The lock is held after all.
+    /// The lock was granted and is held.
     Held(Ticket),
-    /// It was not acquired, and never will be.
+    /// The lock was not acquired, and this request can no longer be granted.
     NotAcquired,
 }
 
 impl Builder {
-    /// Adds the address of one server; see [`Builder::address`](crate::Builder::address).
+    /// Adds a server address. See [`Builder::address`](crate::Builder::address).
     pub fn address(self, address: impl AsRef<str>) -> Self {
         Self(self.0.address(address))
     }
 
-    /// Adds the addresses of several servers.
+    /// Adds several server addresses.
     pub fn addresses<A: AsRef<str>>(self, addresses: impl IntoIterator<Item = A>) -> Self {
         Self(self.0.addresses(addresses))
     }
 
-    /// The secret shared with the servers. Default: none.
+    /// Sets the client secret. Default: none.
     #[doc(alias = "token")]
     pub fn secret(self, secret: impl Into<Secret>) -> Self {
         Self(self.0.secret(secret))
     }
 
-    /// The older name of [`secret`](Self::secret).
+    /// Legacy alias of [`secret`](Self::secret).
     #[doc(hidden)]
     pub fn token(self, secret: impl Into<Secret>) -> Self {
         Self(self.0.token(secret))
     }
 
-    /// Speaks TLS. Default: plain TCP.
+    /// Enables TLS. Default: plain TCP.
     pub fn tls(self, options: TlsOptions) -> Self {
         Self(self.0.tls(options))
     }
 
-    /// Talks only to servers of this fencing domain. Default: any.
+    /// Accepts only servers in this fencing domain. Default: any domain.
     pub fn expect_domain(self, domain: Domain) -> Self {
         Self(self.0.expect_domain(domain))
     }
 
-    /// How many acquires, and how many releases, may be pending at once. Default: 16,384.
+    /// Limits the number of pending acquires and, separately, of pending releases. Default: 16,384.
     pub fn max_pending(self, requests: usize) -> Self {
         Self(self.0.max_pending(requests))
     }
 
-    /// Whether to dial only the addresses that were given; see
+    /// Restricts the client to the configured addresses. See
     /// [`Builder::only_configured`](crate::Builder::only_configured).
     pub fn only_configured(self, only: bool) -> Self {
         Self(self.0.only_configured(only))
     }
 
-    /// How this client calls itself to the operators of the servers; see
-    /// [`Builder::client_name`](crate::Builder::client_name).
+    /// Sets the client name that operators see. See [`Builder::client_name`](crate::Builder::client_name).
     pub fn client_name(self, name: impl Into<String>) -> Self {
         Self(self.0.client_name(name))
     }
 
-    /// Starts the broker's thread. Returns at once and connects in the background.
+    /// Starts the client's thread. Returns immediately and connects in the background.
     ///
     /// # Errors
-    /// As the async [`Builder::build`](crate::Builder::build); and
-    /// `InvalidInput` if the thread cannot be started.
+    /// See the async [`Builder::build`](crate::Builder::build). Also `InvalidInput` if the thread cannot be
+    /// started.
     pub fn build(self) -> Result<TicketBroker, TicketError> {
         Embedded::start(self.0).map(TicketBroker)
     }
 }
 
 impl TicketBroker {
-    /// Starts to build a broker.
+    /// Returns a builder for a client.
     pub fn builder() -> Builder {
         Builder::default()
     }
 
-    /// A broker with defaults: no token, no TLS. Returns at once and connects
-    /// in the background.
+    /// Creates a client with default settings: no secret, no TLS. Returns immediately and connects in the
+    /// background.
     ///
     /// # Errors
-    /// As [`Builder::build`].
+    /// See [`Builder::build`].
     pub fn connect<A: AsRef<str>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, TicketError> {
         Self::builder().addresses(addresses).build()
     }
 
-    /// Waits in the queue of `key` for up to `wait`, then holds the lock for at
-    /// most `lease`; see [`TicketBroker::acquire`](crate::TicketBroker::acquire).
+    /// Waits up to `wait` in the queue of `key`, then holds the lock for at most `lease`.
     ///
     /// # Errors
-    /// As there.
+    /// See the async [`acquire`](crate::TicketBroker::acquire).
     pub fn acquire(&self, key: &str, wait: Duration, lease: Duration) -> Result<Ticket, TicketError> {
         block_on(self.0.broker().acquire(key, wait, lease)).map(Ticket)
     }
 
-    /// One immediate try that never enters the queue; `Timeout` if the lock is held.
+    /// Tries to acquire the lock without queueing. Returns `Timeout` if it is held.
     ///
     /// # Errors
-    /// As [`acquire`](TicketBroker::acquire).
+    /// See [`acquire`](TicketBroker::acquire).
     pub fn try_acquire(&self, key: &str, lease: Duration) -> Result<Ticket, TicketError> {
         block_on(self.0.broker().try_acquire(key, lease)).map(Ticket)
     }
 
-    /// An acquire with all its options.
+    /// Acquires a lock with the given options.
     ///
     /// # Errors
-    /// As [`acquire`](TicketBroker::acquire).
+    /// See [`acquire`](TicketBroker::acquire).
     pub fn acquire_with(&self, key: &str, options: AcquireOptions) -> Result<Ticket, TicketError> {
         block_on(self.0.broker().acquire_with(key, options)).map(Ticket)
     }
 
-    /// Acquires 2 to 32 locks, or none, without deadlocks; see
-    /// [`TicketBroker::acquire_all`](crate::TicketBroker::acquire_all).
+    /// Acquires 2 to 32 locks, all or nothing, without deadlocks.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -174,14 +167,14 @@ impl TicketBroker {
     /// let (wait, lease) = (Duration::from_secs(30), Duration::from_secs(10));
     /// let both = broker.acquire_all(["account:7", "account:12"], wait, lease)?;
     /// for (key, token) in both.tokens() {
-    ///     println!("{key} is ours, with token {token}");
+    ///     println!("acquired {key} with token {token}");
     /// }
     /// both.release()?;
     /// # Ok::<(), ticketing::TicketError>(())
     /// ```
     ///
     /// # Errors
-    /// As there.
+    /// See the async [`acquire_all`](crate::TicketBroker::acquire_all).
     pub fn acquire_all<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -191,10 +184,10 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_all(keys, wait, lease)).map(Tickets)
     }
 
-    /// The same with all options.
+    /// Acquires several locks with the given options.
     ///
     /// # Errors
-    /// As [`acquire_all`](TicketBroker::acquire_all).
+    /// See [`acquire_all`](TicketBroker::acquire_all).
     pub fn acquire_all_with<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -203,18 +196,18 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_all_with(keys, options)).map(Tickets)
     }
 
-    /// Gives back the lock that was granted under exactly this token.
+    /// Releases the lock if it is held under `token`.
     ///
     /// # Errors
-    /// As [`TicketBroker::release`](crate::TicketBroker::release).
+    /// See [`TicketBroker::release`](crate::TicketBroker::release).
     pub fn release(&self, key: &str, token: u64) -> Result<(), TicketError> {
         block_on(self.0.broker().release(key, token))
     }
 
-    /// Clears an `Indeterminate` acquire up.
+    /// Resolves an `Indeterminate` acquire.
     ///
     /// # Errors
-    /// As [`TicketError::verify`].
+    /// See [`TicketError::verify`].
     pub fn verify(&self, error: &TicketError, timeout: Duration) -> Result<Verdict, TicketError> {
         block_on(error.verify(timeout)).map(|verdict| match verdict {
             crate::Verdict::Held(ticket) => Verdict::Held(Ticket(ticket)),
@@ -222,21 +215,21 @@ impl TicketBroker {
         })
     }
 
-    /// Waits until a session is open that can be asked for locks.
+    /// Waits until a connection is ready to serve acquires.
     ///
     /// # Errors
-    /// As [`TicketBroker::wait_ready`](crate::TicketBroker::wait_ready).
+    /// See [`TicketBroker::wait_ready`](crate::TicketBroker::wait_ready).
     pub fn wait_ready(&self, timeout: Duration) -> Result<(), TicketError> {
         block_on(self.0.broker().wait_ready(timeout))
     }
 
-    /// How the connections stand, in the order of the addresses.
+    /// Returns the status of each connection, in address order.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionStatus> {
         self.0.broker().connections()
     }
 
-    /// Ends the broker in order, its thread included; see
+    /// Shuts the client down gracefully and stops its thread. See
     /// [`TicketBroker::close`](crate::TicketBroker::close).
     pub fn close(&self) {
         self.0.close();
@@ -244,46 +237,46 @@ impl TicketBroker {
 }
 
 impl Ticket {
-    /// The lock's name.
+    /// The lock key.
     #[must_use]
     pub fn key(&self) -> &str {
         self.0.key()
     }
 
-    /// The fencing token: greater than that of every earlier grant in the domain.
+    /// The fencing token. It is greater than that of every earlier grant in the domain.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.0.token()
     }
 
-    /// The owner number of the acquire, as the server knows it.
+    /// The owner ID of the acquire, as sent to the server.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.0.owner()
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one.
+    /// The fencing domain in which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.0.domain()
     }
 
-    /// What is surely left of the lease; zero when nothing is.
+    /// A lower bound on the remaining lease time. Zero after expiry.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.0.remaining()
     }
 
-    /// Asks for a lease that lasts `lease` from now on (1 s to 250 s); the token stays.
+    /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
     ///
     /// # Errors
-    /// As [`Ticket::renew`](crate::Ticket::renew).
+    /// See [`Ticket::renew`](crate::Ticket::renew).
     pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
         block_on(self.0.renew(lease))
     }
 
-    /// Renews the lease in the background, on the broker's thread, until the ticket is released,
-    /// detached or dropped, for at most `up_to` from now.
+    /// Auto-renews the lease on the client's thread for at most `up_to` from now, until the ticket is
+    /// released, detached or dropped.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -305,21 +298,21 @@ impl Ticket {
     /// ```
     ///
     /// # Errors
-    /// As [`Ticket::keep`](crate::Ticket::keep).
+    /// See [`Ticket::keep`](crate::Ticket::keep).
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         self.0.keep(up_to).map(Kept)
     }
 
-    /// Gives the lock back, and says whether it was still held.
+    /// Releases the lock, and reports whether it was still held.
     ///
     /// # Errors
-    /// As [`Ticket::release`](crate::Ticket::release).
+    /// See [`Ticket::release`](crate::Ticket::release).
     pub fn release(self) -> Result<(), TicketError> {
         block_on(self.0.release())
     }
 
-    /// Turns the ticket into plain data. Nothing releases it by itself then,
-    /// but the end of its lease.
+    /// Converts the ticket into plain data. The lock stays held until it is released explicitly or its lease
+    /// expires.
     #[must_use]
     pub fn detach(self) -> Grant {
         self.0.detach()
@@ -327,56 +320,56 @@ impl Ticket {
 }
 
 impl Tickets {
-    /// The name and the fencing token of each lock, in the order of the bytes of their names.
+    /// Returns the key and fencing token of each lock, in bytewise key order.
     pub fn tokens(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.tokens()
     }
 
-    /// The fencing token of one of the locks; `None` if it is not among them.
+    /// Returns the fencing token for `key`, or `None` if it is not in the set.
     #[must_use]
     pub fn token(&self, key: &str) -> Option<u64> {
         self.0.token(key)
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one.
+    /// The fencing domain in which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.0.domain()
     }
 
-    /// What is surely left of all leases.
+    /// Returns the shortest remaining time of all leases.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.0.remaining()
     }
 
-    /// Asks for leases that last `lease` from now on (1 s to 250 s).
+    /// Renews all leases for `lease` from now (1 s to 250 s).
     ///
     /// # Errors
-    /// As [`Tickets::renew`](crate::Tickets::renew).
+    /// See [`Tickets::renew`](crate::Tickets::renew).
     pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
         block_on(self.0.renew(lease))
     }
 
-    /// Renews all leases in the background, for at most `up_to` from now. What it returns tells when the
-    /// first of the locks is lost.
+    /// Auto-renews all leases for at most `up_to` from now. The returned handle reports when any lock is
+    /// lost.
     ///
     /// # Errors
-    /// As [`Tickets::keep`](crate::Tickets::keep).
+    /// See [`Tickets::keep`](crate::Tickets::keep).
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         self.0.keep(up_to).map(Kept)
     }
 
-    /// Gives all locks back, and says which of them were not held any more.
+    /// Releases all locks, and reports those that were no longer held.
     ///
     /// # Errors
-    /// As [`Tickets::release`](crate::Tickets::release).
+    /// See [`Tickets::release`](crate::Tickets::release).
     pub fn release(self) -> Result<(), TicketError> {
         block_on(self.0.release())
     }
 
-    /// Turns the tickets into plain data. Nothing releases the locks by itself then, but the end of their
-    /// leases.
+    /// Converts the tickets into plain data. The locks stay held until they are released explicitly or their
+    /// leases expire.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         self.0.detach()
@@ -384,14 +377,13 @@ impl Tickets {
 }
 
 impl Kept {
-    /// Waits until the lock ends: `true` if it is lost, `false` if it was given back in order; see
-    /// [`Kept::lost`](crate::Kept::lost).
+    /// Blocks until the lock is lost (`true`) or released (`false`). See [`Kept::lost`](crate::Kept::lost).
     #[must_use]
     pub fn lost(&self) -> bool {
         block_on(self.0.lost())
     }
 
-    /// Whether the lock is lost.
+    /// Returns `true` if the lock is lost.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.0.is_lost()

@@ -1,4 +1,4 @@
-//! From settings to a running broker.
+//! Client configuration and startup.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::quota::Quotas;
 use crate::release::compensate;
 use crate::tls::Tls;
 
-/// How many acquires, and how many releases, may be pending at once.
+/// Default limit on pending acquires and, separately, on pending releases.
 const MAX_PENDING: usize = 16_384;
 
 /// Builds a [`TicketBroker`].
@@ -41,7 +41,7 @@ const MAX_PENDING: usize = 16_384;
 pub struct Builder {
     addresses: Vec<String>,
     secret: Secret,
-    older_secret: Secret,
+    legacy_secret: Secret,
     tls: Option<TlsOptions>,
     domain: Option<Domain>,
     max_pending: usize,
@@ -55,7 +55,7 @@ impl Default for Builder {
         Self {
             addresses: Vec::new(),
             secret: Secret::default(),
-            older_secret: Secret::default(),
+            legacy_secret: Secret::default(),
             tls: None,
             domain: None,
             max_pending: MAX_PENDING,
@@ -67,7 +67,7 @@ impl Default for Builder {
 }
 
 impl TicketBroker {
-    /// Starts to build a broker.
+    /// Returns a builder for a client.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
@@ -75,7 +75,7 @@ impl TicketBroker {
     ///     .address("localhost:5225")
     ///     .secret("a secret of 16+ bytes")
     ///     .build()?;
-    /// assert_eq!(broker.connections().len(), 2, "two, since there is a single address");
+    /// assert_eq!(broker.connections().len(), 2, "a single address gets two connections");
     /// # broker.close().await;
     /// # Ok::<(), ticketing::TicketError>(())
     /// # })?;
@@ -85,75 +85,76 @@ impl TicketBroker {
         Builder::default()
     }
 
-    /// A broker with defaults: no secret, no TLS. Returns at once and connects
-    /// in the background; a server that is not there yet is found when it comes.
+    /// Creates a client with default settings: no secret, no TLS.
+    ///
+    /// Returns immediately and connects in the background, retrying until a server is available.
     ///
     /// # Errors
-    /// As [`Builder::build`].
+    /// See [`Builder::build`].
     pub fn connect<A: AsRef<str>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, TicketError> {
         Self::builder().addresses(addresses).build()
     }
 }
 
 impl Builder {
-    /// Adds the address of a server: `host:port`, an IPv6 address in
-    /// brackets; without a port it is 5225. Names are resolved at each attempt.
-    /// Several may stand in one text, as in a setting that a program passes on:
-    /// `"locks-1:5225, locks-2:5225"`.
+    /// Adds a server address as `host:port`.
+    ///
+    /// IPv6 addresses need brackets, and the default port is 5225. Host names are resolved on every
+    /// connection attempt. A comma-separated list is also accepted: `"locks-1:5225, locks-2:5225"`.
     pub fn address(mut self, address: impl AsRef<str>) -> Self {
         self.addresses.push(address.as_ref().to_owned());
         self
     }
 
-    /// Adds the addresses of several servers, each as [`address`](Self::address)
-    /// takes it: name all nodes of a cluster. One that was replaced on another
-    /// machine since is found through the others.
+    /// Adds several server addresses, each in the format of [`address`](Self::address).
+    ///
+    /// List all nodes of a cluster. A node that later moves to another machine is discovered through the
+    /// others.
     pub fn addresses<A: AsRef<str>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.addresses.extend(addresses.into_iter().map(|address| address.as_ref().to_owned()));
         self
     }
 
-    /// The secret shared with the servers. Default: none. Of several lines, as a file may have them, the
-    /// first counts.
+    /// Sets the client secret. If it has several lines, as a secret file may, the first is used. Default:
+    /// none.
     #[doc(alias = "token")]
     pub fn secret(mut self, secret: impl Into<Secret>) -> Self {
         self.secret = secret.into();
         self
     }
 
-    /// The older name of [`secret`](Self::secret). A broker is built with one of the two.
+    /// Legacy alias of [`secret`](Self::secret). Set only one of the two.
     #[doc(hidden)]
     pub fn token(mut self, secret: impl Into<Secret>) -> Self {
-        self.older_secret = secret.into();
+        self.legacy_secret = secret.into();
         self
     }
 
-    /// Speaks TLS. Default: plain TCP.
+    /// Enables TLS. Default: plain TCP.
     pub fn tls(mut self, options: TlsOptions) -> Self {
         self.tls = Some(options);
         self
     }
 
-    /// Talks only to servers of this fencing domain, so that tokens stay
-    /// comparable. Default: any.
+    /// Accepts only servers in this fencing domain, so that tokens stay comparable. Default: any domain.
     pub fn expect_domain(mut self, domain: Domain) -> Self {
         self.domain = Some(domain);
         self
     }
 
-    /// How many acquires, and how many releases, may be pending at once; more
-    /// are refused with `ClientCapacity`. An acquire whose caller has gone counts until
-    /// it is answered, and until its lock is given back if it was granted.
-    /// Default: 16,384.
+    /// Limits the number of pending acquires and, separately, of pending releases. Default: 16,384.
+    ///
+    /// Requests over the limit fail with `ClientCapacity`. A cancelled acquire counts until its response
+    /// arrives and, if it was granted, until the lock is released.
     pub fn max_pending(mut self, requests: usize) -> Self {
         self.max_pending = requests;
         self
     }
 
-    /// Whether to dial only the addresses that were given. By default a server may name
-    /// another one as the leader, which is dialled too: where it was named over an open
-    /// session, and if it belongs to the same fencing domain (and shows a certificate for
-    /// its name, with TLS). For networks in which clients must not go anywhere else.
+    /// Restricts the client to the configured addresses, for networks that forbid other connections.
+    ///
+    /// By default the client also connects to a leader that a server advertises over an established session.
+    /// That leader must be in the same fencing domain and, with TLS, have a certificate valid for its name.
     ///
     /// ```
     /// let builder = ticketing::TicketBroker::builder().address("locks.internal").only_configured(true);
@@ -164,8 +165,10 @@ impl Builder {
         self
     }
 
-    /// How this client calls itself to the operators of the servers, who see it beside the locks that it
-    /// holds. The first 48 bytes count. Default: program and host, such as `payroll.py@db3`; empty: no name.
+    /// Sets the client name that operators see next to the locks that it holds.
+    ///
+    /// Truncated to 48 bytes; an empty string means no name. Default: program and host, such as
+    /// `payroll.py@db3`.
     ///
     /// ```
     /// let builder = ticketing::TicketBroker::builder().address("locks.internal").client_name("payroll 2");
@@ -176,23 +179,23 @@ impl Builder {
         self
     }
 
-    /// Takes time, chance and connections from a simulation.
+    /// Uses the clock, randomness and transport of a simulation.
     #[doc(hidden)]
     pub fn environment(mut self, environment: Environment) -> Self {
         self.environment = environment;
         self
     }
 
-    /// Starts the broker's tasks on the current tokio runtime. Returns at once
-    /// and connects in the background.
+    /// Starts the client's tasks on the current tokio runtime. Returns immediately and connects in the
+    /// background.
     ///
     /// # Errors
-    /// `InvalidInput` for settings that make no sense, or outside a runtime;
-    /// `Tls` for certificates or names that cannot be used.
+    /// - `InvalidInput`: a setting is invalid, or there is no current runtime.
+    /// - `Tls`: a certificate or server name is invalid.
     ///
     /// # Panics
-    /// On a runtime without timers or without IO, with the words of tokio: it must be
-    /// built with `enable_all`, as `#[tokio::main]` does.
+    /// Tokio panics if the runtime has timers or I/O disabled. Build it with `enable_all`, as
+    /// `#[tokio::main]` does.
     pub fn build(self) -> Result<TicketBroker, TicketError> {
         let mut addresses = Vec::new();
         for address in self.addresses.iter().flat_map(|text| Address::list(text)) {
@@ -204,14 +207,14 @@ impl Builder {
         if self.max_pending == 0 {
             return Err(Invalid::MaxPending.into());
         }
-        let secret = match (self.secret, self.older_secret) {
-            (secret, older) if older.is_empty() => secret,
-            (secret, older) if secret.is_empty() => older,
-            _ => return Err(Invalid::TwoSecrets.into()),
+        let secret = match (self.secret, self.legacy_secret) {
+            (secret, legacy) if legacy.is_empty() => secret,
+            (secret, legacy) if secret.is_empty() => legacy,
+            _ => return Err(Invalid::ConflictingSecrets.into()),
         };
         match addresses.as_slice() {
             [] => return Err(Invalid::NoAddress.into()),
-            // One lost socket must not stop the service.
+            // Open two connections, so that losing one does not interrupt service.
             [only] => addresses.push(only.clone()),
             _ => {}
         }
@@ -222,13 +225,13 @@ impl Builder {
             secret: secret.into_first_line(),
             tls: tls.map_err(Cause::BadTls)?,
             expected_domain: self.domain,
-            client_name: self.client_name.unwrap_or_else(|| client_name::of_this_process().to_owned()),
+            client_name: self.client_name.unwrap_or_else(|| client_name::default_name().to_owned()),
             first_owner: (environment.random)(),
             environment,
         };
         let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
         if environment.connect.is_none() {
-            demand_drivers();
+            assert_runtime_drivers();
         }
         let (compensations, jobs) = mpsc::unbounded_channel();
         let directory =
@@ -241,9 +244,9 @@ impl Builder {
     }
 }
 
-/// Panics where the runtime lacks what every connection needs. A runtime does not tell
-/// what it has; to find out here is better than in the first acquire.
-fn demand_drivers() {
+/// Panics if the runtime lacks the time or I/O driver. Tokio has no way to query them, and failing here is
+/// better than failing in the first acquire.
+fn assert_runtime_drivers() {
     drop(tokio::time::sleep(std::time::Duration::ZERO));
     #[cfg(unix)]
     drop(tokio::net::UnixStream::pair());

@@ -1,4 +1,4 @@
-//! The broker: what a program acquires locks with.
+//! The async client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,12 @@ use crate::input::check_key;
 use crate::multi_lock::AcquireAll;
 use crate::options::AcquireOptions;
 use crate::quota::QuotaClass;
-use crate::release::Explicit;
+use crate::release::ExplicitRelease;
 
-/// Acquires and releases locks, over connections that it keeps by itself.
+/// The client. It acquires and releases locks, and manages its own connections.
 ///
-/// Cheap to clone; all clones are one broker. Its tasks run on the runtime on
-/// which it was built and end with [`close`](TicketBroker::close), or when the
-/// last clone, ticket and acquire is gone.
+/// Cheap to clone; clones share one client. Its tasks run on the runtime where it was built. They exit on
+/// [`close`](TicketBroker::close), or when the last clone, ticket and acquire are dropped.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -35,7 +34,7 @@ use crate::release::Explicit;
 ///         // The critical section, guarded by ticket.token().
 ///         ticket.release().await?;
 ///     }
-///     Err(error) if error.kind() == ErrorKind::Timeout => println!("sold to somebody else"),
+///     Err(error) if error.kind() == ErrorKind::Timeout => println!("timed out waiting for the lock"),
 ///     Err(error) => return Err(error),
 /// }
 /// broker.close().await;
@@ -47,45 +46,45 @@ use crate::release::Explicit;
 pub struct TicketBroker(pub(crate) Arc<BrokerRef>);
 
 impl TicketBroker {
-    /// Waits in the queue of `key` for up to `wait` (at most 255 s; 0 is one
-    /// immediate try), then holds the lock for at most `lease` (1 s to 250 s).
+    /// Waits up to `wait` (at most 255 s; 0 is a try-lock) in the queue of `key`, then holds the lock for at
+    /// most `lease` (1 s to 250 s).
     ///
-    /// The lock is not re-entrant: its holder queues like anybody else.
+    /// Locks are not reentrant: the holder queues like any other client.
     ///
     /// # Errors
-    /// - `Timeout`, `Busy`, `NotConnected`: certainly not acquired.
-    /// - `Indeterminate`: sent, and the outcome is unknown. It is never sent
-    ///   again by itself; [`TicketError::verify`] clears it up.
-    /// - `InsufficientLease`: granted too late to be of use, and given back.
+    /// - `Timeout`, `Busy`, `NotConnected`: the lock was not acquired.
+    /// - `Indeterminate`: the request was sent and its outcome is unknown. It is never retried automatically;
+    ///   resolve it with [`TicketError::verify`].
+    /// - `InsufficientLease`: the grant arrived too late to be usable, and was released.
     /// - `InvalidInput`, `ClientCapacity`, `Closed`: nothing was sent.
     /// - `Auth`, `Tls`, `WrongDomain`: every connection fails for that reason.
     pub fn acquire(&self, key: &str, wait: Duration, lease: Duration) -> Acquire {
         self.acquire_with(key, AcquireOptions { wait, lease, min_remaining: None })
     }
 
-    /// One immediate try that never enters the queue; `Timeout` if the lock is held.
+    /// Tries to acquire the lock without queueing. Returns `Timeout` if it is held.
     ///
     /// # Errors
-    /// As [`acquire`](TicketBroker::acquire).
+    /// See [`acquire`](TicketBroker::acquire).
     pub fn try_acquire(&self, key: &str, lease: Duration) -> Acquire {
         self.acquire(key, Duration::ZERO, lease)
     }
 
-    /// An acquire with all its options.
+    /// Acquires a lock with the given options.
     ///
     /// # Errors
-    /// As [`acquire`](TicketBroker::acquire).
+    /// See [`acquire`](TicketBroker::acquire).
     pub fn acquire_with(&self, key: &str, options: AcquireOptions) -> Acquire {
         Acquire::new(Arc::clone(&self.0), key, &options)
     }
 
-    /// Acquires 2 to 32 locks, or none: waits up to `wait` for all of them together, then holds each for
-    /// at most `lease`.
+    /// Acquires 2 to 32 locks, all or nothing. Waits up to `wait` in total, then holds each lock for at most
+    /// `lease`.
     ///
-    /// They are taken one after the other in the order of the bytes of their names, whatever the order
-    /// of `keys`. So calls of this kind never wait for each other in a circle. Those that are held
-    /// already are [renewed](crate::Ticket::renew) while others are waited for, and once more when the
-    /// last one comes. Where the server renews nothing, their leases run meanwhile.
+    /// The locks are acquired sequentially in bytewise key order, regardless of the order of `keys`, so
+    /// multi-lock acquires cannot deadlock with each other. Locks already held are
+    /// [renewed](crate::Ticket::renew) while the call waits, and once more after the last grant. If the
+    /// server does not support renewal, their leases keep running down.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -96,7 +95,7 @@ impl TicketBroker {
     /// let (wait, lease) = (Duration::from_secs(30), Duration::from_secs(10));
     /// let both = broker.acquire_all(["account:7", "account:12"], wait, lease).await?;
     /// for (key, token) in both.tokens() {
-    ///     println!("{key} is ours, with token {token}");
+    ///     println!("acquired {key} with token {token}");
     /// }
     /// both.release().await?;
     /// # Ok::<(), ticketing::TicketError>(())
@@ -105,14 +104,15 @@ impl TicketBroker {
     /// ```
     ///
     /// # Errors
-    /// As [`acquire`](TicketBroker::acquire), for the first lock that was not acquired, whose
-    /// [key](TicketError::key) the error names. All others have been given back. That holds for
-    /// `Indeterminate` too: the client itself clears that one lock up in the background, within 5 s
-    /// unless the broker is [closed](TicketBroker::close) before. [`TicketError::verify`] waits for a
-    /// clear answer, but never hands that lock out.
-    /// `InsufficientLease`: when the last lock came, too little was left of the lease of this one, or
-    /// it ended before. `InvalidInput`: also a key that is named twice. Since servers count whole
-    /// seconds, `Timeout` may come up to 1 s after the end of the wait.
+    /// The errors of [`acquire`](TicketBroker::acquire), with the [key](TicketError::key) of the first lock
+    /// that failed. All other locks are released.
+    ///
+    /// - `Indeterminate`: the client verifies and releases that lock in the background, within 5 s unless it
+    ///   is [closed](TicketBroker::close) first. [`TicketError::verify`] waits for a definite outcome, but
+    ///   never returns the lock.
+    /// - `InsufficientLease`: at the last grant, this lock's lease had expired or had too little time left.
+    /// - `InvalidInput`: also for a duplicate key.
+    /// - `Timeout`: can be up to 1 s late, because servers count whole seconds.
     pub fn acquire_all<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -122,10 +122,11 @@ impl TicketBroker {
         self.acquire_all_with(keys, AcquireOptions { wait, lease, min_remaining: None })
     }
 
-    /// The same with all options. `min_remaining` counts for each of the locks, when the last one comes.
+    /// Acquires several locks with the given options. `min_remaining` applies to every lock at the time of
+    /// the last grant.
     ///
     /// # Errors
-    /// As [`acquire_all`](TicketBroker::acquire_all).
+    /// See [`acquire_all`](TicketBroker::acquire_all).
     pub fn acquire_all_with<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -134,28 +135,28 @@ impl TicketBroker {
         AcquireAll::new(Arc::clone(&self.0), keys, options)
     }
 
-    /// Gives back the lock that was granted under exactly this token, wherever
-    /// it was granted. A ticket does that by itself; this is for a
-    /// [`Grant`](crate::Grant).
+    /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a
+    /// [`Grant`](crate::Grant); a ticket releases its own lock.
     ///
     /// # Errors
-    /// As [`Ticket::release`](crate::Ticket::release), and `InvalidInput`. With
-    /// `ClientCapacity` nothing is done in the background: call it again.
+    /// The errors of [`Ticket::release`](crate::Ticket::release), and `InvalidInput`. After `ClientCapacity`
+    /// there is no background release, so retry the call.
     pub async fn release(&self, key: &str, token: u64) -> Result<(), TicketError> {
         check_key(key)?;
         let key = key.into();
         let Some(permit) = self.0.0.quotas.admit(QuotaClass::Release) else {
-            return Err(Cause::ClientCapacity(self.0.0.quotas.max_pending()).about_release(&key, token));
+            return Err(Cause::ClientCapacity(self.0.0.quotas.max_pending()).for_token(&key, token));
         };
         let span = tracing::debug_span!("release", key = &*key, token);
-        Explicit::new(&self.0.0, permit, Lock { key, token }).instrument(span).await
+        ExplicitRelease::new(&self.0.0, permit, Lock { key, token }).instrument(span).await
     }
 
-    /// Waits until a session is open that can be asked for locks.
+    /// Waits until a connection is ready to serve acquires.
     ///
     /// # Errors
-    /// `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for
-    /// that reason; `NotConnected` when the time is over; `Closed`.
+    /// - `Auth`, `Tls`, `WrongDomain`: returned as soon as every connection fails for that reason.
+    /// - `NotConnected`: the timeout elapsed.
+    /// - `Closed`: the client is closed.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), TicketError> {
         let until = self.0.0.now().saturating_add(nanos(timeout));
         let ready = Arc::clone(&self.0.0).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
@@ -166,29 +167,27 @@ impl TicketBroker {
         })?)
     }
 
-    /// What the tasks hold: it keeps nothing alive.
+    /// Returns the state shared with the tasks. Holding it does not keep the client running.
     pub(crate) fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.0.0)
     }
 
-    /// How the connections stand, in the order of the addresses; behind them those to
-    /// servers that nobody configured, but others name.
+    /// Returns the status of each connection: the configured addresses in order, then discovered servers.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionStatus> {
         self.0.0.directory.statuses()
     }
 
-    /// Ends the broker in order: no acquire begins any more, those that wait
-    /// end (`Closed`, or `Indeterminate` where that cannot be known), every lock
-    /// that a ticket still holds is given back, then all tasks end.
+    /// Shuts the client down gracefully.
     ///
-    /// Those tickets are over: nothing [remains](crate::Ticket::remaining) of them, and their
-    /// release says `Closed`. Whoever wants a lock to outlive its broker
-    /// [detaches](crate::Ticket::detach) it before.
+    /// New acquires are rejected, and pending ones fail with `Closed`, or `Indeterminate` if their outcome is
+    /// unknown. Every lock that a ticket still holds is released, and then all tasks exit.
     ///
-    /// Returns when all that is done, within 5 s, and within 2 s where no server answers; the
-    /// lease ends what was not confirmed by then. It is done all the same if the future is
-    /// dropped, and closing twice does no harm.
+    /// Those tickets report zero [remaining](crate::Ticket::remaining) time, and releasing them returns
+    /// `Closed`. To let a lock outlive the client, [detach](crate::Ticket::detach) it first.
+    ///
+    /// Returns within 5 s, or within 2 s if no server responds. A lock whose release is unconfirmed by then
+    /// is left to expire. Shutdown continues if the future is dropped, and `close` is idempotent.
     pub async fn close(&self) {
         self.0.0.directory.advance(Phase::Draining);
         self.0.0.reached(Phase::Done).await;

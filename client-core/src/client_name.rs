@@ -1,15 +1,15 @@
-//! How a client calls itself to the operators of its servers.
+//! The default client name that servers show to operators.
 
 use std::env;
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::LazyLock;
 
-/// Programs whose name says nothing: what they run does.
+/// Interpreters, for which the script name is more useful than the program name.
 const INTERPRETERS: [&str; 5] = ["python", "node", "ruby", "java", "php"];
 
-/// Program and host, such as `payroll.py@db3`.
-pub(crate) fn of_this_process() -> &'static str {
+/// Returns `program@host`, such as `payroll.py@db3`.
+pub(crate) fn default_name() -> &'static str {
     static NAME: LazyLock<String> = LazyLock::new(|| {
         let program = program(env::args_os(), Path::exists).unwrap_or_default();
         format!("{program}@{}", gethostname::gethostname().to_string_lossy())
@@ -17,8 +17,8 @@ pub(crate) fn of_this_process() -> &'static str {
     &NAME
 }
 
-/// The name of the program, or of the script that an interpreter runs; never any other part of the command line,
-/// which may be secret.
+/// Returns the name of the program, or of the script if the program is an interpreter. Other arguments may
+/// contain secrets and are never returned.
 fn program(mut arguments: impl Iterator<Item = OsString>, exists: impl Fn(&Path) -> bool) -> Option<String> {
     let name = |path: &Path| Some(path.file_name()?.to_string_lossy().into_owned());
     let program = name(Path::new(&arguments.next()?))?;
@@ -29,9 +29,9 @@ fn program(mut arguments: impl Iterator<Item = OsString>, exists: impl Fn(&Path)
         let path = Path::new(&argument);
         match argument.to_str() {
             Some("-m") => return arguments.next()?.into_string().ok(),
-            // What follows is code.
+            // The next argument is inline code.
             Some("-p" | "-r" | "--eval" | "--print" | "-") => break,
-            // Also behind other letters, as in `python3 -uc`.
+            // Combined short options, as in `python3 -uc`.
             Some(option)
                 if !option.starts_with("--") && option.starts_with('-') && option.ends_with(['c', 'e']) =>
             {
@@ -39,7 +39,7 @@ fn program(mut arguments: impl Iterator<Item = OsString>, exists: impl Fn(&Path)
             }
             Some(option) if option.starts_with('-') => {}
             _ if exists(path) => return name(path),
-            // The value of an option.
+            // An option value.
             _ => {}
         }
     }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_has_the_name_of_its_file() {
+    fn interpreters_are_named_after_their_script() {
         for (line, expected) in [
             ("/usr/bin/seat-sale --secret x", "seat-sale"),
             ("/usr/bin/python3.12 -X dev /srv/payroll.py secret", "payroll.py"),
@@ -65,6 +65,6 @@ mod tests {
             assert_eq!(found.as_deref(), Some(expected), "{line}");
         }
         assert_eq!(program(std::iter::empty(), |_| false), None);
-        assert!(of_this_process().contains('@'));
+        assert!(default_name().contains('@'));
     }
 }

@@ -1,8 +1,7 @@
-//! The clock of every deadline: nanoseconds that never go back and that go on
-//! while the machine sleeps, as the server's clock of a lease does.
+//! The clock for all deadlines: monotonic nanoseconds that include suspend, because the lease keeps running
+//! on the server.
 //!
-//! `Instant` stops during a suspend on Linux and macOS, and a ticket that slept through
-//! the end of its lease would still look good.
+//! `Instant` stops during suspend on Linux and macOS, so an expired ticket would look valid after resume.
 
 /// Nanoseconds in a second.
 pub(crate) const SECOND: u64 = 1_000_000_000;
@@ -10,7 +9,7 @@ pub(crate) const SECOND: u64 = 1_000_000_000;
 /// Nanoseconds in a millisecond.
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 
-/// Now, in nanoseconds since an arbitrary moment before this process began.
+/// Returns nanoseconds since an arbitrary point before the process started.
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 pub(crate) fn now() -> u64 {
     use rustix::time::{ClockId, clock_gettime};
@@ -20,22 +19,22 @@ pub(crate) fn now() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     #[cfg(not(target_vendor = "apple"))]
     let time = clock_gettime(ClockId::Boottime);
-    // The clock counts from boot: neither part is negative.
+    // The clock counts from boot, so neither field is negative.
     let part = |number: i64| u64::try_from(number).unwrap_or(0);
     part(time.tv_sec) * SECOND + part(time.tv_nsec)
 }
 
-/// Now, in nanoseconds since an arbitrary moment of this process.
+/// Returns nanoseconds since an arbitrary, process-specific point.
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 pub(crate) fn now() -> u64 {
     use std::sync::OnceLock;
     use std::time::Instant;
     static START: OnceLock<Instant> = OnceLock::new();
-    // Deadlines are also counted backwards from now, so zero is not the start.
+    // The offset leaves room to subtract durations from the current time.
     nanos(START.get_or_init(Instant::now).elapsed()).saturating_add(3600 * SECOND)
 }
 
-/// A duration in nanoseconds; what does not fit in 584 years counts as that.
+/// Converts a duration to nanoseconds, saturating at about 584 years.
 pub(crate) fn nanos(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Everything that can go wrong with a connection, in detail, for people.
+//! Detailed connection errors, for diagnostics.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -11,87 +11,91 @@ use ticketing_protocol::{Malformed, Reason};
 
 use crate::error_kind::ErrorKind;
 
-/// Why a connection could not be opened, or ended.
+/// Why a connection failed to open or was closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
-    #[error("the name cannot be resolved")]
+    #[error("cannot resolve host name")]
     Resolve(#[source] io::Error),
-    #[error("the name has no address")]
+    #[error("host name resolved to no addresses")]
     NoAddress,
     #[error("cannot connect")]
     Connect(#[source] io::Error),
     #[error("no {0} within 5 s")]
     Late(Stage),
-    #[error("no {0} so far")]
+    #[error("no {0} yet")]
     NotYet(Stage),
     #[error("the server closed the connection before its {0}")]
     ClosedBefore(Stage),
     #[error(
-        "TLS failed; is the certificate signed by a trusted CA, for this name, and does that port speak TLS?"
+        "TLS handshake failed (check that the port uses TLS, and that the certificate is signed by a \
+         trusted CA and valid for this name)"
     )]
     Tls(#[source] io::Error),
-    #[error("the handshake makes no sense")]
+    #[error("invalid handshake")]
     Handshake(#[source] BadHandshake),
-    #[error("the server refused the client secret: it is wrong, missing, or the server has none{}", hint(.0))]
+    #[error(
+        "the server rejected the client secret: it is wrong or missing, or the server has none{}",
+        hint(.0)
+    )]
     AuthFailed(Option<Invisible>),
-    #[error("the server belongs to the fencing domain {found}, expected was {expected}")]
+    #[error("wrong fencing domain: the server has {found}, expected {expected}")]
     WrongDomain { expected: Domain, found: DomainText },
     #[error(
-        "this server and {0} do not belong together, so each grants the same locks by itself: a client needs the \
-         nodes of one cluster, or one server"
+        "mismatched servers: this server and {0} are not in the same cluster and would grant the same locks \
+         independently; configure the nodes of one cluster, or one standalone server"
     )]
     Strangers(Arc<str>),
     #[error(
-        "the server runs and grants nothing yet (not_active): it waits for old leases to end, or its cluster has no \
-         majority or is not initialised; its log says which"
+        "the server is not granting locks yet (not_active): it is waiting for old leases to expire, or its \
+         cluster has no quorum or is not initialized; see the server log"
     )]
     NotActive,
-    #[error("the server ended the connection: {0}")]
+    #[error("the server rejected the connection: {0}")]
     Refused(Box<str>),
     #[error("the server closed the connection")]
     Closed,
-    #[error("reading or writing failed")]
+    #[error("I/O error")]
     Io(#[source] io::Error),
-    #[error("the server broke the protocol")]
+    #[error("protocol violation by the server")]
     Malformed(#[source] Malformed),
-    #[error("the server answered a request that is not pending ({0})")]
+    #[error("unsolicited response from the server ({0})")]
     Unsolicited(&'static str),
-    #[error("no byte came for 6 s while requests were pending")]
+    #[error("no data received for 6 s while requests were pending")]
     Silent,
-    #[error("another server leads, and this one left requests without an answer")]
+    #[error("the leader changed and this server left requests unanswered")]
     Outdated,
-    #[error("the connection was quiet for long, and no byte came when it was tried")]
+    #[error("idle connection did not respond to a probe")]
     Gone,
-    #[error("the server took no byte for 5 s")]
+    #[error("write stalled for 5 s")]
     Stuck,
-    #[error("no answer came in time")]
+    #[error("timed out waiting for a response")]
     Overdue,
-    #[error("it says that {0} leads")]
+    #[error("the server reports {0} as the leader")]
     Elsewhere(Box<str>, #[source] LeaderUnreachable),
     #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
     NoLeader,
-    #[error("nobody names that server any more")]
+    #[error("the server is no longer advertised by any node")]
     Retired,
-    #[error("the broker was closed")]
+    #[error("client was closed")]
     Stopped,
-    #[error("the runtime of the broker ended")]
+    #[error("client runtime shut down")]
     RuntimeGone,
 }
 
-/// Why there is no session with the server that leads.
+/// Why the client has no session with the leader.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LeaderUnreachable {
-    #[error("that one cannot be reached from here")]
+    #[error("the leader is unreachable from this client")]
     Failed(#[source] Arc<At<ConnectionError>>),
-    #[error("that one says that it does not")]
+    #[error("that node denies being the leader")]
     Denied,
-    #[error("that is none of the configured addresses, and no other is to be dialled")]
+    #[error("the leader is not a configured address, and the client is restricted to configured addresses")]
     NotConfigured,
-    #[error("there is no connection to that one so far")]
+    #[error("not connected to the leader yet")]
     NotYet,
 }
 
-/// How far a connection had come.
+/// A stage of connection setup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stage {
     Connection,
@@ -105,13 +109,13 @@ impl fmt::Display for Stage {
         f.write_str(match self {
             Self::Connection => "connection",
             Self::Tls => "TLS handshake",
-            Self::Greeting => "greeting (is that the right port, and does it want TLS?)",
+            Self::Greeting => "greeting (check the port and whether it requires TLS)",
             Self::FirstFrame => "first frame",
         })
     }
 }
 
-/// The domain that a server named, or none.
+/// Displays the domain that a server reported, if any.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DomainText(Option<Domain>);
 
@@ -125,13 +129,13 @@ impl fmt::Display for DomainText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(domain) => domain.fmt(f),
-            None => f.write_str("(none named)"),
+            None => f.write_str("(none)"),
         }
     }
 }
 
 impl ConnectionError {
-    /// What the text of an `E` frame means for us.
+    /// Converts the reason in an `E` frame.
     pub(crate) fn refused(reason: &str) -> Self {
         match Reason::parse(reason) {
             Some(Reason::AuthFailed) => Self::AuthFailed(None),
@@ -140,7 +144,7 @@ impl ConnectionError {
         }
     }
 
-    /// The kind of an error of configuration: no retry heals it, a person must.
+    /// Returns the kind if this is a configuration error, which retrying cannot fix.
     pub(crate) const fn configuration(&self) -> Option<ErrorKind> {
         match self {
             Self::AuthFailed(_) => Some(ErrorKind::Auth),
@@ -173,17 +177,17 @@ impl ConnectionError {
     }
 }
 
-/// What may be wrong with a secret that was refused.
+/// Formats the hint about invisible characters in a rejected secret.
 fn hint(invisible: &Option<Invisible>) -> String {
     invisible.map(|invisible| format!("; {invisible}")).unwrap_or_default()
 }
 
-/// Something with the address of the server that it is about.
+/// A value tagged with a server address.
 #[derive(Debug)]
 pub(crate) struct At<T> {
-    /// As it was configured, or as a server named it.
+    /// The address as configured, or as advertised by a server.
     pub address: Arc<str>,
-    /// What there is to say about it.
+    /// The tagged value.
     pub what: T,
 }
 
@@ -199,7 +203,7 @@ impl<T: std::error::Error> std::error::Error for At<T> {
     }
 }
 
-/// An error with all its sources, in one line.
+/// Formats an error and its source chain on one line.
 pub(crate) fn chain(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

@@ -1,7 +1,7 @@
-//! What a broker takes from outside: time, chance, connections, and what runs its tasks.
+//! The client's injectable dependencies: clock, randomness, transport and task wrapper.
 //!
-//! A program has all of it from the system. A simulation brings its own, and runs the broker on a
-//! tokio runtime whose time it controls: pauses and timeouts are timers of that.
+//! Production code uses the system's. A simulation supplies its own and runs the client on a tokio runtime
+//! with virtual time, which drives all delays and timeouts.
 
 use std::future::Future;
 use std::io;
@@ -11,33 +11,32 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::clock;
 
-/// A task of a broker.
+/// A background task of the client.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A stream of bytes to a server.
+/// A byte stream to a server.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
 
-/// An attempt to connect.
+/// A connection attempt.
 pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
 
-/// What a broker takes from outside.
+/// The client's injectable dependencies.
 #[derive(Clone, Copy, Debug)]
 pub struct Environment {
-    /// Nanoseconds on a clock that never goes back, and that goes on while the machine sleeps.
+    /// Returns nanoseconds on a monotonic clock that advances during suspend.
     pub now: fn() -> u64,
-    /// Any of all numbers: with one of them a broker begins to number its acquires, which no other
-    /// client may do.
+    /// Returns a uniformly random number. It seeds the owner IDs, which must not collide between clients.
     pub random: fn() -> u64,
-    /// Connects to `host:port`; `None`: by TCP, and TLS where that is set.
+    /// Connects to `host:port`. `None` uses TCP, with TLS if configured.
     pub connect: Option<fn(&str) -> Connecting>,
-    /// What is spawned in the place of a task.
+    /// Wraps each task before it is spawned.
     pub task: fn(Task) -> Task,
 }
 
 impl Environment {
-    /// That of a program.
+    /// The production environment.
     pub(crate) const SYSTEM: Self =
         Self { now: clock::now, random: rand::random, connect: None, task: |task| task };
 }

@@ -1,5 +1,5 @@
-//! One opaque error with a few kinds: a kind exists only where callers act
-//! differently. The details are for people, in the text and the source chain.
+//! The crate's opaque error type. A kind exists only where callers need to handle it differently; details go
+//! in the message and the source chain.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -13,10 +13,10 @@ use crate::error_kind::ErrorKind;
 use crate::input::{AcquireParams, Invalid, secs};
 use crate::tls::BadTls;
 
-/// Why a request did not end as asked.
+/// The error returned by all client operations.
 ///
-/// [`kind`](TicketError::kind) is what code should look at. The text, and the
-/// chain of [`source`](StdError::source)s behind it, say what happened where.
+/// Match on [`kind`](TicketError::kind). The message and the [`source`](StdError::source) chain are for
+/// diagnostics.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
@@ -42,88 +42,88 @@ struct Inner {
     others: Vec<TicketError>,
 }
 
-/// All that is needed to ask how an acquire went.
+/// The state needed to verify an indeterminate acquire.
 #[derive(Clone, Debug)]
 pub(crate) struct IndeterminateAcquire {
-    /// An error that lies around keeps no connection open.
+    /// Weak, so that a stored error does not keep connections open.
     pub(crate) broker_ref: Weak<BrokerRef>,
     pub(crate) key: Arc<str>,
     pub(crate) owner: u64,
     pub(crate) params: AcquireParams,
-    /// The moment before the first byte of the acquire was handed over.
+    /// Timestamp taken before the first byte of the acquire was written.
     pub(crate) sent_at: u64,
     pub(crate) claim: Arc<Claim>,
-    /// The session that still owes the answer of the acquire, and so cannot be asked.
-    pub(crate) asked: Option<Arc<SessionHandle>>,
-    /// It was wanted together with others, which were not acquired: its ticket is for nobody.
+    /// The session on which the acquire is still pending. It cannot be used to verify.
+    pub(crate) pending_on: Option<Arc<SessionHandle>>,
+    /// Part of a failed multi-lock acquire: a grant is released instead of returned.
     pub(crate) is_disowned: bool,
 }
 
-/// What happened, in detail.
+/// The detailed cause of a [`TicketError`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Cause {
-    #[error("the wait ran out before its turn came")]
+    #[error("timed out waiting for the lock")]
     Timeout,
-    #[error("the server turned the acquire down: it is at a limit, or does not lead now; try again later")]
+    #[error("server busy: it is at a limit or is not the leader; retry later")]
     Busy,
-    #[error("there was no usable connection in time; nothing was sent")]
+    #[error("timed out waiting for a usable connection; nothing was sent")]
     NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
-        "the acquire was sent, but no answer came: its outcome is unknown, so the critical section is off limits; \
-         verify can clear it up, and the lease ends it in any case"
+        "acquire outcome is unknown: the request was sent but no response arrived; do not enter the \
+         critical section; call verify or let the lease expire"
     )]
     Indeterminate {
         #[source]
         why: Option<Arc<At<ConnectionError>>>,
-        uncertain: Box<IndeterminateAcquire>,
+        unresolved: Box<IndeterminateAcquire>,
     },
     #[error(
-        "{}; it was released",
+        "{}; the lock was released",
         if .left.is_zero() {
-            "its lease was over before it could be used".to_owned()
+            "lease expired before the grant could be used".to_owned()
         } else {
-            format!("only {} of its lease was left, less than the {} that were asked for", secs(.left), secs(.wanted))
+            format!("only {} of the lease remained, less than the required {}", secs(.left), secs(.wanted))
         }
     )]
     InsufficientLease { left: Duration, wanted: Duration },
-    #[error("the lock is not held under that token: its lease ran out, or it was released before")]
+    #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
-    #[error("the release was not confirmed within 5 s; the lease will end the lock")]
+    #[error("release not confirmed within 5 s; at worst the lock is held until its lease expires")]
     ReleaseUnconfirmed {
         #[source]
         why: Option<Arc<At<ConnectionError>>>,
-        /// Whether any try of it was.
+        /// Whether any attempt was sent.
         sent: bool,
     },
     #[error(
-        "the release was sent and lost its answer, and the lock is not held any more: \
-         either that ended it, or its lease had run out before"
+        "release response was lost and the lock is no longer held: either the release succeeded or the \
+         lease had already expired"
     )]
     ReleasedOrExpired,
     #[error(
-        "the server does not renew the lease: the lock has been held for as long as it allows (--max-hold), \
-         or a node of the cluster runs a release that does not know renewals; the lease ends as before"
+        "renewal rejected: the maximum hold time (--max-hold) is reached, or a cluster node runs a version \
+         without renewal support; the previous expiry stands"
     )]
     NotRenewed,
-    #[error("the renewal was not confirmed within 5 s; until the next one is, the lease ends as before")]
+    #[error("renewal not confirmed within 5 s; the previous expiry stands")]
     RenewalUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
     #[error("no server accepts this client")]
     Refused(#[source] Arc<At<ConnectionError>>),
-    #[error("TLS cannot be set up")]
+    #[error("TLS setup failed")]
     BadTls(#[source] BadTls),
     #[error("{0}")]
     Invalid(Invalid),
-    #[error("{0} requests are pending already, as many as this client allows")]
+    #[error("too many pending requests: the client limit is {0}")]
     ClientCapacity(usize),
-    #[error("the broker is closed")]
+    #[error("client is closed")]
     Closed,
-    #[error("the server does not speak extension 1 of the protocol, which this needs")]
+    #[error("server does not support protocol extension 1, which this call requires")]
     Unsupported,
     #[error(
-        "the server renews no leases: it is of an older release, or does not offer extension 3 of the \
-         protocol (--max-hold 0)"
+        "server does not support lease renewal: it runs an older version or has protocol extension 3 \
+         disabled (--max-hold 0)"
     )]
-    NoRenewals,
+    RenewalUnsupported,
 }
 
 impl Cause {
@@ -141,18 +141,18 @@ impl Cause {
             Self::Invalid(_) => ErrorKind::InvalidInput,
             Self::ClientCapacity(_) => ErrorKind::ClientCapacity,
             Self::Closed => ErrorKind::Closed,
-            Self::Unsupported | Self::NoRenewals => ErrorKind::Unsupported,
+            Self::Unsupported | Self::RenewalUnsupported => ErrorKind::Unsupported,
         }
     }
 
-    /// The error of an acquire.
-    pub(crate) fn about_acquire(self, key: &Arc<str>, owner: u64) -> TicketError {
+    /// Builds an error with the key and owner of an acquire.
+    pub(crate) fn for_acquire(self, key: &Arc<str>, owner: u64) -> TicketError {
         let key = Some(Arc::clone(key));
         TicketError(Box::new(Inner { key, owner: Some(owner), ..Inner::of(self) }))
     }
 
-    /// The error of a renewal or a release.
-    pub(crate) fn about_release(self, key: &Arc<str>, token: u64) -> TicketError {
+    /// Builds an error with the key and token of a renewal or release.
+    pub(crate) fn for_token(self, key: &Arc<str>, token: u64) -> TicketError {
         let key = Some(Arc::clone(key));
         TicketError(Box::new(Inner { key, token: Some(token), ..Inner::of(self) }))
     }
@@ -176,10 +176,10 @@ impl From<Invalid> for TicketError {
     }
 }
 
-/// A question for each kind.
+/// Defines one `is_*` predicate per kind.
 macro_rules! predicates {
     ($($name:ident: $kind:ident,)*) => { $(
-        #[doc = concat!("Whether it is [`ErrorKind::", stringify!($kind), "`].")]
+        #[doc = concat!("Returns `true` if the kind is [`ErrorKind::", stringify!($kind), "`].")]
         #[must_use]
         pub fn $name(&self) -> bool {
             self.kind() == ErrorKind::$kind
@@ -188,40 +188,39 @@ macro_rules! predicates {
 }
 
 impl TicketError {
-    /// What went wrong, as far as a caller's next step depends on it.
+    /// Returns the error kind.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.cause.kind()
     }
 
-    /// The key that was asked for, if it was a legal one.
+    /// Returns the requested key, if it was valid.
     #[must_use]
     pub fn key(&self) -> Option<&str> {
         self.0.key.as_deref()
     }
 
-    /// The owner number of the acquire, as the server knows it.
+    /// Returns the owner ID of the acquire, as sent to the server.
     #[must_use]
     pub fn owner(&self) -> Option<u64> {
         self.0.owner
     }
 
-    /// The fencing token that a renewal or a release named.
+    /// Returns the fencing token of the failed renewal or release.
     #[must_use]
     pub fn token(&self) -> Option<u64> {
         self.0.token
     }
 
-    /// What went wrong with other locks in the same call, where it was about several; see
-    /// [`Tickets`](crate::Tickets). Each of them names its key.
+    /// Returns the errors for the other locks of a multi-lock call, each with its own key. See
+    /// [`Tickets`](crate::Tickets).
     #[must_use]
     pub fn others(&self) -> &[Self] {
         &self.0.others
     }
 
-    /// The outcome of a call about several locks. That one of them was not held any more comes first: it
-    /// is what a caller must know.
-    pub(crate) fn of_several(outcomes: impl IntoIterator<Item = Result<(), Self>>) -> Result<(), Self> {
+    /// Merges the results of a multi-lock call. `NotHeld` goes first because the caller must not miss it.
+    pub(crate) fn merge(outcomes: impl IntoIterator<Item = Result<(), Self>>) -> Result<(), Self> {
         let mut errors: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
         errors.sort_by_key(|error| !error.is_not_held());
         let mut errors = errors.into_iter();
@@ -230,12 +229,12 @@ impl TicketError {
         Err(first)
     }
 
-    /// Gives away what can be asked how it went, if that is unknown. The error can still be asked, but no
-    /// ticket comes of it any more.
+    /// Takes over verification of an indeterminate acquire. The error can still be verified, but never yields
+    /// a ticket.
     pub(crate) fn disown(&mut self) -> Option<IndeterminateAcquire> {
-        let Cause::Indeterminate { uncertain, .. } = &mut self.0.cause else { return None };
-        uncertain.is_disowned = true;
-        Some(IndeterminateAcquire::clone(uncertain))
+        let Cause::Indeterminate { unresolved, .. } = &mut self.0.cause else { return None };
+        unresolved.is_disowned = true;
+        Some(IndeterminateAcquire::clone(unresolved))
     }
 
     predicates! {
@@ -255,21 +254,21 @@ impl TicketError {
         is_unsupported: Unsupported,
     }
 
-    /// Whether a release that ended as [`ReleaseUnconfirmed`](ErrorKind::ReleaseUnconfirmed)
-    /// may have ended the lock: it was sent, and its answer was lost.
+    /// Returns `true` if a [`ReleaseUnconfirmed`](ErrorKind::ReleaseUnconfirmed) release was sent and its
+    /// response was lost.
     ///
-    /// Most likely it did, and what was done under the lock was protected; where that must be
-    /// certain, the fencing token in the database tells. Never so with
-    /// [`NotHeld`](ErrorKind::NotHeld): that lock ended before, most likely with its lease.
+    /// Such a release most likely succeeded, in which case the critical section was protected. To be certain,
+    /// check the fencing token in the database. Always `false` for [`NotHeld`](ErrorKind::NotHeld): that lock
+    /// was already gone, most likely because its lease expired.
     #[must_use]
     pub const fn may_have_released(&self) -> bool {
         matches!(self.0.cause, Cause::ReleaseUnconfirmed { sent: true, .. } | Cause::ReleasedOrExpired)
     }
 
-    /// What can be asked how it went, if that is unknown.
-    pub(crate) fn uncertain(&self) -> Option<&IndeterminateAcquire> {
+    /// Returns the state needed for verification, if the acquire is indeterminate.
+    pub(crate) fn unresolved(&self) -> Option<&IndeterminateAcquire> {
         match &self.0.cause {
-            Cause::Indeterminate { uncertain, .. } => Some(uncertain),
+            Cause::Indeterminate { unresolved, .. } => Some(unresolved),
             Cause::Timeout
             | Cause::Busy
             | Cause::NotConnected(_)
@@ -285,7 +284,7 @@ impl TicketError {
             | Cause::ClientCapacity(_)
             | Cause::Closed
             | Cause::Unsupported
-            | Cause::NoRenewals => None,
+            | Cause::RenewalUnsupported => None,
         }
     }
 }

@@ -1,46 +1,46 @@
-//! What a caller can act on: the kinds of errors, the same in every language.
+//! Error kinds, shared by all language bindings.
 
 use std::fmt;
 
-/// What went wrong, as far as a caller's next step depends on it.
+/// The category of an error. Each kind calls for different handling.
 ///
-/// Exhaustive on purpose: a new kind is a new decision for every caller.
+/// Deliberately exhaustive: every caller has to decide how to handle a new kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The wait ran out in the queue. The lock was not acquired.
+    /// The wait timed out in the queue. The lock was not acquired.
     Timeout,
-    /// The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+    /// The server is at a limit or is not the leader. The lock was not acquired or not renewed.
     Busy,
-    /// No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+    /// No connection became usable in time. An acquire was not sent; a renewal is unconfirmed.
     NotConnected,
-    /// The acquire was sent and its outcome is unknown. Do not enter the
-    /// critical section; [`TicketError::verify`](crate::TicketError::verify) can clear it up.
+    /// The acquire was sent and its outcome is unknown. Do not enter the critical section;
+    /// [`TicketError::verify`](crate::TicketError::verify) can resolve it.
     Indeterminate,
-    /// The lock came with too little of its lease left, and was released.
+    /// The grant arrived with too little lease time remaining, and the lock was released.
     InsufficientLease,
-    /// Not held under that token: the lease ran out, or it was released before.
+    /// The lock is not held under this token: the lease expired or the lock was already released.
     NotHeld,
-    /// Whether this release ended the lock is unknown: no answer came, or that of its
-    /// first try was lost. The lease ends the lock in any case.
+    /// The outcome of the release is unknown: no response arrived, or the response to the first attempt was
+    /// lost. At worst, the lease expires.
     ReleaseUnconfirmed,
-    /// The server refused the client secret.
+    /// The server rejected the client secret.
     Auth,
-    /// TLS could not be set up, or the certificate is not trusted.
+    /// TLS setup failed, or the certificate is untrusted.
     Tls,
-    /// The server belongs to another fencing domain than the expected one.
+    /// The server's fencing domain differs from the expected one.
     WrongDomain,
-    /// An argument breaks a rule; nothing was sent.
+    /// An argument is invalid. Nothing was sent.
     InvalidInput,
-    /// Too many requests are pending in this client; nothing was sent.
+    /// The client has too many pending requests. Nothing was sent.
     ClientCapacity,
-    /// The broker is closed.
+    /// The client is closed.
     Closed,
-    /// The server does not speak the protocol extension that this needs.
+    /// The server lacks a required protocol extension.
     Unsupported,
 }
 
 impl ErrorKind {
-    /// Every kind.
+    /// All error kinds.
     pub const ALL: [Self; 14] = [
         Self::Timeout,
         Self::Busy,
@@ -58,7 +58,7 @@ impl ErrorKind {
         Self::Unsupported,
     ];
 
-    /// The name that every language shares.
+    /// Returns the name of the kind, which is the same in every language.
     ///
     /// ```
     /// assert_eq!(ticketing::ErrorKind::NotConnected.as_str(), "not_connected");

@@ -1,5 +1,5 @@
-//! The rules of arguments, checked before anything is sent. Nothing is clamped;
-//! only fractions of a second are rounded up, since the wire has whole ones.
+//! Argument validation, done before anything is sent. Values are never clamped. Fractional seconds are
+//! rounded up because the wire protocol uses whole seconds.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -14,55 +14,59 @@ use crate::error_kind::ErrorKind;
 use crate::options::AcquireOptions;
 use crate::session::USABLE_LEASE_PER_MILLE;
 
-/// Which rule an argument breaks.
+/// An invalid argument or API misuse.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Invalid {
     #[error("{0}")]
     Key(InvalidKey),
-    #[error("a lease of {} s; it must be {} s to {} s", .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end())]
+    #[error(
+        "invalid lease of {} s: must be {} s to {} s",
+        .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end()
+    )]
     Lease(Duration),
-    #[error("a wait of {} s; it must be at most {MAX_WAIT_SECS} s", .0.as_secs_f64())]
+    #[error("invalid wait of {} s: must be at most {MAX_WAIT_SECS} s", .0.as_secs_f64())]
     Wait(Duration),
     #[error(
-        "{} of a lease of {} can never be left at its grant: less than {} is",
-        secs(.min_remaining), secs(.lease), secs(.most)
+        "invalid minimum remaining time of {} for a lease of {}: must be less than {}",
+        secs(.min_remaining), secs(.lease), secs(.max)
     )]
-    MinRemaining { min_remaining: Duration, lease: Duration, most: Duration },
+    MinRemaining { min_remaining: Duration, lease: Duration, max: Duration },
     #[error("{0}")]
     Address(BadAddress),
-    #[error("no address was given; name at least one server as host:port")]
+    #[error("no address given: specify at least one server as host:port")]
     NoAddress,
-    #[error("the secret is given twice, as secret and as token, its older name; give secret alone")]
-    TwoSecrets,
-    #[error("at most 0 pending requests: nothing could ever be sent")]
+    #[error("both secret and its legacy alias token are set: set only secret")]
+    ConflictingSecrets,
+    #[error("invalid limit of 0 pending requests: must be at least 1")]
     MaxPending,
-    #[error("a broker must be built inside a tokio runtime (the blocking client brings its own)")]
+    #[error("the async client must be built inside a tokio runtime (the blocking client has its own)")]
     NoRuntime,
-    #[error("the thread of the blocking client cannot be started: {0}")]
+    #[error("cannot start the client thread: {0}")]
     NoThread(std::io::Error),
-    #[error("only an indeterminate acquire can be verified, and this one is {0}")]
+    #[error("only an indeterminate acquire can be verified, but the error kind is {0}")]
     NotIndeterminate(ErrorKind),
-    #[error("this acquire was verified before, and its ticket was handed out then")]
+    #[error("acquire was already verified and its ticket returned")]
     AlreadyVerified,
-    #[error("this acquire has told its outcome before; begin another one")]
+    #[error("acquire has already completed; start a new one")]
     AlreadyCompleted,
-    #[error("this ticket is kept already, up to the end that was named first")]
+    #[error("keep was already called on this ticket; the first time limit stands")]
     AlreadyKept,
     #[error(
-        "{} to {} locks can be asked for together, not {}{}",
-        MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(), if .0 > MULTI_LOCK_KEYS.end() { "as many as " } else { "" }, .0
+        "a multi-lock acquire takes {} to {} keys, got {}{}",
+        MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(),
+        if .0 > MULTI_LOCK_KEYS.end() { "at least " } else { "" }, .0
     )]
-    HowMany(usize),
-    #[error("key {0} of those that were asked for together: {1}")]
+    KeyCount(usize),
+    #[error("key {0} of the multi-lock acquire: {1}")]
     KeyAt(usize, InvalidKey),
-    #[error("{0:?} is asked for twice, and would wait for itself")]
+    #[error("duplicate key {0:?}: the acquire would deadlock")]
     DuplicateKey(Arc<str>),
 }
 
-/// How many locks can be acquired together.
+/// The number of keys that a multi-lock acquire accepts.
 pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 2..=32;
 
-/// What an acquire asks for, in the units of the wire.
+/// Validated acquire options, in wire units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AcquireParams {
     pub(crate) wait_secs: u8,
@@ -72,25 +76,25 @@ pub(crate) struct AcquireParams {
 }
 
 impl AcquireParams {
-    /// For an acquire that is refused.
+    /// Placeholder for an acquire that failed validation.
     pub(crate) const NONE: Self = Self { wait_secs: 0, lease_secs: 0, min_remaining: 0 };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
         let AcquireOptions { wait, lease, min_remaining } = *options;
-        // A byte on the wire, of which every value is legal.
+        // One byte on the wire; every value is valid.
         let wait_secs = whole_secs(wait).ok_or(Invalid::Wait(wait))?;
         let lease_secs = check_lease(lease)?;
         let min_remaining = min_remaining.unwrap_or_default();
-        // What is left of a fresh lease, had its grant come in no time at all.
-        let most = Duration::from_millis(u64::from(lease_secs) * USABLE_LEASE_PER_MILLE);
-        if min_remaining >= most {
-            return Err(Invalid::MinRemaining { min_remaining, lease, most });
+        // The usable part of a new lease at zero latency.
+        let max = Duration::from_millis(u64::from(lease_secs) * USABLE_LEASE_PER_MILLE);
+        if min_remaining >= max {
+            return Err(Invalid::MinRemaining { min_remaining, lease, max });
         }
         Ok(Self { wait_secs, lease_secs, min_remaining: nanos(min_remaining) })
     }
 }
 
-/// A lease as the wire has it.
+/// Validates a lease and converts it to whole seconds.
 pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
     whole_secs(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
 }
@@ -104,7 +108,7 @@ fn whole_secs(duration: Duration) -> Option<u8> {
     duration.as_secs().checked_add(up).and_then(|secs| u8::try_from(secs).ok())
 }
 
-/// A duration as people write it, to the millisecond.
+/// Formats a duration in seconds, with millisecond precision.
 pub(crate) fn secs(duration: &Duration) -> String {
     let millis = duration.as_secs_f64() * 1000.0;
     format!("{} s", millis.round() / 1000.0)
@@ -137,36 +141,36 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_range_is_refused_and_never_clamped() {
+    fn out_of_range_values_are_rejected_not_clamped() {
         for lease in [0.0, 250.1, 251.0, 256.0, 1e9] {
             assert!(matches!(params(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
         }
         for wait in [255.1, 256.0, 1e9] {
             assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
         }
-        let told = params(1.0, 250.000_000_1).unwrap_err().to_string();
-        assert_eq!(told, "a lease of 250.0000001 s; it must be 1 s to 250 s");
+        let message = params(1.0, 250.000_000_1).unwrap_err().to_string();
+        assert_eq!(message, "invalid lease of 250.0000001 s: must be 1 s to 250 s");
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
         assert!(matches!(AcquireParams::check(&longest), Err(Invalid::Wait(_))));
-        // Half a percent of a lease is never counted on; the lease is that of the wire.
-        let wanting = |min_remaining| AcquireOptions {
+        // The 0.5% drift margin applies to the lease after rounding up.
+        let with_min = |min_remaining| AcquireOptions {
             lease: Duration::from_millis(1_500),
             min_remaining: Some(min_remaining),
             ..AcquireOptions::default()
         };
         for too_much in [1_990, 1_995, 2_000, 2_001] {
-            let refused = AcquireParams::check(&wanting(Duration::from_millis(too_much)));
-            assert!(matches!(refused, Err(Invalid::MinRemaining { .. })), "{refused:?}");
+            let result = AcquireParams::check(&with_min(Duration::from_millis(too_much)));
+            assert!(matches!(result, Err(Invalid::MinRemaining { .. })), "{result:?}");
         }
-        let most = Duration::from_millis(1_990) - Duration::from_nanos(1);
+        let max = Duration::from_millis(1_990) - Duration::from_nanos(1);
         assert_eq!(
-            AcquireParams::check(&wanting(most)).map(|params| params.min_remaining).ok(),
+            AcquireParams::check(&with_min(max)).map(|params| params.min_remaining).ok(),
             Some(1_989_999_999)
         );
     }
 
     #[test]
-    fn the_broken_rule_of_a_key_is_named() {
+    fn key_errors_name_the_violated_rule() {
         for (key, rule) in [("", "empty"), ("a b", "0x20"), ("a\n", "0x0a"), (&"k".repeat(129), "129 bytes")]
         {
             let text = check_key(key).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Client of the Ticketing lock service: FIFO distributed locks with fencing tokens.
+//! Client for the Ticketing lock service: FIFO distributed locks with leases and fencing tokens.
 //!
 //! ```
 //! # let server = ticketing_test_support::Server::start(&[]);
@@ -9,7 +9,7 @@
 //!
 //! let broker = TicketBroker::connect([address])?;
 //! let ticket = broker.acquire("seat:12", Duration::from_secs(30), Duration::from_secs(10)).await?;
-//! // Nobody else holds "seat:12" now. Guard what is written with ticket.token().
+//! // Critical section. Store ticket.token() with each write.
 //! ticket.release().await?;
 //! broker.close().await;
 //! # Ok::<(), ticketing::TicketError>(())
@@ -17,35 +17,28 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! * [`TicketBroker`] keeps connections to all servers in the background, heals
-//!   them by itself, and takes any number of requests at once.
-//! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`]
-//!   tells its place meanwhile.
-//! * [`Ticket`] is a lock that is held, with its fencing token; dropped, it is
-//!   given back.
-//! * [`Tickets`] are several locks that were acquired together, without deadlocks.
-//! * [`TicketError`] says what went wrong; its [`ErrorKind`] is what code looks
-//!   at, and is the same in every language.
-//! * `fencing` keeps what the lock promises in a database of yours; each database is a feature
+//! * [`TicketBroker`] is the client. It connects to all servers in the background, reconnects automatically,
+//!   and multiplexes concurrent requests.
+//! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`] queries its queue position.
+//! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.
+//! * [`Tickets`] is a set of locks acquired together, without deadlocks.
+//! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
+//! * `fencing` enforces fencing tokens in your database. Each database has a Cargo feature
 //!   (`fencing-postgres`, `fencing-mysql`, `fencing-sqlite`).
-//! * [`blocking`] is the same for code without async; [`embed`] is for bindings of
-//!   other languages.
+//! * [`blocking`] is the synchronous API. [`embed`] is the API for language bindings.
 //!
-//! # What is certain
-//! An acquire ends in exactly one way. It is sent again by itself only if not
-//! one byte of it was handed to a socket before. If it was sent and no answer
-//! came, it is [`Indeterminate`](ErrorKind::Indeterminate): the lock may be
-//! held in your name, so do not enter the critical section; ask
-//! [`TicketError::verify`], or let the lease end it. A grant that arrives when
-//! its caller has gone is given back by the client itself.
+//! # Guarantees
+//! An acquire has exactly one outcome. The client retries it only if none of its bytes were written to a
+//! socket. If it was sent and no response arrived, it is [`Indeterminate`](ErrorKind::Indeterminate): the
+//! lock may have been granted, but do not enter the critical section. Call [`TicketError::verify`], or let
+//! the lease expire. A grant that arrives after cancellation is released automatically.
 //!
-//! # What no lock can do
-//! A process can be stopped with the lock in its hand and wake up when the
-//! lease is over. [`Ticket::remaining`] tells, but time passes after every
-//! question. What guards the data is the fencing token: write it with the data,
-//! in the same transaction, only where the one stored there is not greater.
+//! # Fencing
+//! A process can be paused while it holds a lock and resume after the lease has expired. Checking
+//! [`Ticket::remaining`] is not enough, because the pause can follow the check. Protect data with the fencing
+//! token: write it in the same transaction as the data, and only if the stored token is not greater.
 
-// From the ground up: no module imports one of a later group. First values and errors.
+// Modules are grouped by layer, and none imports from a later group. First: values and errors.
 mod address;
 mod clock;
 mod connection_error;
@@ -58,15 +51,15 @@ mod quota;
 mod threads;
 mod tls;
 
-// One connection: what is decided without IO, then its socket.
+// One connection: the sans-I/O state machine, then its socket.
 mod session;
 
 mod connection;
 
-// All connections of a broker, and which of them leads to the leader.
+// The connection pool and leader tracking.
 mod broker;
 
-// What a program asks for.
+// Client operations.
 mod acquire;
 mod error;
 mod placement;
@@ -84,7 +77,7 @@ mod client_name;
 
 mod builder;
 
-// The same for others: threads, languages, databases, simulations.
+// Adapters for threads, language bindings, databases and simulations.
 pub mod blocking;
 pub mod embed;
 #[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
@@ -99,7 +92,7 @@ pub use client::TicketBroker;
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
 pub use multi_lock::{AcquireAll, Tickets};
-/// The older name of [`Secret`].
+/// Legacy alias of [`Secret`].
 #[doc(hidden)]
 pub use options::Secret as Token;
 pub use options::{AcquireOptions, Secret, TlsOptions};
@@ -109,7 +102,7 @@ pub use ticket::{Grant, Ticket};
 pub use ticketing_protocol::handshake::Domain;
 pub use verify::Verdict;
 
-// The Rust of the manual is compiled like every other example.
+// Compiles the examples in the guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/rust.md")]
 struct Manual;

@@ -1,8 +1,7 @@
-//! Several locks at once: all or nothing, and without deadlocks.
+//! Multi-lock acquire: all or nothing, and deadlock-free.
 //!
-//! Whoever wants them takes them one after the other, and all in the same order: that of the bytes of
-//! their names, which is the same in every language. Asked for at once, the requests of two clients
-//! could mix on their way, and each would get what the other waits for.
+//! Every client acquires the locks sequentially in bytewise key order, which is the same in every language.
+//! If the requests were sent concurrently, those of two clients could interleave and deadlock.
 
 use std::fmt;
 use std::future::Future;
@@ -25,26 +24,26 @@ use crate::options::AcquireOptions;
 use crate::renewal::{self, AutoRenewal, Kept};
 use crate::ticket::{Grant, Ticket};
 
-/// How long the background tries to find out what became of an acquire whose answer was lost.
-const CLEAR_UP: Duration = Duration::from_secs(5);
+/// Timeout for verifying an indeterminate acquire in the background.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An acquire of several locks under way: a future of [`Tickets`]; made by
+/// A pending multi-lock acquire: a future that resolves to [`Tickets`]. Created by
 /// [`TicketBroker::acquire_all`](crate::TicketBroker::acquire_all).
 ///
-/// It begins when it is first polled, and its wait counts from there. Dropping it is safe at any
-/// moment: it leaves the queue in which it waits, and gives back what it has taken so far.
+/// The request and its wait start on the first poll. The future can be dropped at any time: it leaves its
+/// current queue and releases the locks acquired so far.
 #[must_use = "futures do nothing unless awaited"]
-pub struct AcquireAll(Option<Steps>);
+pub struct AcquireAll(Option<AcquireAllFuture>);
 
-/// What it does, from one poll to the next, until it has told its outcome.
-type Steps = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>> + Send>>;
+/// The future inside [`AcquireAll`], dropped on completion.
+type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>> + Send>>;
 
-/// Several locks that are held; see [`TicketBroker::acquire_all`](crate::TicketBroker::acquire_all).
+/// A set of held locks. See [`TicketBroker::acquire_all`](crate::TicketBroker::acquire_all).
 ///
-/// Each has a fencing token of its own. What is protected by two of them stores both tokens, and is
-/// written only where neither stored one is greater.
+/// Each lock has its own fencing token. Data protected by two locks should store both tokens, and accept a
+/// write only if neither stored token is greater than the writer's.
 ///
-/// Dropped, they are all given back in the background, as a [`Ticket`] is.
+/// Dropping the set releases all locks in the background, as for a [`Ticket`].
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -63,11 +62,11 @@ type Steps = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>> + Send>>;
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[must_use = "tickets that are dropped are released at once"]
+#[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets {
-    /// Whoever renews the leases, if anybody does. Dropped before the tickets are.
-    keeping: OnceLock<AutoRenewal>,
-    /// In the order in which they were taken.
+    /// The renewal task, if any. Declared first so that it is dropped before the tickets.
+    auto_renewal: OnceLock<AutoRenewal>,
+    /// In acquisition order.
     tickets: Vec<Ticket>,
     broker_ref: Arc<BrokerRef>,
     lease_secs: u8,
@@ -79,7 +78,7 @@ impl AcquireAll {
         keys: impl IntoIterator<Item = K>,
         options: AcquireOptions,
     ) -> Self {
-        let checked = in_order(keys).and_then(|keys| Ok((keys, AcquireParams::check(&options)?)));
+        let checked = sorted_keys(keys).and_then(|keys| Ok((keys, AcquireParams::check(&options)?)));
         Self(Some(Box::pin(async move {
             let (keys, params) = checked?;
             acquire(broker_ref, keys, options, params).await
@@ -91,8 +90,8 @@ impl Future for AcquireAll {
     type Output = Result<Tickets, TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(steps) = &mut self.0 else { return Poll::Ready(Err(Invalid::AlreadyCompleted.into())) };
-        let outcome = ready!(steps.as_mut().poll(cx));
+        let Some(future) = &mut self.0 else { return Poll::Ready(Err(Invalid::AlreadyCompleted.into())) };
+        let outcome = ready!(future.as_mut().poll(cx));
         self.0 = None;
         Poll::Ready(outcome)
     }
@@ -104,27 +103,27 @@ impl fmt::Debug for AcquireAll {
     }
 }
 
-/// The keys in the order in which everybody takes them.
-fn in_order<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<Vec<Arc<str>>, Invalid> {
-    // Whoever names too many may name any number of them.
+/// Validates the keys and sorts them into the global lock order.
+fn sorted_keys<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<Vec<Arc<str>>, Invalid> {
+    // The iterator may be unbounded.
     let keys: Vec<K> = keys.into_iter().take(MULTI_LOCK_KEYS.end() + 1).collect();
     if !MULTI_LOCK_KEYS.contains(&keys.len()) {
-        return Err(Invalid::HowMany(keys.len()));
+        return Err(Invalid::KeyCount(keys.len()));
     }
     for (number, key) in keys.iter().enumerate() {
         Key::new(key.as_ref()).map_err(|invalid| Invalid::KeyAt(number + 1, invalid))?;
     }
     let mut keys: Vec<Arc<str>> = keys.iter().map(|key| key.as_ref().into()).collect();
-    // Texts compare by their bytes.
+    // Strings compare bytewise.
     keys.sort_unstable();
-    let twice = keys.iter().zip(keys.iter().skip(1)).find(|(one, next)| one == next);
-    match twice {
+    let duplicate = keys.iter().zip(keys.iter().skip(1)).find(|(one, next)| one == next);
+    match duplicate {
         Some((key, _)) => Err(Invalid::DuplicateKey(Arc::clone(key))),
         None => Ok(keys),
     }
 }
 
-/// Takes one after the other. Whatever ends it drops the tickets, and so gives the locks back.
+/// Acquires the locks sequentially. An error or cancellation drops the tickets, which releases the locks.
 async fn acquire(
     broker_ref: Arc<BrokerRef>,
     keys: Vec<Arc<str>>,
@@ -135,7 +134,7 @@ async fn acquire(
     let too_late = |ticket: &Ticket| {
         let wanted = options.min_remaining.unwrap_or_default();
         let cause = Cause::InsufficientLease { left: Duration::ZERO, wanted };
-        cause.about_acquire(&ticket.key().into(), ticket.owner())
+        cause.for_acquire(&ticket.key().into(), ticket.owner())
     };
     let until = broker_ref.0.now().saturating_add(u64::from(params.wait_secs) * SECOND);
     let mut tickets = Vec::with_capacity(keys.len());
@@ -145,33 +144,33 @@ async fn acquire(
         let outcome = tokio::select! {
             biased;
             outcome = next => outcome,
-            over = first_over(&tickets, lease_secs) => Err(too_late(over)),
+            lost = first_lost(&tickets, lease_secs) => Err(too_late(lost)),
         };
         match outcome {
             Ok(ticket) => tickets.push(ticket),
             Err(mut error) => {
-                clear_up(&broker_ref, &mut error);
+                verify_in_background(&broker_ref, &mut error);
                 return Err(error);
             }
         }
     }
     if let Some((_fresh, earlier)) = tickets.split_last() {
         let leases: Vec<_> = earlier.iter().map(Ticket::lease).collect();
-        let renewed = join_all(leases.iter().map(|lease| lease.renew_beyond(lease_secs))).await;
+        let renewed = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs))).await;
         for (ticket, renewed) in earlier.iter().zip(renewed) {
-            // Else the old end stands, and what is left decides.
+            // After any other error the previous expiry stands, and the lease check below decides.
             if renewed.is_err_and(|error| error.is_not_held()) {
                 return Err(too_late(ticket));
             }
         }
     }
-    let tickets = Tickets { keeping: OnceLock::new(), tickets, broker_ref, lease_secs };
+    let tickets = Tickets { auto_renewal: OnceLock::new(), tickets, broker_ref, lease_secs };
     tickets.each().iter().try_for_each(Ticket::check_lease)?;
     Ok(tickets)
 }
 
-/// Renews what is held for as long as it is polled. Returns the first lock that is over in spite of that.
-async fn first_over(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
+/// Renews the held locks for as long as the future is polled. Returns the first one that is lost anyway.
+async fn first_lost(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
     let hold = |ticket| async move {
         Ticket::lease(ticket).hold(lease_secs).await;
         ticket
@@ -182,15 +181,17 @@ async fn first_over(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
     }
 }
 
-/// Where it is unknown whether the failed one is held: finds out, and gives it back.
-fn clear_up(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
-    let Some(uncertain) = error.disown() else { return };
-    // The broker goes on for so long, whoever drops it.
+/// If the failed acquire is indeterminate, verifies it in the background and releases any grant.
+fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
+    let Some(unresolved) = error.disown() else { return };
+    // Keep the client alive until the verify completes.
     let broker = Arc::clone(broker_ref);
     broker_ref.0.spawn(async move {
-        match uncertain.verify(CLEAR_UP).await {
+        match unresolved.verify(VERIFY_TIMEOUT).await {
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "a lock is left to its lease, if it was granted at all"),
+            Err(error) => {
+                tracing::warn!(%error, "verify failed; if granted, the lock stays held until its lease expires");
+            }
         }
         drop(broker);
     });
@@ -201,46 +202,45 @@ impl Tickets {
         &self.tickets
     }
 
-    /// The name and the fencing token of each lock, in the order in which they were taken: that of the
-    /// bytes of their names.
+    /// Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
     pub fn tokens(&self) -> impl Iterator<Item = (&str, u64)> {
         self.tickets.iter().map(|ticket| (ticket.key(), ticket.token()))
     }
 
-    /// The fencing token of one of the locks; `None` if it is not among them.
+    /// Returns the fencing token for `key`, or `None` if it is not in the set.
     #[must_use]
     pub fn token(&self, key: &str) -> Option<u64> {
         self.tokens().find(|(name, _)| *name == key).map(|(_, token)| token)
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one.
+    /// Returns the fencing domain in which the tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.tickets.first().and_then(Ticket::domain)
     }
 
-    /// What is surely left of all leases: the least of what [remains](Ticket::remaining) of each.
+    /// Returns the shortest [remaining](Ticket::remaining) time of all leases.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.tickets.iter().map(Ticket::remaining).min().unwrap_or_default()
     }
 
-    /// Asks for leases that last `lease` from now on (1 s to 250 s), all at the same time; see
-    /// [`Ticket::renew`].
+    /// Renews all leases concurrently for `lease` from now (1 s to 250 s). See [`Ticket::renew`].
     ///
     /// # Errors
-    /// As there. Where several renewals fail, [`others`](TicketError::others) has the rest.
+    /// See [`Ticket::renew`]. If several renewals fail, [`others`](TicketError::others) has the remaining
+    /// errors.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         let checked = check_lease(lease);
         let renewals: Vec<_> = self.tickets.iter().map(|ticket| ticket.renew(lease)).collect();
         async move {
             checked?;
-            TicketError::of_several(join_all(renewals).await)
+            TicketError::merge(join_all(renewals).await)
         }
     }
 
-    /// Renews all leases in the background, for at most `up_to` from now; see [`Ticket::keep`]. What it
-    /// returns tells when the first of the locks is lost.
+    /// Auto-renews all leases for at most `up_to` from now. The returned handle reports when any lock is
+    /// lost. See [`Ticket::keep`].
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -254,7 +254,7 @@ impl Tickets {
     /// let kept = both.keep(Duration::from_secs(3600))?;
     /// tokio::select! {
     ///     () = merge() => println!("done"),
-    ///     _ = kept.lost() => println!("stopped: one of the locks is about to end"),
+    ///     _ = kept.lost() => println!("stopped: a lease is about to expire"),
     /// }
     /// both.release().await?;
     /// # Ok::<(), ticketing::TicketError>(())
@@ -263,24 +263,24 @@ impl Tickets {
     /// ```
     ///
     /// # Errors
-    /// As there.
+    /// See [`Ticket::keep`].
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.broker_ref.0.held.is_over() {
+        if self.broker_ref.0.held.is_closed() {
             return Err(Cause::Closed.into());
         }
-        renewal::may_keep(&self.broker_ref.0, self.lease_secs, up_to)?;
+        renewal::check_renewal_support(&self.broker_ref.0, self.lease_secs, up_to)?;
         let mut is_new = false;
-        let keeping = self.keeping.get_or_init(|| {
+        let auto_renewal = self.auto_renewal.get_or_init(|| {
             is_new = true;
             let leases = self.tickets.iter().map(Ticket::lease).collect();
             renewal::keep(&self.broker_ref.0, leases, self.lease_secs, up_to)
         });
-        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
+        if is_new { Ok(auto_renewal.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
     }
 
-    /// Gives all locks back, at the same time, and says which of them were not held any more.
+    /// Releases all locks concurrently, and reports those that were no longer held.
     ///
-    /// If the future is dropped before its end, the releases go on in the background.
+    /// If the future is dropped before it completes, the releases continue in the background.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -301,20 +301,20 @@ impl Tickets {
     /// ```
     ///
     /// # Errors
-    /// As [`Ticket::release`], for one lock. `NotHeld` comes before all others; where several releases
-    /// fail, [`others`](TicketError::others) has the rest. What is in neither was released.
+    /// See [`Ticket::release`]. If several releases fail, a `NotHeld` error takes precedence and
+    /// [`others`](TicketError::others) has the rest. Locks without an error were released.
     pub async fn release(self) -> Result<(), TicketError> {
-        let Self { keeping, tickets, .. } = self;
-        drop(keeping);
-        TicketError::of_several(join_all(tickets.into_iter().map(Ticket::release)).await)
+        let Self { auto_renewal, tickets, .. } = self;
+        drop(auto_renewal);
+        TicketError::merge(join_all(tickets.into_iter().map(Ticket::release)).await)
     }
 
-    /// Turns the tickets into plain data, in the order of [`tokens`](Tickets::tokens). Nothing releases
-    /// the locks by itself then but the end of their leases.
+    /// Converts the tickets into plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
+    /// until they are released explicitly or their leases expire.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
-        let Self { keeping, tickets, .. } = self;
-        drop(keeping);
+        let Self { auto_renewal, tickets, .. } = self;
+        drop(auto_renewal);
         tickets.into_iter().map(Ticket::detach).collect()
     }
 }

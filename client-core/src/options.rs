@@ -1,10 +1,10 @@
-//! What a broker is told: credentials, TLS, and the wishes of one acquire.
+//! Client credentials, TLS options and acquire options.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What an acquire asks for. A plain struct: set what differs from the default.
+/// Options for an acquire. Use struct update syntax to override the defaults.
 ///
 /// ```
 /// use std::time::Duration;
@@ -16,18 +16,15 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquireOptions {
-    /// How long to wait for the lock, up to 255 s. 0: one immediate try that
-    /// never queues. Fractions of a second are rounded up. Default: 30 s.
+    /// How long to wait for the lock, up to 255 s. 0 is a try-lock that never queues. Fractions of a second
+    /// are rounded up. Default: 30 s.
     pub wait: Duration,
-    /// After how long the server takes the lock back by itself, 1 s to 250 s:
-    /// longer than the slowest run of the critical section. Fractions of a
-    /// second are rounded up. Default: 60 s.
+    /// The lease TTL, 1 s to 250 s, after which the server releases the lock. Make it longer than the slowest
+    /// run of the critical section. Fractions of a second are rounded up. Default: 60 s.
     pub lease: Duration,
-    /// The least time that must be left of the lease when the lock is granted;
-    /// with less, it is released and
-    /// [`InsufficientLease`](crate::ErrorKind::InsufficientLease) is reported. Less than
-    /// 99.5 % of the lease: the rest is for the drift of two clocks, so more is never left.
-    /// Default: any time at all.
+    /// The minimum lease time that must remain when the grant arrives. With less, the client releases the
+    /// lock and returns [`InsufficientLease`](crate::ErrorKind::InsufficientLease). Must be below 99.5% of
+    /// the lease, because the rest is reserved for clock drift. Default: any nonzero time.
     pub min_remaining: Option<Duration>,
 }
 
@@ -37,8 +34,8 @@ impl Default for AcquireOptions {
     }
 }
 
-/// The secret that client and server share. It never crosses the wire, and its
-/// `Debug` output says nothing about it.
+/// The secret shared by client and server. It is never sent over the wire, and its `Debug` output is
+/// redacted.
 ///
 /// ```
 /// use ticketing::Secret;
@@ -52,13 +49,13 @@ impl Secret {
         &self.0
     }
 
-    /// Whether there is none.
+    /// Whether no secret is set.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// A server has its secrets line by line. So whoever brings what a file or a variable says, with its
-    /// line end or with two secrets of which one replaces the other, means the first.
+    /// Keeps only the first secret. Servers read one secret per line, so a value from a file or environment
+    /// variable may have a trailing newline, or two secrets during rotation.
     pub(crate) fn into_first_line(self) -> Self {
         if !self.0.contains(&b'\n') {
             return self;
@@ -92,10 +89,10 @@ impl From<Vec<u8>> for Secret {
     }
 }
 
-/// How a server's certificate is verified.
+/// Options for verifying the server's certificate.
 ///
-/// By default the operating system's own verifier and roots check the chain,
-/// and the host part of each address is the name that the certificate must have.
+/// By default, the operating system's verifier and roots validate the chain, and the certificate must match
+/// the host of each address.
 ///
 /// ```
 /// use ticketing::TlsOptions;
@@ -106,39 +103,39 @@ impl From<Vec<u8>> for Secret {
 /// ```
 #[derive(Clone, Default)]
 pub struct TlsOptions {
-    /// A PEM file with the certificates to trust, in place of the system's.
+    /// A PEM file of CA certificates to trust instead of the system roots.
     pub ca_file: Option<PathBuf>,
-    /// The same as bytes; both may be given.
+    /// CA certificates as PEM bytes. Can be combined with `ca_file`.
     pub ca_pem: Option<Vec<u8>>,
-    /// The name that the certificate must have, in place of each address's host.
+    /// The name that the certificate must match, instead of each address's host.
     pub server_name: Option<String>,
     pub(crate) accept_any_certificate: bool,
 }
 
 impl TlsOptions {
-    /// Trusts the certificates of this PEM file, in place of the system's.
+    /// Trusts the CA certificates in this PEM file instead of the system roots.
     #[must_use]
     pub fn with_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.ca_file = Some(path.into());
         self
     }
 
-    /// Trusts these PEM certificates, in place of the system's.
+    /// Trusts these PEM certificates instead of the system roots.
     #[must_use]
     pub fn with_ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca_pem = Some(pem.into());
         self
     }
 
-    /// Expects this name in the certificate, in place of each address's host.
+    /// Requires the certificate to match this name instead of each address's host.
     #[must_use]
     pub fn with_server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
         self
     }
 
-    /// Turns every check of the certificate off: anyone on the path can then
-    /// read and change all that is said, and hand out locks. For experiments only.
+    /// Disables certificate verification. Anyone on the network path can then read and modify traffic, and
+    /// forge grants. For testing only.
     #[must_use]
     pub fn dangerously_accept_any_certificate(mut self) -> Self {
         self.accept_any_certificate = true;

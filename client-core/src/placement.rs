@@ -1,4 +1,4 @@
-//! The place of a waiting acquire in its queue.
+//! Queue position queries for a pending acquire.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,21 +11,19 @@ use crate::error::{Cause, TicketError};
 use crate::quota::QuotaClass;
 use crate::session::{Kind, Request, UnansweredReason};
 
-/// For the whole of a question.
+/// Total timeout of a query, including retries.
 const PLACE_TIMEOUT: u64 = 5 * SECOND;
 
-/// Where an acquire stands in the queue of its key.
+/// The position of an acquire in its key's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// 1 is the head of the queue. 0: not in the queue, because the acquire was
-    /// not sent yet, or is over.
+    /// 1 is the head of the queue. 0 means not queued: the acquire is not yet sent, or has completed.
     pub place: u32,
-    /// How many wait for the key.
+    /// The number of waiters for the key.
     pub waiters: u32,
 }
 
-/// Tells the place of one acquire in its queue; made by
-/// [`Acquire::placement`](crate::Acquire::placement).
+/// Queries the queue position of one acquire. Created by [`Acquire::placement`](crate::Acquire::placement).
 #[derive(Clone, Debug)]
 pub struct Placement {
     shared: Arc<Shared>,
@@ -34,13 +32,12 @@ pub struct Placement {
     sent_to: Arc<SentTo>,
 }
 
-/// The session on which the acquire waits. Only that one is sure to have heard
-/// of it already.
+/// The session that the acquire was sent on. A query on any other session could overtake the acquire.
 #[derive(Debug, Default)]
 pub(crate) struct SentTo(Mutex<Option<Arc<SessionHandle>>>);
 
 impl SentTo {
-    pub(crate) fn take(&self, handle: &Arc<SessionHandle>) {
+    pub(crate) fn set(&self, handle: &Arc<SessionHandle>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(handle));
     }
 
@@ -54,17 +51,17 @@ impl Placement {
         Self { shared, key, owner, sent_to }
     }
 
-    /// Asks the server where the acquire stands now.
+    /// Queries the server for the current queue position.
     ///
     /// # Errors
-    /// `Unsupported` without protocol extension 1; `NotConnected` when no
-    /// answer came within 5 s; `ClientCapacity`, `Closed`, and the errors of
-    /// configuration.
+    /// - `Unsupported`: the server lacks protocol extension 1.
+    /// - `NotConnected`: no response within 5 s.
+    /// - `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub async fn place(&self) -> Result<Place, TicketError> {
-        self.ask().await.map_err(|cause| cause.about_acquire(&self.key, self.owner))
+        self.query().await.map_err(|cause| cause.for_acquire(&self.key, self.owner))
     }
 
-    async fn ask(&self) -> Result<Place, Cause> {
+    async fn query(&self) -> Result<Place, Cause> {
         let until = self.shared.now().saturating_add(PLACE_TIMEOUT);
         let full = || Cause::ClientCapacity(self.shared.quotas.max_pending());
         let mut permit = self.shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
@@ -77,18 +74,18 @@ impl Placement {
             if !handle.server_info.extensions.has(Extensions::FIRST) {
                 return Err(Cause::Unsupported);
             }
-            let (caller, answer) = Caller::new(permit);
+            let (caller, response) = Caller::new(permit);
             let kind = Kind::Place { owner: self.owner };
             let request = Request { key: Arc::clone(&self.key), kind, until };
             let error = match handle.send(Command::Submit(request, caller)) {
-                Err(_over) => None,
-                Ok(()) => match answer.await {
+                Err(_closed) => None,
+                Ok(()) => match response.await {
                     Ok(Response::Place { place, waiters }) => return Ok(Place { place, waiters }),
                     Ok(Response::Unanswered(unanswered)) => match unanswered.why {
                         UnansweredReason::Lost(error) => Some(error),
                         UnansweredReason::Overdue | UnansweredReason::Moved => None,
                     },
-                    // Not sent; and what is no answer of such a question.
+                    // Not sent, or not a valid response to this query.
                     Ok(
                         Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy,
                     )

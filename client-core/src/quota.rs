@@ -1,5 +1,5 @@
-//! How many requests may be pending at once, and the releases that nobody waits for: each of them
-//! brings its permit, which bounds how many there are.
+//! Limits on pending requests, and the background release queue. Each queued release holds a permit, which
+//! bounds the queue.
 
 use std::fmt;
 use std::future::Future;
@@ -12,27 +12,27 @@ use tokio::sync::mpsc;
 use crate::clock::SECOND;
 use crate::held_locks::Lock;
 
-/// How many dropped tickets may wait for their release.
+/// Maximum number of dropped tickets awaiting release.
 const MAX_DROPPED: usize = 16_384;
 
-/// From the request to the end of all tries; never what is left of the lease.
+/// Total timeout across all attempts, independent of the remaining lease time.
 pub(crate) const RELEASE_TIMEOUT: u64 = 5 * SECOND;
 
-/// What a pending request counts as. Releases have a bound of their own, so
-/// that waiting acquires can never keep a lock from being given back.
+/// The quota that a request counts against. Releases have their own, so that waiting acquires can never block
+/// a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaClass {
     Acquire,
-    /// The release of a grant that came too late for its acquire, in whose place it
-    /// stands: however many acquires are given up at once, there is room for it.
+    /// The release of a grant that arrived after its acquire was abandoned. It inherits the acquire's permit,
+    /// so it is admitted however many acquires are abandoned at once.
     Late,
     Release,
     Renewal,
-    /// The release of a ticket that was dropped.
+    /// The release of a dropped ticket.
     Dropped,
 }
 
-/// The bounds of a broker, and how much of them is in use.
+/// A client's request limits and current usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     max_pending: usize,
@@ -41,27 +41,27 @@ pub(crate) struct Quotas {
     now: fn() -> u64,
 }
 
-/// The right to have one request pending.
+/// A permit for one pending request.
 pub(crate) struct Permit {
     quotas: Arc<Quotas>,
     class: QuotaClass,
 }
 
-/// A lock to give back.
+/// A release request.
 pub(crate) struct Release {
     pub(crate) lock: Lock,
     pub(crate) permit: Permit,
     pub(crate) until: u64,
 }
 
-/// A release that nobody waits for.
+/// A background release.
 pub(crate) enum Compensation {
     New(Release),
-    /// Its caller has gone since it began.
+    /// An in-flight release whose caller dropped the future.
     UnderWay(Lock, Background),
 }
 
-/// A release that tells nobody but the log how it ends.
+/// A release future that only logs its outcome.
 pub(crate) type Background = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Release {
@@ -84,10 +84,10 @@ impl Quotas {
         self.max_pending
     }
 
-    /// The right to one more request, unless the bound is reached.
+    /// Returns a permit, or `None` if the limit is reached.
     pub(crate) fn admit(self: &Arc<Self>, class: QuotaClass) -> Option<Permit> {
-        let permit = self.admit_beyond(class);
-        let (pending, most) = match class {
+        let permit = self.admit_unbounded(class);
+        let (pending, limit) = match class {
             QuotaClass::Acquire => {
                 (self.pending(QuotaClass::Acquire) + self.pending(QuotaClass::Late), self.max_pending)
             }
@@ -96,16 +96,16 @@ impl Quotas {
             }
             QuotaClass::Dropped => (self.pending(class), MAX_DROPPED),
         };
-        (pending <= most).then_some(permit)
+        (pending <= limit).then_some(permit)
     }
 
-    /// The right to one more request whatever is pending; its own queue bounds it.
-    pub(crate) fn admit_beyond(self: &Arc<Self>, class: QuotaClass) -> Permit {
+    /// Returns a permit regardless of the limit, for requests that are bounded elsewhere.
+    pub(crate) fn admit_unbounded(self: &Arc<Self>, class: QuotaClass) -> Permit {
         self.count(class).fetch_add(1, Ordering::AcqRel);
         Permit { quotas: Arc::clone(self), class }
     }
 
-    /// How many requests are pending, records of unanswered ones included.
+    /// Returns the number of pending requests, including records of unanswered ones.
     pub(crate) fn pending(&self, class: QuotaClass) -> usize {
         self.count(class).load(Ordering::Acquire)
     }
@@ -121,42 +121,41 @@ impl Quotas {
         }
     }
 
-    /// Gives back the lock of a ticket that was dropped.
+    /// Releases the lock of a dropped ticket.
     pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock) {
         match self.admit(QuotaClass::Dropped) {
             Some(permit) => self.compensate(Compensation::New(Release::new(permit, lock))),
             None => tracing::warn!(
                 key = &*lock.key,
                 token = lock.token,
-                "too many tickets were dropped at once: a lock is left to its lease"
+                "too many tickets dropped at once; lock stays held until its lease expires"
             ),
         }
     }
 
-    /// Gives back the locks of all tickets, however many there are: as many tickets were there before.
+    /// Releases the locks of all tickets. No limit applies: the number of tickets bounds the work.
     pub(crate) fn release_all(self: &Arc<Self>, locks: Vec<Lock>) {
         for lock in locks {
-            let permit = self.admit_beyond(QuotaClass::Dropped);
+            let permit = self.admit_unbounded(QuotaClass::Dropped);
             self.compensate(Compensation::New(Release::new(permit, lock)));
         }
     }
 
-    /// Queues a release that nobody waits for. With the broker gone, the lease has to
-    /// end the lock.
+    /// Queues a background release. If the client is closed, the lock stays held until its lease expires.
     pub(crate) fn compensate(&self, compensation: Compensation) {
-        if let Err(refused) = self.compensations.send(compensation) {
-            let (Compensation::New(Release { lock, .. }) | Compensation::UnderWay(lock, _)) = &refused.0;
+        if let Err(unsent) = self.compensations.send(compensation) {
+            let (Compensation::New(Release { lock, .. }) | Compensation::UnderWay(lock, _)) = &unsent.0;
             tracing::warn!(
                 key = &*lock.key,
                 token = lock.token,
-                "the broker is closed: a lock that was not released is left to its lease"
+                "client is closed; unreleased lock stays held until its lease expires"
             );
         }
     }
 }
 
 impl Permit {
-    /// Gives back a lock that was granted to nobody: its release takes the place of the acquire.
+    /// Releases an unclaimed grant, reusing the permit of its acquire.
     pub(crate) fn release_in_background(mut self, lock: Lock) {
         let quotas = Arc::clone(&self.quotas);
         quotas.count(QuotaClass::Late).fetch_add(1, Ordering::AcqRel);

@@ -1,8 +1,7 @@
-//! Giving locks back: by exact key and token, tried until an absolute deadline.
+//! Release by key and token, retried until an absolute deadline.
 //!
-//! A release may be sent twice: the token makes the second one harmless. So an
-//! explicit release whose future is dropped half way simply goes on among the
-//! compensations, the releases that nobody waits for.
+//! The token makes a release safe to send twice. If the future of an explicit release is dropped, the release
+//! continues as a background release (a compensation).
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,23 +18,23 @@ use crate::held_locks::Lock;
 use crate::quota::{Background, Compensation, Permit, Quotas, Release};
 use crate::retry::{NoResponse, Retry};
 
-/// How many releases that nobody waits for may be under way at a time.
-const COMPENSATIONS_AT_A_TIME: usize = 512;
+/// Maximum number of background releases in flight.
+const MAX_BACKGROUND_RELEASES: usize = 512;
 
-/// One release, from its request to its end.
+/// One release, including its retries.
 pub(crate) struct ReleaseJob {
     quotas: Arc<Quotas>,
     key: Arc<str>,
     token: u64,
-    tries: Retry,
+    retry: Retry,
 }
 
 impl ReleaseJob {
     fn new(shared: &Arc<Shared>, release: Release) -> Self {
         let Release { lock, permit, until } = release;
         let (key, token) = (Arc::clone(&lock.key), lock.token);
-        let tries = Retry::release(shared, lock, permit, until);
-        Self { quotas: Arc::clone(&shared.quotas), key, token, tries }
+        let retry = Retry::release(shared, lock, permit, until);
+        Self { quotas: Arc::clone(&shared.quotas), key, token, retry }
     }
 }
 
@@ -43,32 +42,31 @@ impl Future for ReleaseJob {
     type Output = Result<(), TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let cause = match ready!(Pin::new(&mut self.tries).poll(cx)) {
+        let cause = match ready!(Pin::new(&mut self.retry).poll(cx)) {
             Ok(Response::Released) => return Poll::Ready(Ok(())),
-            // An earlier try may have released it: its answer was lost, and nobody can know.
-            Ok(Response::NotHeld) if self.tries.has_lost_a_response() => Cause::ReleasedOrExpired,
+            // An earlier attempt whose response was lost may have released the lock.
+            Ok(Response::NotHeld) if self.retry.has_lost_a_response() => Cause::ReleasedOrExpired,
             Ok(Response::NotHeld) => Cause::NotHeld,
-            // The others are no answers of a release, and every server knows one.
+            // No other response is valid for a release, and every server supports releases.
             Ok(_) | Err(NoResponse::Unsupported) => Cause::ReleaseUnconfirmed { why: None, sent: true },
             Err(NoResponse::Closed) => Cause::Closed,
             Err(NoResponse::Refused(error)) => Cause::Refused(error),
             Err(NoResponse::Late { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
         };
-        Poll::Ready(Err(cause.about_release(&self.key, self.token)))
+        Poll::Ready(Err(cause.for_token(&self.key, self.token)))
     }
 }
 
-/// A release that a caller waits for. Dropped before its end, it goes on
-/// without the caller.
-pub(crate) struct Explicit(Option<ReleaseJob>);
+/// A release that a caller awaits. If dropped before completion, it continues in the background.
+pub(crate) struct ExplicitRelease(Option<ReleaseJob>);
 
-impl Explicit {
+impl ExplicitRelease {
     pub(crate) fn new(shared: &Arc<Shared>, permit: Permit, lock: Lock) -> Self {
         Self(Some(ReleaseJob::new(shared, Release::new(permit, lock))))
     }
 }
 
-impl Future for Explicit {
+impl Future for ExplicitRelease {
     type Output = Result<(), TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -79,10 +77,10 @@ impl Future for Explicit {
     }
 }
 
-impl Drop for Explicit {
+impl Drop for ExplicitRelease {
     fn drop(&mut self) {
         if let Some(mut job) = self.0.take() {
-            job.tries.move_to_another_task();
+            job.retry.move_to_another_task();
             let quotas = Arc::clone(&job.quotas);
             let lock = Lock { key: Arc::clone(&job.key), token: job.token };
             quotas.compensate(Compensation::UnderWay(lock, Box::pin(in_background(job))));
@@ -90,16 +88,16 @@ impl Drop for Explicit {
     }
 }
 
-/// The task that sees to the releases that nobody waits for.
+/// The task that runs background releases.
 pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedReceiver<Compensation>) {
-    let mut under_way = FuturesUnordered::<Background>::new();
+    let mut in_flight = FuturesUnordered::<Background>::new();
     let mut stopped = std::pin::pin!(shared.reached(Phase::Stopping));
     loop {
         tokio::select! {
             () = &mut stopped => return,
-            Some(()) = under_way.next() => {}
-            Some(compensation) = queue.recv(), if under_way.len() < COMPENSATIONS_AT_A_TIME => {
-                under_way.push(match compensation {
+            Some(()) = in_flight.next() => {}
+            Some(compensation) = queue.recv(), if in_flight.len() < MAX_BACKGROUND_RELEASES => {
+                in_flight.push(match compensation {
                     Compensation::New(release) => Box::pin(in_background(ReleaseJob::new(&shared, release))),
                     Compensation::UnderWay(_, job) => job,
                 });
@@ -112,8 +110,10 @@ async fn in_background(job: ReleaseJob) {
     match job.await {
         Ok(()) => {}
         Err(error) if error.is_not_held() => {
-            tracing::debug!(%error, "a lock was not held any more when it was released in the background");
+            tracing::debug!(%error, "background release found the lock no longer held");
         }
-        Err(error) => tracing::warn!(%error, "a lock is left to its lease"),
+        Err(error) => {
+            tracing::warn!(%error, "background release failed; lock stays held until its lease expires");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Longer leases: one renewal at a time, or all of them until a lock is given back.
+//! Lease renewal: single renewals, and auto-renewal until the lock is released.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,22 +17,21 @@ use crate::held_locks::Lock;
 use crate::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::retry::{NoResponse, Retry};
 
-/// By so much more than its holder counts on may a lease last: half a percent of the longest.
-const UNCOUNTED: Duration = Duration::from_millis(1250);
+/// The largest drift margin: 0.5% of the longest lease.
+const MAX_DRIFT_MARGIN: Duration = Duration::from_millis(1250);
 
-/// The signal of a lost lock comes so long before its lease may end, or a fifth of the lease if that
-/// is less.
-const MOST_NOTICE: Duration = Duration::from_secs(2);
+/// Loss is signalled this long before the lease may expire, or a fifth of the lease if that is shorter.
+const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);
 
-/// Between two tries to renew a lease, or a tenth of the lease if that is less.
-const MOST_PAUSE: Duration = Duration::from_secs(1);
+/// Delay between renewal attempts, or a tenth of the lease if that is shorter.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Timers stand still while the machine sleeps, and the lease does not: look again this often.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often to recheck the clock. Timers stop during suspend, but the lease keeps running.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A lock whose lease is renewed; see [`Ticket::keep`](crate::Ticket::keep).
+/// A handle that monitors an auto-renewed lock. See [`Ticket::keep`](crate::Ticket::keep).
 ///
-/// Cheap to clone. It holds nothing by itself: the lock is the [`Ticket`](crate::Ticket)'s.
+/// Cheap to clone. It does not own the lock; the [`Ticket`](crate::Ticket) does.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -47,7 +46,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// let kept = ticket.keep(Duration::from_secs(6 * 3600))?;
 /// tokio::select! {
 ///     () = write_report(ticket.token()) => println!("done"),
-///     _ = kept.lost() => println!("stopped: the lock is about to end"),
+///     _ = kept.lost() => println!("stopped: the lease is about to expire"),
 /// }
 /// ticket.release().await?;
 /// # Ok::<(), ticketing::TicketError>(())
@@ -57,50 +56,50 @@ const LOOK: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct Kept {
     state: watch::Receiver<State>,
-    ends: Arc<[LeaseEnd]>,
+    ends: Arc<[LeaseExpiry]>,
     now: fn() -> u64,
 }
 
-/// What has become of a lock that is kept.
+/// The state of an auto-renewed lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Held,
-    GivenBack,
+    Released,
     Lost,
 }
 
 impl Kept {
-    /// Waits until the lock ends: `true` if it is lost, `false` if it was given back in order.
+    /// Waits until the lock is lost (`true`) or released (`false`).
     ///
-    /// It is lost when somebody else may have it soon: its lease could not be renewed and is about
-    /// to end, it has been held for as long as was asked for or the server allows, or the broker
-    /// was closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what
-    /// the lock protects.
+    /// A lock is lost when another client may soon acquire it: renewal failed and the lease is about to
+    /// expire, the requested time limit or the server's maximum hold time is reached, or the client was
+    /// closed. This returns before the lease expires, by 2 s or a fifth of the lease, whichever is shorter.
+    /// Stop the protected work when it does.
     pub async fn lost(&self) -> bool {
         let mut state = self.state.clone();
-        // Nobody changes it any more once its sender has gone.
+        // An error means that the sender was dropped, so the state is final.
         let _ = state.wait_for(|state| *state != State::Held).await;
         self.is_lost()
     }
 
-    /// Whether the lock is lost; see [`lost`](Kept::lost).
+    /// Returns `true` if the lock is lost. See [`lost`](Kept::lost).
     #[must_use]
     pub fn is_lost(&self) -> bool {
         match *self.state.borrow() {
-            // Whoever keeps it may have been stopped with the rest of the process.
+            // The renewal task may have been paused with the rest of the process.
             State::Held => self.ends.iter().any(|end| end.at() <= (self.now)()),
-            State::GivenBack => false,
+            State::Released => false,
             State::Lost => true,
         }
     }
 }
 
-/// The end of a lease as its holder counts it, in nanoseconds on the clock of the broker. A renewal
-/// only moves it on; 0: the lock is held no more, whatever an earlier answer says.
+/// The holder's estimate of the lease expiry, in nanoseconds on the client's clock. Renewals only extend it.
+/// 0 means not held and is final, so a delayed response cannot revive the lock.
 #[derive(Clone, Debug)]
-pub(crate) struct LeaseEnd(Arc<AtomicU64>);
+pub(crate) struct LeaseExpiry(Arc<AtomicU64>);
 
-impl LeaseEnd {
+impl LeaseExpiry {
     pub(crate) fn new(at: u64) -> Self {
         Self(Arc::new(AtomicU64::new(at)))
     }
@@ -109,9 +108,9 @@ impl LeaseEnd {
         self.0.load(Ordering::Acquire)
     }
 
-    fn move_on(&self, to: u64) {
+    fn extend_to(&self, to: u64) {
         let later = |at: u64| (at != 0).then_some(at.max(to));
-        // Otherwise it is over.
+        // Fails only if the lock is no longer held.
         let _ = self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, later);
     }
 
@@ -120,50 +119,51 @@ impl LeaseEnd {
     }
 }
 
-/// A lock that is held, and what is known of its lease.
+/// A held lock and its lease expiry.
 pub(crate) struct Lease {
     pub(crate) shared: Arc<Shared>,
     pub(crate) key: Arc<str>,
     pub(crate) token: u64,
-    pub(crate) end: LeaseEnd,
+    pub(crate) end: LeaseExpiry,
 }
 
 impl Lease {
-    /// One renewal, from now on for `lease_secs`.
+    /// Renews the lease for `lease_secs` from now.
     pub(crate) async fn renew(&self, lease_secs: u8) -> Result<(), TicketError> {
         let quotas = &self.shared.quotas;
-        let full = || Cause::ClientCapacity(quotas.max_pending()).about_release(&self.key, self.token);
+        let full = || Cause::ClientCapacity(quotas.max_pending()).for_token(&self.key, self.token);
         let permit = quotas.admit(QuotaClass::Renewal).ok_or_else(full)?;
         self.renew_with(permit, lease_secs).await
     }
 
-    /// The same, however many renewals are pending: there are no more of these than tickets.
-    pub(crate) async fn renew_beyond(&self, lease_secs: u8) -> Result<(), TicketError> {
-        self.renew_with(self.shared.quotas.admit_beyond(QuotaClass::Renewal), lease_secs).await
+    /// Renews regardless of the quota. The number of tickets bounds these renewals.
+    pub(crate) async fn renew_unbounded(&self, lease_secs: u8) -> Result<(), TicketError> {
+        self.renew_with(self.shared.quotas.admit_unbounded(QuotaClass::Renewal), lease_secs).await
     }
 
     async fn renew_with(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
-        let renewed = match self.ask(permit, lease_secs).await {
-            // What an earlier renewal has left on the connection makes an answer worth less, once.
-            Ok(()) if self.left() + UNCOUNTED < Duration::from_secs(u64::from(lease_secs)) => {
-                self.ask(self.shared.quotas.admit_beyond(QuotaClass::Renewal), lease_secs).await
+        let renewed = match self.request(permit, lease_secs).await {
+            // An earlier renewal on the connection can shorten the expiry derived from this response. One
+            // more renewal corrects that.
+            Ok(()) if self.left() + MAX_DRIFT_MARGIN < Duration::from_secs(u64::from(lease_secs)) => {
+                self.request(self.shared.quotas.admit_unbounded(QuotaClass::Renewal), lease_secs).await
             }
             renewed => renewed,
         };
-        renewed.map_err(|cause| cause.about_release(&self.key, self.token))
+        renewed.map_err(|cause| cause.for_token(&self.key, self.token))
     }
 
-    async fn ask(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
+    async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         let until = self.shared.now().saturating_add(RELEASE_TIMEOUT);
         let lock = Lock { key: Arc::clone(&self.key), token: self.token };
         match Retry::renewal(&self.shared, lock, lease_secs, permit, until).await {
             Ok(Response::Renewed { ends_at }) => {
-                self.end.move_on(ends_at);
+                self.end.extend_to(ends_at);
                 Ok(())
             }
-            // The lease is as long as that already.
+            // The lease is already long enough.
             Ok(Response::NotRenewed)
-                if self.left() + UNCOUNTED >= Duration::from_secs(u64::from(lease_secs)) =>
+                if self.left() + MAX_DRIFT_MARGIN >= Duration::from_secs(u64::from(lease_secs)) =>
             {
                 Ok(())
             }
@@ -172,11 +172,11 @@ impl Lease {
                 self.end.end();
                 Err(Cause::NotHeld)
             }
-            // The others are no answers of a renewal.
+            // No other response is valid for a renewal.
             Ok(_) => Err(Cause::RenewalUnconfirmed(None)),
             Err(NoResponse::Closed) => Err(Cause::Closed),
             Err(NoResponse::Refused(error)) => Err(Cause::Refused(error)),
-            Err(NoResponse::Unsupported) => Err(Cause::NoRenewals),
+            Err(NoResponse::Unsupported) => Err(Cause::RenewalUnsupported),
             Err(NoResponse::Late { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
         }
     }
@@ -185,47 +185,53 @@ impl Lease {
         self.shared.left(self.end.at())
     }
 
-    /// Renews it for as long as this is polled. Returns when the lock is over.
+    /// Renews the lease for as long as the future is polled. Returns when the lock is no longer held.
     pub(crate) async fn hold(self, lease_secs: u8) {
-        let keeper = Renewer { lease: self, lease_secs, until: u64::MAX };
+        let renewer = Renewer { lease: self, lease_secs, until: u64::MAX };
         tokio::select! {
             biased;
-            // The broker gives it back. Nothing pauses any more when that is done.
-            () = keeper.lease.shared.reached(Phase::Draining) => std::future::pending().await,
-            () = keeper.near_end(Duration::ZERO) => {}
-            () = keeper.renewals() => {}
+            // Shutdown releases the lock. Delays return immediately after that, so the other branches would
+            // spin.
+            () = renewer.lease.shared.reached(Phase::Draining) => std::future::pending().await,
+            () = renewer.near_expiry(Duration::ZERO) => {}
+            () = renewer.renewals() => {}
         }
     }
 }
 
-/// Whether leases of that length can be kept for that long, as far as the server has said: nobody should
-/// begin work under a lock, and lose it, where that was clear from the start.
+/// Fails if `up_to` needs renewals and the server does not support them, so that the caller does not start
+/// work under a lock that it is certain to lose.
 ///
-/// Without a connection nothing is clear, and the next one may be to another server.
-pub(crate) fn may_keep(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<(), Cause> {
+/// Succeeds when disconnected, because the next connection may reach a different server.
+pub(crate) fn check_renewal_support(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<(), Cause> {
     let needs_renewals = up_to > Duration::from_secs(u64::from(lease_secs));
-    let refuses = |handle: Arc<SessionHandle>| !handle.server_info.extensions.has(Extensions::RENEWALS);
-    if needs_renewals && shared.pick().is_some_and(refuses) { Err(Cause::NoRenewals) } else { Ok(()) }
+    let lacks_renewals =
+        |handle: Arc<SessionHandle>| !handle.server_info.extensions.has(Extensions::RENEWALS);
+    if needs_renewals && shared.pick().is_some_and(lacks_renewals) {
+        Err(Cause::RenewalUnsupported)
+    } else {
+        Ok(())
+    }
 }
 
-/// Begins to renew leases, for at most `up_to` from now, and until the [`AutoRenewal`] is over. The first lock
-/// that is lost ends it for all.
+/// Starts renewing `leases` for at most `up_to` from now, or until the [`AutoRenewal`] is dropped. Losing one
+/// lock stops renewal of all.
 pub(crate) fn keep(shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8, up_to: Duration) -> AutoRenewal {
     let (sender, state) = watch::channel(State::Held);
-    let end = End(sender.clone());
+    let end = LostOnDrop(sender.clone());
     let until = shared.now().saturating_add(nanos(up_to));
     let ends = leases.iter().map(|lease| lease.end.clone()).collect();
     let kept = Kept { state, ends, now: shared.config.environment.now };
-    let keepers = leases.into_iter().map(move |lease| Renewer { lease, lease_secs, until }.keep());
-    let mut keepers = keepers.collect::<FuturesUnordered<_>>();
+    let renewers = leases.into_iter().map(move |lease| Renewer { lease, lease_secs, until }.keep());
+    let mut renewers = renewers.collect::<FuturesUnordered<_>>();
     let task = shared.spawn(async move {
-        keepers.next().await;
+        renewers.next().await;
         drop(end);
     });
     AutoRenewal { sender, kept, task }
 }
 
-/// A ticket's side of the task that renews its lease.
+/// A ticket's handle to its renewal task.
 #[derive(Debug)]
 pub(crate) struct AutoRenewal {
     sender: watch::Sender<State>,
@@ -234,23 +240,23 @@ pub(crate) struct AutoRenewal {
 }
 
 impl Drop for AutoRenewal {
-    /// The ticket gives its lock back, or hands it on.
+    /// The ticket is being released or detached.
     fn drop(&mut self) {
-        settle(&self.sender, State::GivenBack);
+        settle(&self.sender, State::Released);
         self.task.abort();
     }
 }
 
-/// The end of the task, however it comes: its runtime may drop it, too.
-struct End(watch::Sender<State>);
+/// Marks the lock as lost when the task exits for any reason, including runtime shutdown.
+struct LostOnDrop(watch::Sender<State>);
 
-impl Drop for End {
+impl Drop for LostOnDrop {
     fn drop(&mut self) {
         settle(&self.0, State::Lost);
     }
 }
 
-/// The first end counts.
+/// Sets the final state. The first call wins.
 fn settle(sender: &watch::Sender<State>, end: State) {
     sender.send_if_modified(|state| {
         let is_first = *state == State::Held;
@@ -264,56 +270,56 @@ fn settle(sender: &watch::Sender<State>, end: State) {
 struct Renewer {
     lease: Lease,
     lease_secs: u8,
-    /// Nothing is renewed beyond this.
+    /// The lease is not extended past this time.
     until: u64,
 }
 
 impl Renewer {
-    /// Returns when the lock is lost, or will be in a moment.
+    /// Returns when the lock is lost or about to be.
     async fn keep(self) {
         tokio::select! {
             biased;
             () = self.lease.shared.reached(Phase::Draining) => {}
-            () = self.near_end(self.of_lease(5, MOST_NOTICE)) => {}
+            () = self.near_expiry(self.lease_fraction(5, MAX_LOSS_NOTICE)) => {}
             () = self.renewals() => {}
         }
     }
 
-    fn of_lease(&self, part: u32, most: Duration) -> Duration {
-        (Duration::from_secs(u64::from(self.lease_secs)) / part).min(most)
+    fn lease_fraction(&self, divisor: u32, max: Duration) -> Duration {
+        (Duration::from_secs(u64::from(self.lease_secs)) / divisor).min(max)
     }
 
-    /// Returns when no more than `notice` is left of the lease.
-    async fn near_end(&self, notice: Duration) {
+    /// Returns when at most `notice` of the lease remains.
+    async fn near_expiry(&self, notice: Duration) {
         loop {
             let left = self.lease.left().saturating_sub(notice);
             if left.is_zero() {
                 return;
             }
-            self.lease.shared.pause(left.min(LOOK)).await;
+            self.lease.shared.pause(left.min(CLOCK_CHECK_INTERVAL)).await;
         }
     }
 
-    /// Renews the lease whenever a third of it is over. Returns if the lock is not held any more.
+    /// Renews the lease whenever a third of it has elapsed. Returns if the lock is no longer held.
     async fn renewals(&self) {
         let third = Duration::from_secs(u64::from(self.lease_secs)) / 3;
-        let pause = self.of_lease(10, MOST_PAUSE);
+        let pause = self.lease_fraction(10, MAX_RETRY_DELAY);
         loop {
             let early = self.lease.left().saturating_sub(third * 2);
             if !early.is_zero() {
-                self.lease.shared.pause(early.min(LOOK)).await;
+                self.lease.shared.pause(early.min(CLOCK_CHECK_INTERVAL)).await;
                 continue;
             }
-            let room = self.until.saturating_sub(self.lease.shared.now());
-            let secs = u8::try_from(room / SECOND).unwrap_or(u8::MAX).min(self.lease_secs);
+            let time_left = self.until.saturating_sub(self.lease.shared.now());
+            let secs = u8::try_from(time_left / SECOND).unwrap_or(u8::MAX).min(self.lease_secs);
             if Duration::from_secs(u64::from(secs)) <= self.lease.left() + pause {
-                // Nothing worth a request is to be had any more.
+                // The time limit is too close for a renewal to be worthwhile.
                 return std::future::pending().await;
             }
-            match self.lease.renew_beyond(secs).await {
+            match self.lease.renew_unbounded(secs).await {
                 Ok(()) => {}
                 Err(error) if error.is_not_held() => return,
-                Err(error) => tracing::debug!(%error, "a lease was not renewed; trying again"),
+                Err(error) => tracing::debug!(%error, "lease renewal failed; retrying"),
             }
             self.lease.shared.pause(pause).await;
         }

@@ -1,6 +1,6 @@
-//! A request that names a token, tried on any session until an absolute deadline.
+//! Retries a release or renewal on any session until an absolute deadline.
 //!
-//! It may be sent twice: the token makes the second one harmless.
+//! These requests are safe to send twice because they carry the token.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,10 +18,10 @@ use crate::held_locks::Lock;
 use crate::quota::{Permit, QuotaClass};
 use crate::session::{Kind, Request, UnansweredReason};
 
-/// Before a node that said that it does not lead may be asked again.
-const MOVED_PAUSE: Duration = Duration::from_millis(100);
+/// Delay before retrying after a node reports that it is not the leader.
+const MOVED_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A future of the first answer.
+/// A future that resolves to the first response.
 pub(crate) struct Retry {
     shared: Arc<Shared>,
     key: Arc<str>,
@@ -29,7 +29,7 @@ pub(crate) struct Retry {
     until: u64,
     permit: Option<Permit>,
     step: Step,
-    /// Why the last try that was sent has no answer.
+    /// Why the last sent attempt got no response.
     lost: Option<UnansweredReason>,
 }
 
@@ -39,18 +39,18 @@ enum Step {
     Sent(oneshot::Receiver<Response>),
 }
 
-/// Why no server has answered.
+/// Why a request got no response.
 pub(crate) enum NoResponse {
-    /// The broker is closed. Nothing was sent.
+    /// The client is closed. Nothing was sent.
     Closed,
     /// No server accepts this client. Nothing was sent.
     Refused(Arc<At<ConnectionError>>),
-    /// The server does not know such a request. Nothing was sent there.
+    /// The server does not support the request. Nothing was sent to it.
     Unsupported,
-    /// None did in time.
+    /// The deadline passed.
     Late {
         why: Option<Arc<At<ConnectionError>>>,
-        /// Whether one may have acted on it.
+        /// Whether a server may have processed the request.
         sent: bool,
     },
 }
@@ -68,7 +68,7 @@ impl Retry {
         Self::new(shared, key, Kind::Renew { token, lease_secs }, permit, until)
     }
 
-    /// Gives a lock back.
+    /// Releases a lock.
     pub(crate) fn release(shared: &Arc<Shared>, lock: Lock, permit: Permit, until: u64) -> Self {
         let Lock { key, token } = lock;
         Self::new(shared, key, Kind::Release { token }, permit, until)
@@ -79,21 +79,21 @@ impl Retry {
         Self { shared, key, kind, until, permit: Some(permit), step: Step::Choose, lost: None }
     }
 
-    /// Whether an earlier try was sent, and its answer lost.
+    /// Whether an earlier attempt was sent and its response lost.
     pub(crate) const fn has_lost_a_response(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// Lets go of what belongs to the caller's task, which may be ending.
+    /// Drops state tied to the caller's task, which may be exiting.
     pub(crate) fn move_to_another_task(&mut self) {
         if matches!(self.step, Step::Wait(_)) {
-            // It may hold a timer of the caller's runtime.
+            // The future may hold a timer from the caller's runtime.
             self.step = Step::Choose;
         }
     }
 
-    /// The last phase of the broker in which it is sent, and what the server must speak for it.
-    const fn terms(&self) -> (Phase, Extensions) {
+    /// Returns the last client phase in which the request may be sent, and the extensions that it requires.
+    const fn requirements(&self) -> (Phase, Extensions) {
         if self.is_renewal() {
             (Phase::Open, Extensions::RENEWALS)
         } else {
@@ -112,16 +112,17 @@ impl Retry {
     /// Sends the request, or waits for a session.
     fn submit(&mut self, handle: Option<Arc<SessionHandle>>) -> Result<(), NoResponse> {
         if let Some(handle) = handle {
-            if !handle.server_info.extensions.has(self.terms().1) {
+            if !handle.server_info.extensions.has(self.requirements().1) {
                 return Err(NoResponse::Unsupported);
             }
-            // It is here: every way back to this place brings it.
-            let permit = self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_beyond(self.class()));
-            let (caller, answer) = Caller::new(permit);
+            // The fallback is not expected to run: every path to this point restores the permit.
+            let permit =
+                self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_unbounded(self.class()));
+            let (caller, response) = Caller::new(permit);
             let request = Request { key: Arc::clone(&self.key), kind: self.kind, until: self.until };
             match handle.send(Command::Submit(request, caller)) {
                 Ok(()) => {
-                    self.step = Step::Sent(answer);
+                    self.step = Step::Sent(response);
                     return Ok(());
                 }
                 Err(Command::Submit(_, caller)) => self.permit = caller.into_permit(),
@@ -133,7 +134,7 @@ impl Retry {
     }
 
     fn wait(&mut self, pause: Duration) {
-        let (shared, until, last_phase) = (Arc::clone(&self.shared), self.until, self.terms().0);
+        let (shared, until, last_phase) = (Arc::clone(&self.shared), self.until, self.requirements().0);
         self.step = Step::Wait(Box::pin(async move {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
@@ -141,21 +142,20 @@ impl Retry {
         }));
     }
 
-    /// A try was sent and has no answer.
+    /// Handles an attempt that was sent and got no response.
     fn unanswered(&mut self, why: UnansweredReason) -> Result<(), NoResponse> {
         let pause = match &why {
             UnansweredReason::Overdue => None,
-            UnansweredReason::Moved => Some(MOVED_PAUSE),
+            UnansweredReason::Moved => Some(MOVED_RETRY_DELAY),
             UnansweredReason::Lost(_) => Some(Duration::ZERO),
         };
         self.lost = Some(why);
         let Some(pause) = pause.filter(|_| self.shared.now() < self.until) else {
             return Err(self.late(None));
         };
-        // A try that was lost gave its place back. This one is pending too, or the end of the broker
-        // would not wait for it.
+        // The lost attempt dropped its permit. The retry needs one, or shutdown would not wait for it.
         if self.permit.is_none() {
-            self.permit = Some(self.shared.quotas.admit_beyond(self.class()));
+            self.permit = Some(self.shared.quotas.admit_unbounded(self.class()));
         }
         if pause.is_zero() {
             self.step = Step::Choose;
@@ -199,7 +199,7 @@ impl Future for Retry {
                     Ok(handle) => self.submit(Some(handle))?,
                     Err(no_session) => return Poll::Ready(Err(self.no_session(no_session))),
                 },
-                Step::Sent(answer) => match ready!(Pin::new(answer).poll(cx)) {
+                Step::Sent(response) => match ready!(Pin::new(response).poll(cx)) {
                     Ok(Response::Unsent(permit)) => {
                         self.permit = Some(permit);
                         self.step = Step::Choose;
@@ -213,8 +213,8 @@ impl Future for Retry {
                         self.unanswered(UnansweredReason::Moved)?;
                     }
                     Ok(Response::Unanswered(Unanswered { why, .. })) => self.unanswered(why)?,
-                    Ok(answer) => return Poll::Ready(Ok(answer)),
-                    // The runtime took the task away unheard.
+                    Ok(response) => return Poll::Ready(Ok(response)),
+                    // The runtime dropped the session task before it responded.
                     Err(_) => return Poll::Ready(Err(NoResponse::Late { why: None, sent: true })),
                 },
             }

@@ -1,5 +1,5 @@
-//! What a broker takes from outside, for simulations that bring their own network, time and chance.
+//! Hooks for simulations that supply their own network, clock and randomness.
 //!
-//! No part of the stable interface: any release may change it.
+//! Not part of the stable API: any release may change it.
 
 pub use crate::environment::{ByteStream, Connecting, Environment, Task};

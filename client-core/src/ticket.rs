@@ -1,4 +1,4 @@
-//! A lock that is held.
+//! A handle to a held lock.
 
 use std::fmt;
 use std::future::Future;
@@ -14,23 +14,20 @@ use crate::error::{Cause, TicketError};
 use crate::held_locks::{Entry, Lock};
 use crate::input::{AcquireParams, Invalid, check_lease};
 use crate::quota::QuotaClass;
-use crate::release::Explicit;
-use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseEnd};
+use crate::release::ExplicitRelease;
+use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseExpiry};
 
-/// A lock that is held.
+/// A handle to a held lock.
 ///
-/// Give it back with [`release`](Ticket::release), which says whether the lock
-/// was still held. A ticket that is dropped is given back too, in the
-/// background, as well as that can be done within 5 s; the lease ends what fails. Up to
-/// 16,384 dropped tickets may wait for that at a time: one that finds no room is left to
-/// its lease, and a warning names it.
+/// [`release`](Ticket::release) releases the lock and reports whether it was still held. Dropping the ticket
+/// starts a best-effort background release with a 5 s timeout; if that fails, the lease expires. Up to 16,384
+/// dropped tickets can await release. Beyond that, the client logs a warning and lets the lease expire.
 ///
-/// A ticket ends with its broker: [`close`](crate::TicketBroker::close) gives back what is
-/// still held, unless it was [detached](Ticket::detach).
+/// [`close`](crate::TicketBroker::close) releases every ticket that was not [detached](Ticket::detach).
 ///
-/// Holding a ticket proves little to a database: a process can sleep through
-/// the end of its lease. Store the [`token`](Ticket::token) with what the lock
-/// protects, and refuse writes with a smaller one, in the same transaction.
+/// A ticket alone does not protect a database, because a process can be paused past its lease expiry. Store
+/// the [`token`](Ticket::token) with the protected data, and reject writes with a smaller token in the same
+/// transaction.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -53,44 +50,43 @@ use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseEnd};
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[must_use = "a ticket that is dropped is released at once"]
+#[must_use = "dropping a ticket releases the lock immediately"]
 pub struct Ticket {
     key: Arc<str>,
     token: u64,
-    /// Where the broker has noted the lock. `None`: this ticket no longer has it.
+    /// The lock's entry in the client's registry. `None` once the ticket no longer owns the lock.
     entry: Option<Entry>,
-    /// Outlives the release that a drop begins, as the broker's tasks must.
+    /// Keeps the client's tasks alive until `drop` has queued the release.
     broker_ref: Arc<BrokerRef>,
     owner: u64,
     domain: Option<Domain>,
-    end: LeaseEnd,
-    /// What the acquire asked for.
+    end: LeaseExpiry,
+    /// The parameters of the acquire.
     params: AcquireParams,
-    /// Whoever renews the lease, if anybody does.
-    keeping: OnceLock<AutoRenewal>,
+    /// The renewal task, if any.
+    auto_renewal: OnceLock<AutoRenewal>,
 }
 
-/// A held lock as plain data; nothing releases it by itself.
+/// A held lock as plain data. Dropping it does not release the lock.
 ///
-/// For handing the lock to another process: it is released by its key and token
-/// ([`TicketBroker::release`](crate::TicketBroker::release)).
+/// Use it to hand a lock to another process, which releases it by key and token with
+/// [`TicketBroker::release`](crate::TicketBroker::release).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// The lock's name.
+    /// The lock key.
     pub key: String,
     /// The fencing token.
     pub token: u64,
-    /// The owner number of the acquire.
+    /// The owner ID of the acquire.
     pub owner: u64,
-    /// The fencing domain, where the server named one.
+    /// The fencing domain, if the server reported one.
     pub domain: Option<Domain>,
-    /// What was surely left of the lease when the ticket was detached.
+    /// A lower bound on the remaining lease time when the ticket was detached.
     pub remaining: Duration,
 }
 
 impl Ticket {
-    /// Accepts a grant, unless too little of its lease is left or the broker has
-    /// ended; then it is given back.
+    /// Accepts a grant. Releases it instead if too little of the lease remains or the client is closed.
     pub(crate) fn accept(
         hold: GrantGuard,
         broker_ref: Arc<BrokerRef>,
@@ -99,9 +95,9 @@ impl Ticket {
         ends_at: u64,
         params: AcquireParams,
     ) -> Result<Self, Cause> {
-        enough(broker_ref.0.left(ends_at), params.min_remaining)?;
+        check_remaining(broker_ref.0.left(ends_at), params.min_remaining)?;
         let Lock { key, token } = hold.lock();
-        let entry = broker_ref.0.held.note(hold.lock()).ok_or(Cause::Closed)?;
+        let entry = broker_ref.0.held.register(hold.lock()).ok_or(Cause::Closed)?;
         hold.take();
         Ok(Self {
             key,
@@ -110,70 +106,72 @@ impl Ticket {
             broker_ref,
             owner,
             domain,
-            end: LeaseEnd::new(ends_at),
+            end: LeaseExpiry::new(ends_at),
             params,
-            keeping: OnceLock::new(),
+            auto_renewal: OnceLock::new(),
         })
     }
 
-    /// Takes the lock from this ticket, to release it or to leave it alone. `None` if the
-    /// broker has given it back.
+    /// Takes ownership of the lock, to release or detach it. `None` if shutdown already released it.
     fn take(&mut self) -> Option<Lock> {
-        drop(self.keeping.take());
+        drop(self.auto_renewal.take());
         self.entry.take().and_then(|entry| self.broker_ref.0.held.take(&entry))
     }
 
-    /// As [`embed::check_lease`](crate::embed::check_lease).
+    /// See [`embed::check_lease`](crate::embed::check_lease).
     pub(crate) fn check_lease(&self) -> Result<(), TicketError> {
-        let checked = if self.broker_ref.0.held.is_over() {
+        let checked = if self.broker_ref.0.held.is_closed() {
             Err(Cause::Closed)
         } else {
-            enough(self.broker_ref.0.left(self.end.at()), self.params.min_remaining)
+            check_remaining(self.broker_ref.0.left(self.end.at()), self.params.min_remaining)
         };
-        checked.map_err(|cause| cause.about_acquire(&self.key, self.owner))
+        checked.map_err(|cause| cause.for_acquire(&self.key, self.owner))
     }
 
-    /// The lock's name.
+    /// The lock key.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The fencing token: greater than that of every earlier grant in the
-    /// [domain](Ticket::domain), whatever the key.
+    /// The fencing token. It is greater than that of every earlier grant in the [domain](Ticket::domain), for
+    /// any key.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.token
     }
 
-    /// The owner number of the acquire, as the server knows it.
+    /// The owner ID of the acquire, as sent to the server.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.owner
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one.
+    /// The fencing domain in which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.domain
     }
 
-    /// What is surely left of the lease; zero when nothing is, and when the broker is closed.
+    /// A lower bound on the remaining lease time. Zero after expiry or once the client is closed.
     ///
-    /// Counted from before the request left, less half a percent for the drift
-    /// of two clocks, on a clock that goes on while the machine sleeps (Linux).
+    /// Measured from before the request was sent, minus 0.5% for clock drift, on a clock that advances during
+    /// suspend (Linux).
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.broker_ref.0.held.is_over() { Duration::ZERO } else { self.broker_ref.0.left(self.end.at()) }
+        if self.broker_ref.0.held.is_closed() {
+            Duration::ZERO
+        } else {
+            self.broker_ref.0.left(self.end.at())
+        }
     }
 
-    /// Asks for a lease that lasts `lease` from now on (1 s to 250 s); the token stays.
+    /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
     ///
-    /// [`remaining`](Ticket::remaining) tells what came of it. It never becomes less by that, and
-    /// less than was asked for is left where the lock comes to the longest time for which the
-    /// server lets it be held (its `--max-hold`, a day). Tried for up to 5 s, over every connection
-    /// that can serve; protocol extension 3. For work of unknown length there is
-    /// [`keep`](Ticket::keep).
+    /// [`remaining`](Ticket::remaining) reports the result. A renewal never shortens the lease, but extends
+    /// it by less than requested when the lock reaches the server's maximum hold time (`--max-hold`, one day
+    /// by default). The client retries for up to 5 s on any usable connection. Requires protocol extension 3.
+    /// For work of unknown duration, use [`keep`](Ticket::keep).
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -190,10 +188,13 @@ impl Ticket {
     /// ```
     ///
     /// # Errors
-    /// The lease ends as before. `NotHeld`: it is over already, and somebody else may have the lock.
-    /// `NotConnected`: no answer came within 5 s. `Busy`: the server renews it no further, or not
-    /// yet. `Unsupported`: it is of an older version. And `InvalidInput`, `ClientCapacity`, `Closed`,
-    /// `Auth`, `Tls`, `WrongDomain`.
+    /// After an error, the previous expiry stands.
+    ///
+    /// - `NotHeld`: the lease has already expired, and another client may hold the lock.
+    /// - `NotConnected`: no response within 5 s.
+    /// - `Busy`: the maximum hold time is reached, or the cluster cannot renew leases yet.
+    /// - `Unsupported`: the server does not support renewal.
+    /// - `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         let checked = check_lease(lease).map_err(TicketError::from);
         let held = self.lease();
@@ -201,64 +202,65 @@ impl Ticket {
         async move { held.renew(checked?).await }.instrument(span)
     }
 
-    /// Renews the lease in the background, each time a third of it is over, until the ticket is
-    /// released, detached or dropped, for at most `up_to` from now.
+    /// Auto-renews the lease for at most `up_to` from now, until the ticket is released, detached or dropped.
     ///
-    /// The broker's own tasks do it, so that busy callers do not lose the lock. What it returns
-    /// tells when the lock is lost in spite of it, before that is so.
+    /// The lease is renewed whenever a third of it has elapsed. Renewal runs on the client's tasks, so a busy
+    /// caller does not lose the lock. If the lock is about to be lost anyway, the returned handle reports it
+    /// in advance.
     ///
     /// # Errors
-    /// `Unsupported`: the server renews no leases, so nothing would last for `up_to`; this is told at
-    /// once, and the lock stays as it is. `InvalidInput` if the ticket is kept already, `Closed` after
-    /// the end of its broker.
+    /// - `Unsupported`: the server does not support renewal, so the lock cannot last for `up_to`. This is
+    ///   returned immediately, and the lock stays held.
+    /// - `InvalidInput`: `keep` was already called on this ticket.
+    /// - `Closed`: the client is closed.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.broker_ref.0.held.is_over() {
-            return Err(Cause::Closed.about_release(&self.key, self.token));
+        if self.broker_ref.0.held.is_closed() {
+            return Err(Cause::Closed.for_token(&self.key, self.token));
         }
         let lease_secs = self.params.lease_secs;
-        renewal::may_keep(&self.broker_ref.0, lease_secs, up_to)
-            .map_err(|cause| cause.about_release(&self.key, self.token))?;
+        renewal::check_renewal_support(&self.broker_ref.0, lease_secs, up_to)
+            .map_err(|cause| cause.for_token(&self.key, self.token))?;
         let mut is_new = false;
-        let keeping = self.keeping.get_or_init(|| {
+        let auto_renewal = self.auto_renewal.get_or_init(|| {
             is_new = true;
             renewal::keep(&self.broker_ref.0, vec![self.lease()], lease_secs, up_to)
         });
-        if is_new { Ok(keeping.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
+        if is_new { Ok(auto_renewal.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
     }
 
-    /// Its lease, for whoever renews it.
+    /// Returns a handle for renewing the lease.
     pub(crate) fn lease(&self) -> Lease {
         let (shared, key) = (Arc::clone(&self.broker_ref.0), Arc::clone(&self.key));
         Lease { shared, key, token: self.token, end: self.end.clone() }
     }
 
-    /// Gives the lock back, and says whether it was still held.
+    /// Releases the lock, and reports whether it was still held.
     ///
-    /// Tried for up to 5 s, over every connection that can serve. If the future
-    /// is dropped before its end, the release goes on in the background.
+    /// The client retries for up to 5 s on any usable connection. If the future is dropped before it
+    /// completes, the release continues in the background.
     ///
     /// # Errors
-    /// `NotHeld`: the lease had run out, and somebody else may have had the lock
-    /// since. `ReleaseUnconfirmed`: no answer came within 5 s, or a try lost its answer
-    /// and the next one heard that the lock is not held any more. And where nothing was
-    /// sent: `Closed` after [`close`](crate::TicketBroker::close), which gives the lock back
-    /// itself; `Auth`, `Tls` and `WrongDomain`: the lock is left to its lease;
-    /// `ClientCapacity`: the lock is given back in the background.
+    /// - `NotHeld`: the lease had expired, and another client may have held the lock since.
+    /// - `ReleaseUnconfirmed`: no response within 5 s, or a response was lost and the retry found the lock
+    ///   not held.
+    /// - `Closed`: nothing was sent, because [`close`](crate::TicketBroker::close) releases the lock itself.
+    /// - `Auth`, `Tls`, `WrongDomain`: nothing was sent. The lock stays held until its lease expires.
+    /// - `ClientCapacity`: nothing was sent. The lock is released in the background.
     pub async fn release(mut self) -> Result<(), TicketError> {
         let shared = &self.broker_ref.0;
         let Some(permit) = shared.quotas.admit(QuotaClass::Release) else {
             let full = Cause::ClientCapacity(shared.quotas.max_pending());
-            return Err(full.about_release(&self.key, self.token));
+            return Err(full.for_token(&self.key, self.token));
         };
         let Some(lock) = self.take() else {
-            return Err(Cause::Closed.about_release(&self.key, self.token));
+            return Err(Cause::Closed.for_token(&self.key, self.token));
         };
         let span = tracing::debug_span!("release", key = &*self.key, token = self.token);
-        Explicit::new(&self.broker_ref.0, permit, lock).instrument(span).await
+        ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await
     }
 
-    /// Turns the ticket into plain data. Nothing releases it by itself then,
-    /// not even the end of the broker, but the end of its lease.
+    /// Converts the ticket into plain data. The lock stays held, even after the client is closed, until it is
+    /// released explicitly or its lease expires.
     #[must_use]
     pub fn detach(mut self) -> Grant {
         let remaining = self.take().map_or(Duration::ZERO, |_lock| self.broker_ref.0.left(self.end.at()));
@@ -280,8 +282,8 @@ impl Drop for Ticket {
     }
 }
 
-/// Whether that much is of use to an acquire that wanted `min_remaining` nanoseconds.
-fn enough(left: Duration, min_remaining: u64) -> Result<(), Cause> {
+/// Checks that `left` is nonzero and at least `min_remaining` nanoseconds.
+fn check_remaining(left: Duration, min_remaining: u64) -> Result<(), Cause> {
     let wanted = Duration::from_nanos(min_remaining);
     if left.is_zero() || left < wanted {
         return Err(Cause::InsufficientLease { left, wanted });

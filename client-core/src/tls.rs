@@ -1,4 +1,4 @@
-//! TLS, one way: the client verifies the server.
+//! TLS with server authentication only.
 
 use std::fmt;
 use std::fs::File;
@@ -18,74 +18,74 @@ use tokio_rustls::client::TlsStream;
 
 use crate::options::TlsOptions;
 
-/// Room for the CAs of many systems.
-const MOST_CA_BYTES: u64 = 16 << 20;
+/// Size limit of a CA file, well above any system bundle.
+const MAX_CA_BYTES: u64 = 16 << 20;
 
-/// Why TLS cannot be set up with these options.
+/// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadTls {
-    #[error("the CA file {path} cannot be read")]
+    #[error("cannot read CA file {path}")]
     File {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the CA file {path} cannot be used")]
+    #[error("invalid CA file {path}")]
     FilePem {
         path: PathBuf,
         #[source]
         source: BadPem,
     },
-    #[error("the CA certificates cannot be used")]
+    #[error("invalid CA certificates")]
     Pem(#[source] BadPem),
-    #[error("there is no certificate among the CA certificates that were given")]
+    #[error("no certificate found in the CA data")]
     NoCertificate,
-    #[error("a CA certificate cannot be used, or the system's verifier cannot be set up")]
+    #[error("invalid CA certificate, or the system verifier failed to initialize")]
     Setup(#[source] rustls::Error),
     #[error("{0:?} is neither a host name nor an IP address")]
     ServerName(String),
 }
 
-/// Why the TLS of a server was refused, in words, with what to do.
+/// A TLS handshake error, displayed with advice on how to fix it.
 #[derive(Debug)]
 pub(crate) struct Unverified(pub(crate) rustls::Error);
 
 impl fmt::Display for Unverified {
-    #[allow(clippy::wildcard_enum_match_arm)] // The library has words for all others, tomorrow's too.
+    #[allow(clippy::wildcard_enum_match_arm)] // rustls describes all other variants, including future ones.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rustls::Error::InvalidCertificate(problem) = &self.0 else { return self.0.fmt(f) };
         match problem {
-            // The signature is bad where another CA has the name of ours.
+            // `BadSignature` occurs when a different CA has the same name as a trusted one.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => f.write_str(
-                "the server's certificate is not signed by a CA that is trusted here: give the CA that signed it",
+                "server certificate is not signed by a trusted CA: configure the CA that signed it",
             ),
-            // The library tells it by no other name.
+            // rustls has no dedicated variant for this error.
             CertificateError::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => f.write_str(
-                "the server shows the certificate of a CA as its own, as `openssl req -x509` makes it: give the \
-                 server a certificate that the CA has signed, with basicConstraints CA:FALSE",
+                "server certificate is a CA certificate, as created by `openssl req -x509`: give the server \
+                 a CA-signed certificate with basicConstraints CA:FALSE",
             ),
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                write!(f, "the server's certificate has expired, or the clock of this machine is wrong ({problem})")
+                write!(f, "server certificate has expired, or the local clock is wrong ({problem})")
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                write!(f, "the server's certificate is not valid yet, or the clock of this machine is wrong ({problem})")
+                write!(f, "server certificate is not valid yet, or the local clock is wrong ({problem})")
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                write!(f, "the server's certificate is for another name than that of the address ({problem})")
+                write!(f, "server certificate does not match the host name ({problem})")
             }
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => f.write_str(
-                "the server's certificate is signed with a key of a kind that is not supported: take a CA with a key of \
-                 P-256, P-384, Ed25519 or RSA (P-521 is not supported)",
+                "server certificate is signed with an unsupported key type: use a CA with a P-256, P-384, \
+                 Ed25519 or RSA key (P-521 is not supported)",
             ),
-            _ => write!(f, "the server's certificate cannot be verified ({problem})"),
+            _ => write!(f, "server certificate cannot be verified ({problem})"),
         }
     }
 }
 
 impl std::error::Error for Unverified {}
 
-/// Options that were checked.
+/// A validated TLS configuration.
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,
@@ -99,10 +99,10 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the certificates and checks the names, those of `hosts` included.
+    /// Loads the CA certificates and validates the server name, or `hosts` if none is set.
     ///
     /// # Errors
-    /// [`BadTls`] says what is wrong.
+    /// [`BadTls`] if a certificate or name is invalid.
     pub(crate) fn new<'a>(
         options: &TlsOptions,
         hosts: impl IntoIterator<Item = &'a str>,
@@ -128,7 +128,7 @@ impl Tls {
         Ok(Self { connector: Arc::new(builder.with_no_client_auth()).into(), server_name })
     }
 
-    /// The TLS handshake with a server of that host name.
+    /// Performs the TLS handshake with `host`.
     pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
@@ -158,17 +158,17 @@ fn roots(options: &TlsOptions) -> Result<RootCertStore, BadTls> {
     if roots.is_empty() { Err(BadTls::NoCertificate) } else { Ok(roots) }
 }
 
-/// Reads a file, which may be a pipe, to a generous end.
+/// Reads a file with a size limit, since it may be a pipe that never ends.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut pem = Vec::new();
-    File::open(path)?.take(MOST_CA_BYTES + 1).read_to_end(&mut pem)?;
-    if pem.len() as u64 > MOST_CA_BYTES {
-        return Err(io::Error::other(format!("it has more than {} MiB", MOST_CA_BYTES >> 20)));
+    File::open(path)?.take(MAX_CA_BYTES + 1).read_to_end(&mut pem)?;
+    if pem.len() as u64 > MAX_CA_BYTES {
+        return Err(io::Error::other(format!("file is larger than {} MiB", MAX_CA_BYTES >> 20)));
     }
     Ok(pem)
 }
 
-/// Adds the certificates of a text. An empty one adds none.
+/// Adds the certificates in `pem`. Empty input adds none.
 fn add(roots: &mut RootCertStore, pem: &[u8], bad: impl FnOnce(BadPem) -> BadTls) -> Result<(), BadTls> {
     if pem.trim_ascii().is_empty() {
         return Ok(());
@@ -179,7 +179,7 @@ fn add(roots: &mut RootCertStore, pem: &[u8], bad: impl FnOnce(BadPem) -> BadTls
     Ok(())
 }
 
-/// What [`TlsOptions::dangerously_accept_any_certificate`] asks for.
+/// The verifier for [`TlsOptions::dangerously_accept_any_certificate`].
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 
@@ -223,17 +223,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_with_a_ca_is_told_in_words() {
-        let told = |options| crate::connection_error::chain(&Tls::new(&options, ["localhost"]).unwrap_err());
+    fn invalid_ca_errors_are_descriptive() {
+        let message =
+            |options| crate::connection_error::chain(&Tls::new(&options, ["localhost"]).unwrap_err());
         for (pem, expected) in [
             ("-----BEGIN CERTIFICATE-----\nMIIB\n", "truncated PEM data: missing -----END CERTIFICATE-----"),
             ("-----BEGIN PRIVATE KEY-----\nMIIB\n-----END PRIVATE KEY-----\n", "are two files swapped?"),
-            ("\n", "no certificate among"),
+            ("\n", "no certificate found"),
         ] {
-            let told = told(TlsOptions::default().with_ca_pem(pem));
-            assert!(told.contains(expected), "{told}");
+            let message = message(TlsOptions::default().with_ca_pem(pem));
+            assert!(message.contains(expected), "{message}");
         }
-        let told = told(TlsOptions::default().with_ca_file("/dev/zero"));
-        assert!(told.contains("/dev/zero cannot be read: it has more than 16 MiB"), "{told}");
+        let message = message(TlsOptions::default().with_ca_file("/dev/zero"));
+        assert!(message.contains("cannot read CA file /dev/zero: file is larger than 16 MiB"), "{message}");
     }
 }

@@ -1,4 +1,4 @@
-//! Clearing up an acquire whose answer was lost.
+//! Resolution of indeterminate acquires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,57 +16,57 @@ use crate::quota::QuotaClass;
 use crate::session::{Kind, Request, UnansweredReason};
 use crate::ticket::Ticket;
 
-/// Before the same question is asked again.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay between verify attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How an acquire that was cleared up stands.
+/// The resolved outcome of an indeterminate acquire.
 #[derive(Debug)]
 pub enum Verdict {
-    /// The lock is held after all.
+    /// The lock was granted and is held.
     Held(Ticket),
-    /// It was not acquired, and never will be.
+    /// The lock was not acquired, and this request can no longer be granted.
     NotAcquired,
 }
 
 impl TicketError {
-    /// Clears an [`Indeterminate`](crate::ErrorKind::Indeterminate) acquire up: the
-    /// lock is held after all, or it was not acquired and never will be.
+    /// Resolves an [`Indeterminate`](crate::ErrorKind::Indeterminate) acquire: either the lock is held, or
+    /// the request was not granted and never will be.
     ///
-    /// Asks the leading server for up to `timeout`; protocol extension 1. A
-    /// ticket that comes of it ends by the lease of the original acquire.
+    /// Queries the leader for up to `timeout`. Requires protocol extension 1. A returned ticket has the lease
+    /// of the original acquire.
     ///
     /// # Errors
-    /// [`Indeterminate`](crate::ErrorKind::Indeterminate) again, while nobody could
-    /// say; this error can still be asked again. Otherwise `InsufficientLease`,
-    /// `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-    /// there is nothing to clear up.
+    /// - [`Indeterminate`](crate::ErrorKind::Indeterminate): the outcome is still unknown. The call can be
+    ///   retried.
+    /// - `InvalidInput`: there is nothing to verify.
+    /// - `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`.
     pub async fn verify(&self, timeout: Duration) -> Result<Verdict, Self> {
-        let uncertain = self.uncertain().ok_or_else(|| Invalid::NotIndeterminate(self.kind()))?;
-        uncertain.verify(timeout).await
+        let unresolved = self.unresolved().ok_or_else(|| Invalid::NotIndeterminate(self.kind()))?;
+        unresolved.verify(timeout).await
     }
 }
 
 impl IndeterminateAcquire {
     pub(crate) async fn verify(&self, timeout: Duration) -> Result<Verdict, TicketError> {
         let span = tracing::debug_span!("verify", key = &*self.key, owner = self.owner);
-        match self.ask(timeout).instrument(span).await {
-            // It is given back, by this or by whoever asked before.
+        match self.query(timeout).instrument(span).await {
+            // The lock is released, by this call or an earlier one.
             Ok(_) | Err(Cause::InsufficientLease { .. } | Cause::Invalid(Invalid::AlreadyVerified))
                 if self.is_disowned =>
             {
                 Ok(Verdict::NotAcquired)
             }
-            verdict => verdict.map_err(|cause| cause.about_acquire(&self.key, self.owner)),
+            verdict => verdict.map_err(|cause| cause.for_acquire(&self.key, self.owner)),
         }
     }
 
-    pub(crate) async fn ask(&self, timeout: Duration) -> Result<Verdict, Cause> {
+    pub(crate) async fn query(&self, timeout: Duration) -> Result<Verdict, Cause> {
         let broker_ref = self.broker_ref.upgrade().ok_or(Cause::Closed)?;
         let shared = &broker_ref.0;
         let until = shared.now().saturating_add(nanos(timeout));
         while shared.now() < until {
             let choose = |route: &Route| {
-                let handle = route.pick_except(shared.next_turn(route), self.asked.as_ref());
+                let handle = route.pick_except(shared.next_turn(route), self.pending_on.as_ref());
                 handle.filter(|_| route.leads).cloned()
             };
             let handle = match Arc::clone(shared).session(until, Phase::Open, choose).await {
@@ -83,14 +83,14 @@ impl IndeterminateAcquire {
             }
             let full = || Cause::ClientCapacity(shared.quotas.max_pending());
             let permit = shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
-            let (caller, answer) = Caller::verifying(permit, Arc::clone(&self.claim));
+            let (caller, response) = Caller::verifying(permit, Arc::clone(&self.claim));
             let AcquireParams { lease_secs, .. } = self.params;
             let kind = Kind::Verify { owner: self.owner, lease_secs, sent_at: self.sent_at };
             let request = Request { key: Arc::clone(&self.key), kind, until };
             if handle.send(Command::Submit(request, caller)).is_err() {
                 continue;
             }
-            match answer.await {
+            match response.await {
                 Ok(Response::Granted { hold, ends_at }) => {
                     let domain = handle.server_info.domain;
                     let broker_ref = Arc::clone(&broker_ref);
@@ -106,18 +106,18 @@ impl IndeterminateAcquire {
                 {
                     return Err(self.still_unknown(None));
                 }
-                // That session could not say. The others are no answers of a verify.
+                // This session gave no verdict, or a response that is not valid for a verify.
                 Ok(Response::Unanswered(_) | Response::Unsent(_))
                 | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
                 | Ok(Response::Moved(_) | Response::Renewed { .. } | Response::NotRenewed)
                 | Ok(Response::Elsewhere | Response::Unknown)
-                | Err(_) => shared.pause(PAUSE).await,
+                | Err(_) => shared.pause(RETRY_DELAY).await,
             }
         }
         Err(self.still_unknown(None))
     }
 
     fn still_unknown(&self, why: Option<Arc<At<ConnectionError>>>) -> Cause {
-        Cause::Indeterminate { why, uncertain: Box::new(self.clone()) }
+        Cause::Indeterminate { why, unresolved: Box::new(self.clone()) }
     }
 }
