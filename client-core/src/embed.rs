@@ -1,8 +1,8 @@
-//! A broker with a thread of its own: what the clients of other languages, and
-//! [`blocking`](crate::blocking), are built on.
+//! A client with a dedicated thread, on which the language bindings and [`blocking`](crate::blocking)
+//! are built.
 //!
-//! A language that has no Rust runtime starts an [`Embedded`] broker, submits
-//! futures of its [`broker`](Embedded::broker), and is called back.
+//! A language without a Rust runtime starts an [`Embedded`] client, submits futures created from its
+//! [`broker`](Embedded::broker), and receives callbacks.
 //!
 //! ```
 //! # let server = ticketing_test_support::Server::start(&[]);
@@ -14,11 +14,11 @@
 //!
 //! let embedded = Embedded::start(TicketBroker::builder().address(address))?;
 //! let second = Duration::from_secs(1);
-//! let (told, outcome) = mpsc::channel();
+//! let (sender, outcome) = mpsc::channel();
 //! embedded.submit(embedded.broker().acquire("seat:12", second, second), move |outcome| {
-//!     let _ = told.send(outcome);
+//!     let _ = sender.send(outcome);
 //! });
-//! let ticket = outcome.recv()?.ok_or("the broker was closed")??;
+//! let ticket = outcome.recv()?.ok_or("the client was closed")??;
 //! assert_eq!(ticket.key(), "seat:12");
 //! embedded.close();
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -48,11 +48,11 @@ pub use crate::input::MULTI_LOCK_KEYS;
 pub use crate::threads::{block_on, without_signals};
 use crate::{Builder, Ticket, TicketBroker, TicketError};
 
-/// A broker whose connections and submissions live on one thread of its own.
+/// A client whose connections and submissions run on a dedicated thread.
 ///
-/// Cheap to clone; all clones are one. The thread ends with
-/// [`close`](Embedded::close), or within seconds when the last clone, ticket
-/// and submission is gone. No signal of the program reaches it.
+/// Clones are cheap and share one client. The thread exits on [`close`](Embedded::close), or within
+/// seconds after the last clone, ticket and submission is dropped. It never receives the program's
+/// signals.
 #[derive(Clone, Debug)]
 pub struct Embedded {
     broker: TicketBroker,
@@ -72,17 +72,17 @@ struct BrokerThread {
 /// What is to be run on the broker's thread.
 type Job = Box<dyn FnOnce(&Here) + Send>;
 
-/// The broker's own thread, for a [job](Embedded::run) that runs there.
+/// The context passed to a [job](Embedded::run) that runs on the client thread.
 #[derive(Debug)]
 pub struct Here {
     under_way: Arc<AtomicUsize>,
 }
 
-/// A future that was begun by a job.
+/// A handle to a future that a job started.
 #[derive(Clone, Debug)]
 pub struct Begun(AbortHandle);
 
-/// A future that was submitted.
+/// A handle to a submitted future.
 #[derive(Clone, Debug)]
 pub struct Submission {
     thread: Arc<BrokerThread>,
@@ -94,10 +94,10 @@ pub struct Submission {
 type Started = Result<TicketBroker, TicketError>;
 
 impl Embedded {
-    /// Starts the thread. Returns at once and connects in the background.
+    /// Starts the client thread. Returns immediately and connects in the background.
     ///
     /// # Errors
-    /// As [`Builder::build`]; and `InvalidInput` if the thread cannot be started.
+    /// The errors of [`Builder::build`], or `InvalidInput` if the thread cannot be started.
     pub fn start(builder: Builder) -> Result<Self, TicketError> {
         let (answer, started) = mpsc::channel();
         let under_way = Arc::new(AtomicUsize::new(0));
@@ -115,19 +115,19 @@ impl Embedded {
         Ok(Self { broker, thread: Arc::new(thread) })
     }
 
-    /// The broker. Its futures may be polled on any thread; this one's does their IO.
+    /// The client. Its futures may be polled on any thread; the client thread performs their IO.
     #[must_use]
     pub fn broker(&self) -> &TicketBroker {
         &self.broker
     }
 
-    /// Runs a future to its end on the broker's thread, then calls `done` there,
-    /// exactly once: with its outcome, or with `None` if it was
-    /// [cancelled](Submission::cancel) or the broker was closed before. A close
-    /// lets what is under way come to its own end: whether an acquire was sent
-    /// decides between `Closed` and `Indeterminate`.
+    /// Runs a future on the client thread, then calls `done` there exactly once.
     ///
-    /// Neither may block: all connections wait meanwhile.
+    /// `done` receives the output, or `None` if the future was [cancelled](Submission::cancel) or the
+    /// client was already closed. Closing the client lets in-flight futures complete: an acquire fails
+    /// with `Closed` or `Indeterminate`, depending on whether it was sent.
+    ///
+    /// Neither the future nor `done` may block, because that stalls all connections.
     pub fn submit<F, D>(&self, future: F, done: D) -> Submission
     where
         F: Future<Output: Send> + Send + 'static,
@@ -136,9 +136,10 @@ impl Embedded {
         self.submit_by(future, done, WakePolicy::Now)
     }
 
-    /// As [`submit`](Embedded::submit), for whoever submits more in a moment and calls
-    /// [`wake`](Embedded::wake) then: reaching the broker's thread costs a system call. Without that call
-    /// it begins all the same, within 2 ms.
+    /// Like [`submit`](Embedded::submit), but may defer waking the client thread, which costs a system call.
+    ///
+    /// Call [`wake`](Embedded::wake) after a batch of submissions. Without that call, the future still
+    /// starts within 2 ms.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -147,11 +148,11 @@ impl Embedded {
     /// # use std::time::Duration;
     /// # use ticketing::{TicketBroker, embed::Embedded};
     /// let embedded = Embedded::start(TicketBroker::builder().address(address))?;
-    /// let (told, outcomes) = mpsc::channel();
+    /// let (sender, outcomes) = mpsc::channel();
     /// for seat in ["seat:12", "seat:13"] {
-    ///     let told = told.clone();
+    ///     let sender = sender.clone();
     ///     let acquire = embedded.broker().acquire(seat, Duration::from_secs(1), Duration::from_secs(1));
-    ///     embedded.submit_soon(acquire, move |outcome| drop(told.send(outcome)));
+    ///     embedded.submit_soon(acquire, move |outcome| drop(sender.send(outcome)));
     /// }
     /// embedded.wake();
     /// assert!(outcomes.iter().take(2).all(|outcome| matches!(outcome, Some(Ok(_)))));
@@ -165,7 +166,7 @@ impl Embedded {
         self.submit_by(future, done, WakePolicy::Soon)
     }
 
-    /// Has the broker's thread begin what was [submitted](Embedded::submit_soon) for soon.
+    /// Wakes the client thread to start [deferred](Embedded::submit_soon) submissions.
     pub fn wake(&self) {
         self.thread.intake.wake();
     }
@@ -182,9 +183,9 @@ impl Embedded {
         Submission { thread: Arc::clone(&self.thread), task }
     }
 
-    /// Runs a job on the broker's thread: for whoever has much to begin at once, since
-    /// reaching that thread costs a system call. Jobs run in their order; one that comes after
-    /// the end of the thread is dropped. It may not block either.
+    /// Runs a job on the client thread, so that many futures can be started with one system call.
+    ///
+    /// Jobs run in order and must not block. A job submitted after the thread has exited is dropped.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -194,12 +195,12 @@ impl Embedded {
     /// # use ticketing::{TicketBroker, embed::Embedded};
     /// let embedded = Embedded::start(TicketBroker::builder().address(address))?;
     /// let broker = embedded.broker().clone();
-    /// let (told, outcomes) = mpsc::channel();
+    /// let (sender, outcomes) = mpsc::channel();
     /// embedded.run(move |here| {
     ///     for seat in ["seat:12", "seat:13"] {
-    ///         let told = told.clone();
+    ///         let sender = sender.clone();
     ///         let acquire = broker.acquire(seat, Duration::from_secs(1), Duration::from_secs(1));
-    ///         here.begin(acquire, move |outcome| drop(told.send(outcome)));
+    ///         here.begin(acquire, move |outcome| drop(sender.send(outcome)));
     ///     }
     /// });
     /// assert!(outcomes.iter().all(|outcome| matches!(outcome, Some(Ok(_)))));
@@ -209,24 +210,26 @@ impl Embedded {
         self.thread.intake.push(Box::new(job), WakePolicy::Now);
     }
 
-    /// Whether this is the broker's own thread, on which `done` is called and
-    /// nothing may wait for the broker.
+    /// Whether the current thread is the client thread, on which `done` is called and nothing may block
+    /// on the client.
     #[must_use]
     pub fn is_own_thread(&self) -> bool {
         thread::current().id() == self.thread.id
     }
 
-    /// Whether this process is a fork of the one that started the broker: its
-    /// thread and its connections are not here, and no future of it will end.
-    /// Such a broker, and what came of it, should be forgotten, not dropped.
+    /// Whether this process is a fork of the one that started the client.
+    ///
+    /// A fork has neither the client thread nor usable connections, so the client's futures never
+    /// complete. Leak such a client and everything obtained from it instead of dropping them.
     #[must_use]
     pub fn is_inherited(&self) -> bool {
         self.thread.is_inherited()
     }
 
-    /// Ends the broker in order, its thread included; see [`TicketBroker::close`].
-    /// On the broker's own thread it only begins that. In a [fork](Embedded::is_inherited) it
-    /// does nothing: the locks are the parent's.
+    /// Closes the client gracefully and waits for its thread to exit; see [`TicketBroker::close`].
+    ///
+    /// On the client thread, this only starts the shutdown. In a [fork](Embedded::is_inherited) it does
+    /// nothing, because the locks belong to the parent.
     pub fn close(&self) {
         if self.is_inherited() {
             return;
@@ -258,7 +261,7 @@ impl Here {
         let _ = panic::catch_unwind(AssertUnwindSafe(|| job(self)));
     }
 
-    /// As [`Embedded::submit`], and at once.
+    /// Like [`Embedded::submit`], but starts the future immediately.
     pub fn begin<F, D>(&self, future: F, done: D) -> Begun
     where
         F: Future<Output: Send> + Send + 'static,
@@ -269,7 +272,7 @@ impl Here {
 }
 
 impl Begun {
-    /// As [`Submission::cancel`].
+    /// See [`Submission::cancel`].
     pub fn cancel(&self) {
         self.0.abort();
     }
@@ -285,9 +288,10 @@ where
 }
 
 impl Submission {
-    /// Drops the future, as the caller of an async function does who loses interest: what
-    /// was not sent never is, a waiter leaves its queue, a late grant is given back.
-    /// It comes before whatever is submitted after it. Harmless when it is over, and in a
+    /// Cancels the submission by dropping its future.
+    ///
+    /// An unsent request is never sent, a waiter leaves its queue, and a late grant is released. The
+    /// cancellation is ordered before later submissions. It has no effect after completion or in a
     /// [fork](Embedded::is_inherited).
     pub fn cancel(&self) {
         if self.thread.is_inherited() || self.task.get().is_some_and(AbortHandle::is_finished) {
@@ -304,11 +308,11 @@ impl Submission {
     }
 }
 
-/// Looks once more whether as much of the lease is left as the acquire asked for.
+/// Rechecks that the lease has the minimum remaining time that the acquire required.
 ///
-/// The broker's thread has looked when the grant came. But the event loop of another
-/// language may have been busy since then, so a binding asks again at the last moment
-/// before its caller gets the ticket, and drops one that fails: that gives the lock back.
+/// The client thread checks this when the grant arrives, but the host language's event loop may have
+/// been busy since. A binding should check again just before it returns the ticket to its caller, and
+/// drop a ticket that fails, which releases the lock.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -327,12 +331,12 @@ impl Submission {
 /// ```
 ///
 /// # Errors
-/// `InsufficientLease`; and `Closed` if the broker was closed since the grant.
+/// `InsufficientLease`, or `Closed` if the client was closed after the grant.
 pub fn check_lease(ticket: &Ticket) -> Result<(), TicketError> {
     ticket.check_lease()
 }
 
-/// What went wrong, with all its causes, in one line: the message of an error in any language.
+/// Formats an error and all its causes on one line, for use as the error message in a binding.
 #[must_use]
 pub fn message(error: &TicketError) -> String {
     chain(error)

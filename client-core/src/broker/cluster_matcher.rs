@@ -1,8 +1,8 @@
-//! Which servers belong together.
+//! Detects servers that do not belong to the same cluster.
 //!
-//! All servers of a client are nodes of one cluster, or one server under several names. If somebody
-//! lists others too, each of them grants the same locks by itself. So the greetings count as votes:
-//! nothing is asked of a server that does not belong to the others, and of nobody where that is a tie.
+//! A client's addresses must all be nodes of one cluster, or aliases of one standalone server.
+//! Unrelated servers would grant the same locks independently. Greetings therefore count as votes:
+//! servers outside the largest group get no requests, and on a tie no server does.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use ticketing_protocol::handshake::Domain;
 use super::connection::Connection;
 use crate::connection_error::{At, ConnectionError};
 
-/// What the greetings of all servers say.
+/// The result of comparing all greetings.
 #[derive(Clone, Debug, Default)]
 pub(super) enum ClusterMatcher {
-    /// The servers to ask are known, or there is nothing to tell them by.
+    /// The usable servers are known, or the greetings do not identify them.
     #[default]
     Settled,
-    /// Those that have not answered yet may outvote the others.
+    /// Servers that have not responded yet could change the result.
     Unsettled,
-    /// As many servers belong elsewhere.
+    /// Two groups of servers are tied.
     Disputed(Arc<At<ConnectionError>>),
 }
 
-/// Where the locks of a server are. Two that serve alone may name the same domain, but not the same run.
+/// Identifies a lock service. Two standalone servers may share a domain, but never a run ID.
 type Identity = (Domain, Option<u32>);
 
 fn identity(connection: &Connection) -> Option<Identity> {
@@ -31,19 +31,19 @@ fn identity(connection: &Connection) -> Option<Identity> {
     Some((server_info.domain?, server_info.run))
 }
 
-/// Whether all servers that were configured have answered, or keep us waiting.
+/// Whether every configured server has responded, failed or been reported as slow.
 pub(super) fn all_tried(connections: &[Connection]) -> bool {
-    let answered = |one: &Connection| one.server_info.is_some() || one.error.is_some();
+    let responded = |one: &Connection| one.server_info.is_some() || one.error.is_some();
     let mut configured = connections.iter().filter(|connection| !connection.is_hinted);
-    // There are two connections to the only address of a list.
+    // A client with a single address opens two connections to it.
     configured.all(|one| {
-        answered(one) || connections.iter().any(|other| other.address == one.address && answered(other))
+        responded(one) || connections.iter().any(|other| other.address == one.address && responded(other))
     })
 }
 
-/// Counts the votes, and notes who is a stranger.
-pub(super) fn settle(connections: &mut [Connection]) -> ClusterMatcher {
-    // Open sessions come first. What the others said when they were there breaks a tie.
+/// Counts the votes and marks foreign servers.
+pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
+    // Open sessions count first. Greetings from closed sessions break ties.
     let votes = |of: Identity| {
         let same = || connections.iter().filter(|connection| identity(connection) == Some(of));
         (same().filter(|connection| connection.handle.is_some()).count(), same().count())
@@ -62,12 +62,12 @@ pub(super) fn settle(connections: &mut [Connection]) -> ClusterMatcher {
     }
     let configured = || connections.iter().filter(|connection| !connection.is_hinted);
     let all_tried = all_tried(connections);
-    // A server that serves alone has no others beside it, not even such as wait for something.
-    let is_alone = best.is_some_and(|(_, run)| run.is_some());
-    let waits = |one: &Connection| {
+    // A standalone server has no peers, so an inactive server suggests that it is a stray.
+    let is_standalone = best.is_some_and(|(_, run)| run.is_some());
+    let is_inactive = |one: &Connection| {
         one.error.as_ref().is_some_and(|error| matches!(error.what, ConnectionError::NotActive))
     };
-    if is_alone && configured().any(waits) {
+    if is_standalone && configured().any(is_inactive) {
         return ClusterMatcher::Unsettled;
     }
     if let Some(rival) = rival.filter(|_| all_tried) {
@@ -92,8 +92,8 @@ mod tests {
 
     const CLUSTER: Identity = (Domain([1; 16]), None);
 
-    /// A server alone in memory.
-    const fn alone(run: u32) -> Identity {
+    /// An in-memory standalone server.
+    const fn standalone(run: u32) -> Identity {
         (Domain([0; 16]), Some(run))
     }
 
@@ -101,7 +101,7 @@ mod tests {
         Directory::new((0..servers).map(|number| format!("s{number}:1").into()), false)
     }
 
-    /// A server opens a session and says that one of them leads.
+    /// Opens a session whose server reports `leader` as the leader.
     fn open(directory: &Directory, number: usize, (domain, run): Identity, leader: usize) {
         let address = Arc::<str>::from(format!("s{number}:1"));
         let own_address = Some((*address).into());
@@ -114,8 +114,8 @@ mod tests {
         directory.failed(number, &Arc::new(At { address: "it:1".into(), what: ConnectionError::Closed }));
     }
 
-    /// Who is asked for locks.
-    fn asked(directory: &Directory) -> Option<usize> {
+    /// The connection that requests are routed to.
+    fn routed(directory: &Directory) -> Option<usize> {
         directory.route().pick(0).map(|handle| handle.connection)
     }
 
@@ -124,24 +124,28 @@ mod tests {
     }
 
     #[test]
-    fn two_servers_that_serve_alone_are_both_refused() {
+    fn two_standalone_servers_are_both_rejected() {
         let directory = directory(2);
-        open(&directory, 0, alone(1), 0);
-        assert_eq!((asked(&directory), refusal(&directory)), (None, None), "the other one has not answered");
-        open(&directory, 1, alone(2), 1);
-        assert_eq!((asked(&directory), refusal(&directory)), (None, Some(ErrorKind::WrongDomain)));
+        open(&directory, 0, standalone(1), 0);
+        assert_eq!(
+            (routed(&directory), refusal(&directory)),
+            (None, None),
+            "the other server has not responded"
+        );
+        open(&directory, 1, standalone(2), 1);
+        assert_eq!((routed(&directory), refusal(&directory)), (None, Some(ErrorKind::WrongDomain)));
         let text = directory.route().refusal.as_ref().unwrap().to_string();
         assert!(text.contains("s0:1") && text.contains("s1:1"), "{text}");
-        // One of them is stopped.
+        // One server stops.
         lose(&directory, 0);
-        assert_eq!((asked(&directory), refusal(&directory)), (Some(1), None));
+        assert_eq!((routed(&directory), refusal(&directory)), (Some(1), None));
     }
 
     #[test]
-    fn the_second_connection_to_one_address_is_not_waited_for() {
+    fn second_connection_to_one_address_is_not_awaited() {
         let directory = Directory::new(["s0:1".into(), "s0:1".into()], false);
-        open(&directory, 0, alone(1), 0);
-        assert_eq!(asked(&directory), Some(0));
+        open(&directory, 0, standalone(1), 0);
+        assert_eq!(routed(&directory), Some(0));
     }
 
     #[test]
@@ -149,78 +153,78 @@ mod tests {
         let directory = directory(2);
         for run in 1..=3 {
             for number in 0..2 {
-                open(&directory, number, alone(run), number);
+                open(&directory, number, standalone(run), number);
                 assert_eq!(refusal(&directory), None);
             }
-            assert!(asked(&directory).is_some());
+            assert!(routed(&directory).is_some());
             lose(&directory, 0);
             lose(&directory, 1);
         }
     }
 
     #[test]
-    fn a_tie_among_those_who_were_quick_says_nothing() {
+    fn tie_is_not_final_until_all_servers_respond() {
         let directory = directory(3);
-        open(&directory, 0, alone(1), 0);
+        open(&directory, 0, standalone(1), 0);
         open(&directory, 1, CLUSTER, 2);
-        assert_eq!((asked(&directory), refusal(&directory)), (None, None));
+        assert_eq!((routed(&directory), refusal(&directory)), (None, None));
         open(&directory, 2, CLUSTER, 2);
-        assert_eq!((asked(&directory), refusal(&directory)), (Some(2), None));
+        assert_eq!((routed(&directory), refusal(&directory)), (Some(2), None));
     }
 
-    /// After a power cut, one of the nodes was started without its cluster.
+    /// After a power failure, one node was restarted as a standalone server.
     #[test]
-    fn a_stray_server_is_not_asked_while_the_others_wait_for_old_leases() {
+    fn stray_server_is_unused_during_the_clusters_restart_grace() {
         let directory = directory(3);
         for number in 1..3 {
             let what = ConnectionError::NotActive;
             directory.failed(number, &Arc::new(At { address: "it:1".into(), what }));
         }
-        open(&directory, 0, alone(1), 0);
-        assert_eq!(asked(&directory), None);
+        open(&directory, 0, standalone(1), 0);
+        assert_eq!(routed(&directory), None);
         open(&directory, 1, CLUSTER, 1);
         open(&directory, 2, CLUSTER, 1);
-        assert_eq!(asked(&directory), Some(1));
+        assert_eq!(routed(&directory), Some(1));
     }
 
     #[test]
-    fn a_standby_is_asked_when_the_other_server_is_down() {
+    fn standby_is_used_when_the_other_server_is_down() {
         let directory = directory(2);
-        open(&directory, 0, alone(1), 0);
+        open(&directory, 0, standalone(1), 0);
         lose(&directory, 1);
-        assert_eq!(asked(&directory), Some(0));
+        assert_eq!(routed(&directory), Some(0));
         lose(&directory, 0);
-        open(&directory, 1, alone(2), 1);
-        assert_eq!(asked(&directory), Some(1));
+        open(&directory, 1, standalone(2), 1);
+        assert_eq!(routed(&directory), Some(1));
     }
 
     #[test]
-    fn a_stray_server_beside_a_cluster_is_never_asked() {
+    fn stray_server_listed_with_a_cluster_is_never_used() {
         let directory = directory(4);
-        open(&directory, 0, alone(1), 0);
-        assert_eq!(asked(&directory), None, "it may be a stray one");
+        open(&directory, 0, standalone(1), 0);
+        assert_eq!(routed(&directory), None, "it may be a stray server");
         (1..4).for_each(|number| open(&directory, number, CLUSTER, 2));
-        assert_eq!(asked(&directory), Some(2));
-        // The leader dies, then another node, and nobody leads for a while.
+        assert_eq!(routed(&directory), Some(2));
+        // The leader fails, then another node, and there is no leader for a while.
         lose(&directory, 2);
-        assert_eq!(asked(&directory), None);
+        assert_eq!(routed(&directory), None);
         lose(&directory, 3);
-        assert_eq!((asked(&directory), refusal(&directory)), (None, None));
+        assert_eq!((routed(&directory), refusal(&directory)), (None, None));
         open(&directory, 1, CLUSTER, 1);
-        assert_eq!(asked(&directory), Some(1));
+        assert_eq!(routed(&directory), Some(1));
     }
 
     #[test]
-    fn a_cluster_is_asked_as_soon_as_most_of_it_have_answered() {
+    fn cluster_is_used_once_a_majority_has_responded() {
         let directory = directory(3);
         open(&directory, 0, CLUSTER, 0);
-        assert_eq!(asked(&directory), None);
+        assert_eq!(routed(&directory), None);
         open(&directory, 1, CLUSTER, 0);
-        assert_eq!(asked(&directory), Some(0));
-        // A new cluster on the same machines, one after the other.
+        assert_eq!(routed(&directory), Some(0));
+        // The cluster is recreated on the same machines, one node at a time.
         let new = (Domain([2; 16]), None);
         (0..3).for_each(|number| lose(&directory, number));
         open(&directory, 1, new, 1);
-        assert_eq!(asked(&directory), Some(1));
+        assert_eq!(routed(&directory), Some(1));
     }
 }

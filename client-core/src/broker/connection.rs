@@ -1,4 +1,4 @@
-//! What is known of one connection.
+//! Per-connection state.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use crate::connection::{ServerInfo, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::session::{LeaderNotice, Leadership};
 
-/// How one connection of a broker stands.
+/// The status of one of the client's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionStatus {
-    /// The address, as it was configured or as a server named it.
+    /// The address, as configured or as reported by a server.
     pub address: String,
     /// Whether a session is open.
     pub open: bool,
-    /// The server's fencing domain, where it named one.
+    /// The server's fencing domain, if it reported one.
     pub domain: Option<Domain>,
-    /// The server's node id, where it named one.
+    /// The server's node ID, if it reported one.
     pub node: Option<u64>,
-    /// Whether that node leads; `None`: nothing is known.
+    /// Whether the node is the leader; `None` if unknown.
     pub leads: Option<bool>,
-    /// Whether protocol extension 1 is spoken.
+    /// Whether protocol extension 1 is in use.
     pub extension: bool,
-    /// Why the last attempt failed or the last session ended, or what the first one
-    /// waits for; `None` while open.
+    /// Why the last attempt failed or the last session closed, or what the first attempt is waiting
+    /// for. `None` while a session is open.
     pub last_error: Option<String>,
 }
 
@@ -34,20 +34,20 @@ pub struct ConnectionStatus {
 pub(super) struct Connection {
     pub(super) id: usize,
     pub(super) address: Arc<str>,
-    /// Nobody configured it; a server named it.
+    /// The address was learned from a leader notice, not configured.
     pub(super) is_hinted: bool,
-    /// What the server said of itself, also when the session is over.
+    /// The server's last greeting, retained after the session closes.
     pub(super) server_info: Option<ServerInfo>,
-    /// The server does not belong to the others: nothing is asked of it, and it has no say.
+    /// The server belongs to another cluster. It gets no requests and no vote.
     pub(super) is_foreign: bool,
     pub(super) handle: Option<Arc<SessionHandle>>,
-    /// The server's last notice about who leads, and its place among the notices of
-    /// all servers. It counts while the session is open.
+    /// The server's last leader notice, with its sequence number among the notices of all servers. It
+    /// counts only while the session is open.
     pub(super) notice: Option<(LeaderNotice, u64)>,
-    /// What the task of the open session knows about who leads.
-    pub(super) told: Leadership,
+    /// The leadership status last reported to the session's task.
+    pub(super) reported_leadership: Leadership,
     pub(super) error: Option<Arc<At<ConnectionError>>>,
-    /// Wakes whoever pauses before the next attempt.
+    /// Interrupts the reconnect backoff.
     pub(super) redial: Arc<Notify>,
 }
 
@@ -61,7 +61,7 @@ impl Connection {
             is_foreign: false,
             handle: None,
             notice: None,
-            told: Leadership::Undisputed,
+            reported_leadership: Leadership::Undisputed,
             error: None,
             redial: Arc::default(),
         }

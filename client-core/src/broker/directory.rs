@@ -1,14 +1,14 @@
-//! Who is connected, who leads, and where the next request goes.
+//! Tracks connections and the leader, and routes requests.
 //!
-//! Changes are rare and take a lock; what every request needs is worked out at
-//! the change and published as one [`Route`], which requests only read.
+//! Changes are rare and take a mutex. Each change publishes a precomputed [`Route`], which requests
+//! only read.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ticketing_protocol::Extensions;
 use tokio::sync::{Notify, watch};
 
-use super::cluster_matcher::{ClusterMatcher, settle};
+use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
 use super::diagnosis::{explanation, refusal};
 use super::hints::{Hint, is_wanted, unknown_leader};
@@ -17,40 +17,40 @@ use crate::connection::{Command, SessionHandle};
 use crate::connection_error::{At, ConnectionError, chain};
 use crate::session::{LeaderNotice, Leadership};
 
-/// How far the life of a broker has come.
+/// The lifecycle phase of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// It serves.
+    /// Accepting requests.
     Open,
-    /// No acquire begins any more; releases still go out.
+    /// New acquires are rejected; releases are still sent.
     Draining,
-    /// Sessions end.
+    /// Sessions are closing.
     Stopping,
-    /// No task is left.
+    /// All tasks have exited.
     Done,
 }
 
-/// Where requests go now.
+/// A snapshot of the routing state.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) phase: Phase,
-    /// Sessions that may be asked, by turns.
+    /// The eligible sessions, used round-robin.
     handles: Vec<Arc<SessionHandle>>,
-    /// Whether those are known to lead.
+    /// Whether those sessions are known to be with the leader.
     pub(crate) leads: bool,
-    /// Every connection fails for an error of configuration; this is one.
+    /// Set if every connection fails with a configuration error.
     pub(crate) refusal: Option<Arc<At<ConnectionError>>>,
-    /// The best explanation of why there is no session to ask.
+    /// The best explanation of why no session is available.
     pub(crate) error: Option<Arc<At<ConnectionError>>>,
 }
 
 impl Route {
-    /// A session to ask.
+    /// Picks an eligible session.
     pub(crate) fn pick(&self, turn: usize) -> Option<&Arc<SessionHandle>> {
         self.pick_except(turn, None)
     }
 
-    /// A session to ask, but not this one.
+    /// Picks an eligible session other than `not`.
     pub(crate) fn pick_except(
         &self,
         turn: usize,
@@ -65,15 +65,15 @@ impl Route {
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    /// Those that were configured, in their order, then those that servers named.
+    /// Configured connections in order, followed by hinted ones.
     connections: Vec<Connection>,
     next_id: usize,
     matcher: ClusterMatcher,
     only_configured: bool,
-    /// Nobody dials them yet.
+    /// Hints that have no connection task yet.
     hints: Vec<Hint>,
     notices: u64,
-    /// The leader that was named last, whoever said so.
+    /// The leader most recently reported by any server.
     leader: Option<Box<str>>,
     error: Option<Arc<At<ConnectionError>>>,
 }
@@ -86,7 +86,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// With `only_configured` no other address is ever dialled.
+    /// With `only_configured`, hinted addresses are never dialled.
     pub(crate) fn new(addresses: impl IntoIterator<Item = Arc<str>>, only_configured: bool) -> Self {
         let connections = addresses.into_iter().enumerate();
         let connections = connections.map(|(id, address)| Connection::new(id, address, false));
@@ -106,7 +106,7 @@ impl Directory {
         Self { state: Mutex::new(state), route, hinted: Notify::new() }
     }
 
-    /// Where requests go now. Held for a moment only.
+    /// The current route. The guard holds a read lock, so drop it promptly.
     pub(crate) fn route(&self) -> watch::Ref<'_, Route> {
         self.route.borrow()
     }
@@ -115,8 +115,8 @@ impl Directory {
         self.route.subscribe()
     }
 
-    /// A session is open. Gives back who leads, as far as it concerns that session;
-    /// `None`: the broker has stopped, and the session must end.
+    /// Registers an open session and returns its leadership status. `None` means that the client has
+    /// stopped and the session must close.
     pub(crate) fn opened(
         &self,
         handle: &Arc<SessionHandle>,
@@ -131,36 +131,35 @@ impl Directory {
             connection.server_info.replace(handle.server_info.clone()).as_ref() == Some(&handle.server_info);
         connection.handle = Some(Arc::clone(handle));
         connection.error = None;
-        let said_before = connection.notice.take().filter(|_| is_known);
-        match (notice, said_before) {
-            // To say the same again is no news: an old leader that was left would
-            // come back as the latest one.
+        let previous = connection.notice.take().filter(|_| is_known);
+        match (notice, previous) {
+            // A repeated notice keeps its sequence number. Otherwise a deposed leader would have the
+            // newest claim after reconnecting.
             (Some(notice), Some(before)) if notice == before.0 => connection.notice = Some(before),
-            (Some(notice), _) => self.hear(&mut state, handle.connection, notice),
+            (Some(notice), _) => self.apply_notice(&mut state, handle.connection, notice),
             (None, _) => {}
         }
         self.publish(&mut state, Some(handle.connection))
     }
 
-    /// A server said who leads. Gives back what that is for its own session, once all
-    /// know of it.
-    pub(crate) fn heard(&self, handle: &SessionHandle, notice: LeaderNotice) -> Leadership {
+    /// Publishes a leader notice, then returns the leadership status of the session that received it.
+    pub(crate) fn on_notice(&self, handle: &SessionHandle, notice: LeaderNotice) -> Leadership {
         let mut state = self.lock();
-        self.hear(&mut state, handle.connection, notice);
+        self.apply_notice(&mut state, handle.connection, notice);
         self.publish(&mut state, Some(handle.connection)).unwrap_or_default()
     }
 
-    /// What a session is to know now about who leads.
-    pub(crate) fn told(&self, handle: &SessionHandle) -> Option<Leadership> {
-        self.lock().connection(handle.connection).map(|connection| connection.told)
+    /// The current leadership status of a session.
+    pub(crate) fn leadership_of(&self, handle: &SessionHandle) -> Option<Leadership> {
+        self.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
     }
 
-    /// A session is over.
+    /// Records that a session has closed.
     pub(crate) fn lost(&self, handle: &SessionHandle, why: &Arc<At<ConnectionError>>) {
         self.failed(handle.connection, why);
     }
 
-    /// A session is over, or could not be opened.
+    /// Records that a session has closed or could not be opened.
     pub(crate) fn failed(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
         let mut state = self.lock();
         if let Some(connection) = state.connection(connection) {
@@ -173,8 +172,7 @@ impl Directory {
         self.publish(&mut state, None);
     }
 
-    /// It takes long to open a session. Only where nothing else explains that there
-    /// is none: what went wrong before says more.
+    /// Records a slow connection attempt, unless there is an earlier error, which is more informative.
     pub(crate) fn slow(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
         let mut state = self.lock();
         if let Some(connection) = state.connection(connection) {
@@ -184,7 +182,7 @@ impl Directory {
         self.publish(&mut state, None);
     }
 
-    /// Goes on to a later phase, and tells every session what that means for it.
+    /// Advances to a later phase and notifies every session.
     pub(crate) fn advance(&self, phase: Phase) {
         let mut state = self.lock();
         if state.phase >= phase {
@@ -193,7 +191,7 @@ impl Directory {
         state.phase = phase;
         self.publish(&mut state, None);
         for handle in state.connections.iter().filter_map(|connection| connection.handle.as_ref()) {
-            // A session that is just ending needs no notice.
+            // A session that is already closing can miss the command.
             let _ = match phase {
                 Phase::Open | Phase::Done => Ok(()),
                 Phase::Draining => handle.send(Command::Drain),
@@ -220,13 +218,13 @@ impl Directory {
         state.connections.iter().map(status).collect()
     }
 
-    /// Notified when a server names the one behind this connection as the new leader, while
-    /// there is no session with it: it lives, so there is no reason to wait any longer.
+    /// Notified when this connection is closed and its server is reported as the new leader. The server
+    /// is evidently up, so the backoff can be skipped.
     pub(crate) fn redial(&self, connection: usize) -> Option<Arc<Notify>> {
         self.lock().connection(connection).map(|connection| Arc::clone(&connection.redial))
     }
 
-    /// Waits until a server names one that is not known, and must be dialled.
+    /// Waits for a hinted address to dial.
     pub(crate) async fn hint(&self) -> Hint {
         loop {
             let hint = self.lock().hints.pop();
@@ -237,21 +235,20 @@ impl Directory {
         }
     }
 
-    /// Lets go of a connection that is closed, if it is of no use any more. Gives back
-    /// whether it was let go of.
+    /// Removes a closed connection if it is no longer needed. Returns whether it was removed.
     pub(crate) fn forget(&self, connection: usize) -> bool {
         let mut state = self.lock();
         let State { connections, .. } = &mut *state;
-        let of_no_use = |one: &Connection| one.id == connection && !is_wanted(connections, one);
-        let Some(index) = connections.iter().position(of_no_use) else { return false };
+        let is_unneeded = |one: &Connection| one.id == connection && !is_wanted(connections, one);
+        let Some(index) = connections.iter().position(is_unneeded) else { return false };
         connections.remove(index);
-        // There is room for another one.
+        // This frees a slot for another hint.
         self.publish(&mut state, None);
         true
     }
 
-    fn hear(&self, state: &mut State, connection: usize, notice: LeaderNotice) {
-        if state.heard(connection, notice)
+    fn apply_notice(&self, state: &mut State, connection: usize, notice: LeaderNotice) {
+        if state.record_notice(connection, notice)
             && let Some(leader) = &state.leader
         {
             let named = state.connections.iter().filter(|connection| has_address(connection, leader));
@@ -259,24 +256,24 @@ impl Directory {
         }
     }
 
-    /// Lets everybody know what has changed: callers by the new route, then the sessions.
-    /// One of them is not told, but given what it is to know.
-    fn publish(&self, state: &mut State, but: Option<usize>) -> Option<Leadership> {
-        state.matcher = settle(&mut state.connections);
-        while state.follow() {
+    /// Publishes the new route to callers, then notifies the sessions. The status of `except` is
+    /// returned instead of sent.
+    fn publish(&self, state: &mut State, except: Option<usize>) -> Option<Leadership> {
+        state.matcher = match_cluster(&mut state.connections);
+        while state.add_hint() {
             self.hinted.notify_one();
         }
         self.route.send_replace(state.route());
         let all = &state.connections;
-        let news = all.iter().map(|one| (leadership(all, one), is_wanted(all, one))).collect::<Vec<_>>();
+        let updates = all.iter().map(|one| (leadership(all, one), is_wanted(all, one))).collect::<Vec<_>>();
         let mut own = None;
-        for (connection, (leadership, is_wanted)) in state.connections.iter_mut().zip(news) {
-            let is_unreported = std::mem::replace(&mut connection.told, leadership) != leadership;
+        for (connection, (leadership, is_wanted)) in state.connections.iter_mut().zip(updates) {
+            let changed = std::mem::replace(&mut connection.reported_leadership, leadership) != leadership;
             let Some(handle) = &connection.handle else { continue };
-            // A session that is just ending needs no notice.
-            if but == Some(connection.id) {
+            // A session that is already closing can miss the command.
+            if except == Some(connection.id) {
                 own = Some(leadership);
-            } else if is_unreported {
+            } else if changed {
                 let _ = handle.send(Command::Leadership(leadership));
             }
             if !is_wanted {
@@ -287,7 +284,7 @@ impl Directory {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Nothing in here panics half way through a change.
+        // No update can panic halfway, so a poisoned state is still consistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -297,8 +294,8 @@ impl State {
         self.connections.iter_mut().find(|connection| connection.id == id)
     }
 
-    /// Takes in a server that was named and is not known; tells whether there was one.
-    fn follow(&mut self) -> bool {
+    /// Adds a connection for a reported leader that is not yet known. Returns whether there was one.
+    fn add_hint(&mut self) -> bool {
         if self.only_configured || self.phase > Phase::Open {
             return false;
         }
@@ -310,19 +307,19 @@ impl State {
         true
     }
 
-    /// Whether it names another leader than was named before.
-    fn heard(&mut self, connection: usize, notice: LeaderNotice) -> bool {
+    /// Records a notice. Returns whether it names a different leader than the previous one.
+    fn record_notice(&mut self, connection: usize, notice: LeaderNotice) -> bool {
         self.notices += 1;
         let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = &notice;
-        let is_unreported = !named.is_empty() && self.leader.as_ref() != Some(named);
-        if is_unreported {
+        let changed = !named.is_empty() && self.leader.as_ref() != Some(named);
+        if changed {
             self.leader = Some(named.clone());
         }
         let at = self.notices;
         if let Some(connection) = self.connection(connection) {
             connection.notice = Some((notice, at));
         }
-        is_unreported
+        changed
     }
 
     fn route(&self) -> Route {

@@ -1,10 +1,9 @@
-//! The one task that owns a socket: it moves bytes and commands in and out of a
-//! [`Session`], tells the session the time, and decides nothing itself.
+//! The task that owns a socket. It feeds bytes, commands and the time to a [`Session`], which makes all
+//! protocol decisions.
 //!
-//! Callers push to one queue and wake the task once a burst; whatever has come
-//! by then leaves in one write. Reading goes before writing: a server's last
-//! notice (it does not lead, it is closing) may show that a request still unsent
-//! had better go elsewhere.
+//! Callers push to one queue and wake the task once per burst, and everything queued by then is sent in
+//! one write. Reads come before writes, because a notice that the server is not the leader or is
+//! shutting down lets unsent requests be rerouted.
 
 use std::future::Future;
 use std::io;
@@ -25,19 +24,19 @@ use crate::environment::ByteStream;
 use crate::session::{Outcome, Reply as _, Session};
 use crate::threads::WakeBatch;
 
-/// As much as one read takes.
+/// Size of the read buffer.
 const READ_BYTES: usize = 32 * 1024;
 
-/// How many commands are taken before the time and the socket are looked at again.
+/// Maximum number of commands to process before checking the clock and the socket again.
 const BATCH: usize = 512;
 
-/// Deadlines are counted on a clock that goes on while the machine sleeps, the
-/// runtime's timer is not: after a wake-up it must not be late for long.
-const LONGEST_SLEEP: Duration = Duration::from_secs(15);
+/// Deadlines use a clock that runs during system suspend, but the runtime's timer does not. This bounds
+/// how late the timer fires after a resume.
+const MAX_SLEEP: Duration = Duration::from_secs(15);
 
-/// A socket whose bytes count as handed over when it took them.
+/// A socket whose bytes count as sent once it accepts them.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {
-    /// Whether a write that fails may have let bytes out before it did.
+    /// Whether a failed write may have sent some bytes.
     const FAILED_WRITE_MAY_LEAK: bool;
 }
 
@@ -54,9 +53,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket for tokio_rustls::client::TlsStre
     const FAILED_WRITE_MAY_LEAK: bool = true;
 }
 
-/// Drives one session to its end, and resolves to the reason of the end after
-/// every request has been told its fate. The same happens when it is dropped,
-/// as a runtime does with its tasks.
+/// Drives one session until it closes, completes every pending request, and resolves to the reason.
+/// Requests are also completed on drop, as happens at runtime shutdown.
 pub(crate) struct Driver<S> {
     socket: S,
     session: Session<Caller>,
@@ -65,25 +63,25 @@ pub(crate) struct Driver<S> {
     incoming: Box<[u8]>,
     handle: Arc<SessionHandle>,
     shared: Arc<Shared>,
-    /// It ends when nothing is pending.
-    retires: bool,
-    /// Bytes may be waiting inside the socket, encrypted.
+    /// Close the session once it is idle.
+    retiring: bool,
+    /// Encrypted bytes may still be buffered in the stream.
     unflushed: bool,
-    alarm: Pin<Box<Sleep>>,
-    /// What the alarm is set to.
-    alarm_at: u64,
-    many_threads: bool,
-    /// The write that is due has been put off.
-    waited: bool,
-    over: bool,
+    timer: Pin<Box<Sleep>>,
+    /// The deadline that `timer` is set to.
+    timer_at: u64,
+    multi_threaded: bool,
+    /// The pending write has been deferred once.
+    write_deferred: bool,
+    finished: bool,
 }
 
 impl<S: Socket> Driver<S> {
-    /// Takes over a socket behind its handshake, with what the server has sent
-    /// since, and makes the session known. `None`: the broker has stopped.
+    /// Takes over a socket after its handshake, processes the bytes already received, and registers the
+    /// session. Returns `None` if the client has stopped.
     ///
     /// # Errors
-    /// The server's first frames end the session at once.
+    /// The server's first frames are fatal.
     pub(crate) fn open(
         socket: S,
         first: &[u8],
@@ -100,7 +98,7 @@ impl<S: Socket> Driver<S> {
         let Some(leadership) = shared.directory.opened(&handle, session.take_notice()) else {
             return Ok(None);
         };
-        session.learn(now, leadership);
+        session.set_leadership(now, leadership);
         Ok(Some(Self {
             socket,
             session,
@@ -109,51 +107,50 @@ impl<S: Socket> Driver<S> {
             incoming: vec![0; READ_BYTES].into_boxed_slice(),
             handle,
             shared,
-            retires: false,
+            retiring: false,
             unflushed: false,
-            alarm: Box::pin(tokio::time::sleep(Duration::ZERO)),
-            alarm_at: 0,
-            many_threads: Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread,
-            waited: false,
-            over: false,
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            timer_at: 0,
+            multi_threaded: Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread,
+            write_deferred: false,
+            finished: false,
         }))
     }
 
-    /// Gets done whatever can be done now.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
+    /// Runs until no more progress is possible.
+    fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), ConnectionError> {
         loop {
             let now = self.shared.now();
             let mut progress = self.read(cx, now)?;
             progress |= self.take_commands(cx, now)?;
-            if self.waits_for_more(cx) {
+            if self.defer_write(cx) {
                 return Ok(());
             }
             self.session.handle_timeout(now)?;
             progress |= self.write(cx, now)?;
-            if self.retires && self.session.is_idle() {
+            if self.retiring && self.session.is_idle() {
                 return Err(ConnectionError::Retired);
             }
-            if !progress && !self.alarm_rang(cx) {
+            if !progress && !self.poll_timer(cx) {
                 return Ok(());
             }
         }
     }
 
-    /// Puts a write off once, behind the tasks that the last read has woken: what
-    /// they ask for leaves in the same write. On a runtime of one thread they have
-    /// run already; on several, each request would find this task asleep and leave
-    /// alone, at the price of two wake-ups.
-    fn waits_for_more(&mut self, cx: &mut Context<'_>) -> bool {
-        self.waited = self.many_threads && !self.waited && self.session.has_unsent();
-        if self.waited {
+    /// Defers a write once, so that tasks woken by the last read can add their requests to it. On a
+    /// single-threaded runtime they have already run. On a multi-threaded one, each request would
+    /// otherwise find this task asleep and be written alone, at the cost of two wake-ups.
+    fn defer_write(&mut self, cx: &mut Context<'_>) -> bool {
+        self.write_deferred = self.multi_threaded && !self.write_deferred && self.session.has_unsent();
+        if self.write_deferred {
             cx.waker().wake_by_ref();
         }
-        self.waited
+        self.write_deferred
     }
 
-    /// The polite end of the stream.
+    /// Closes the stream gracefully.
     pub(crate) async fn shut_down(&mut self) {
-        // Whatever it is, the stream is over.
+        // The stream is finished whether or not this succeeds.
         let _ = self.socket.shutdown().await;
     }
 
@@ -165,12 +162,12 @@ impl<S: Socket> Driver<S> {
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(ConnectionError::Closed),
             Poll::Ready(Ok(())) => {}
         }
-        let answered = WakeBatch::begin();
+        let wake_batch = WakeBatch::begin();
         let read = self.session.read(now, buffer.filled());
-        drop(answered);
+        drop(wake_batch);
         if let Some(notice) = self.session.take_notice() {
-            // Known to all before anyone is sent back to choose again.
-            self.session.learn(now, self.shared.directory.heard(&self.handle, notice));
+            // Update the route before unsent requests are returned for rerouting.
+            self.session.set_leadership(now, self.shared.directory.on_notice(&self.handle, notice));
         }
         read.map(|()| true)
     }
@@ -185,12 +182,12 @@ impl<S: Socket> Driver<S> {
             match command {
                 Command::Submit(request, caller) => self.session.submit(now, request, caller),
                 Command::Abandon { owner, key } => self.session.abandon(owner, &key),
-                Command::Leadership(told) => {
-                    // What the session has heard itself since then is newer.
-                    let latest = self.shared.directory.told(&self.handle).unwrap_or(told);
-                    self.session.learn(now, latest);
+                Command::Leadership(sent) => {
+                    // The command may be stale if this session has since received a notice itself.
+                    let latest = self.shared.directory.leadership_of(&self.handle).unwrap_or(sent);
+                    self.session.set_leadership(now, latest);
                 }
-                Command::Retire => self.retires = true,
+                Command::Retire => self.retiring = true,
                 Command::Drain => self.session.drain(),
                 Command::Stop => stop = true,
             }
@@ -236,32 +233,32 @@ impl<S: Socket> Driver<S> {
         Ok(progress)
     }
 
-    /// Sets the alarm to the session's next deadline, and tells whether it rang.
+    /// Arms the timer for the session's next deadline and returns whether it has fired.
     ///
-    /// Deadlines move away with every request. An alarm that is early costs one
-    /// idle look now and then; moving it along each time would cost every request.
-    fn alarm_rang(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Every request pushes the deadline back. An early timer costs an occasional spurious wake-up,
+    /// whereas resetting it each time would add to the cost of every request.
+    fn poll_timer(&mut self, cx: &mut Context<'_>) -> bool {
         let next = self.session.next_deadline();
-        if next < self.alarm_at || self.alarm.is_elapsed() {
-            let pause = Duration::from_nanos(next.saturating_sub(self.shared.now())).min(LONGEST_SLEEP);
-            self.alarm.as_mut().reset(Instant::now() + pause);
-            self.alarm_at = next;
+        if next < self.timer_at || self.timer.is_elapsed() {
+            let pause = Duration::from_nanos(next.saturating_sub(self.shared.now())).min(MAX_SLEEP);
+            self.timer.as_mut().reset(Instant::now() + pause);
+            self.timer_at = next;
         }
-        self.alarm.as_mut().poll(cx).is_ready()
+        self.timer.as_mut().poll(cx).is_ready()
     }
 }
 
 impl<S> Driver<S> {
-    /// Ends the session: first nobody chooses it any more, then everyone is told.
+    /// Closes the session: removes it from the route first, then completes its requests.
     fn finish(&mut self, what: ConnectionError) -> Arc<At<ConnectionError>> {
-        self.over = true;
+        self.finished = true;
         let why = Arc::new(At { address: Arc::clone(&self.handle.address), what });
         self.shared.directory.lost(&self.handle, &why);
         self.session.end(&why);
         self.queue.close();
         while let Ok(command) = self.queue.try_recv() {
             if let Command::Submit(request, mut caller) = command {
-                caller.tell(&request, Outcome::Unsent);
+                caller.notify(&request, Outcome::Unsent);
             }
         }
         why
@@ -272,7 +269,7 @@ impl<S: Socket> Future for Driver<S> {
     type Output = Arc<At<ConnectionError>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.turn(cx) {
+        match self.drive(cx) {
             Ok(()) => Poll::Pending,
             Err(error) => Poll::Ready(self.finish(error)),
         }
@@ -281,7 +278,7 @@ impl<S: Socket> Future for Driver<S> {
 
 impl<S> Drop for Driver<S> {
     fn drop(&mut self) {
-        if !self.over {
+        if !self.finished {
             self.finish(ConnectionError::RuntimeGone);
         }
     }

@@ -1,9 +1,8 @@
-//! Servers that nobody configured: a member of the cluster that was replaced on
-//! another machine is known to the others, and they name it when it leads.
+//! Discovery of leaders that are not in the configured address list, such as a member that was replaced
+//! on another machine.
 //!
-//! Such an address is dialled as if it had been configured, but its server must
-//! belong to the fencing domain of the one that named it. It is forgotten when
-//! nobody names it any more.
+//! A hinted address is dialled like a configured one, but its server must have the fencing domain of
+//! the server that reported it. It is forgotten once no server reports it.
 
 use ticketing_protocol::handshake::Domain;
 
@@ -12,44 +11,44 @@ use super::connection::Connection;
 use super::leader::{has_address, leads, votes};
 use crate::address::Address;
 
-/// How many such addresses are kept at a time.
-const MOST: usize = 5;
+/// Maximum number of hinted addresses at a time.
+const MAX_HINTS: usize = 5;
 
-/// An address that a server has named, to be dialled from now on.
+/// A reported leader address to dial.
 #[derive(Debug)]
 pub(crate) struct Hint {
-    /// Of the new connection.
+    /// The ID of the new connection.
     pub(crate) connection: usize,
     pub(crate) address: Address,
-    /// The fencing domain of whoever named it.
+    /// The fencing domain of the reporting server.
     pub(crate) domain: Domain,
 }
 
-/// Who is named and not known yet, if there is room for one more.
+/// A reported leader that is not yet known, if the hint limit allows another.
 pub(super) fn unknown_leader(connections: &[Connection]) -> Option<(Address, Domain)> {
     let hinted = connections.iter().filter(|connection| connection.is_hinted).count();
-    // It may be one of those that have not introduced themselves yet.
-    if !all_tried(connections) || hinted >= MOST {
+    // The address may belong to a configured server whose greeting has not arrived yet.
+    if !all_tried(connections) || hinted >= MAX_HINTS {
         return None;
     }
-    votes(connections).find_map(|(who, named, _)| {
-        let domain = who.server_info.as_ref()?.domain?;
+    votes(connections).find_map(|(voter, named, _)| {
+        let domain = voter.server_info.as_ref()?.domain?;
         let is_known = connections.iter().any(|connection| has_address(connection, named));
         let address = Address::parse(named).ok().filter(|_| !is_known)?;
         Some((address, domain))
     })
 }
 
-/// Whether a connection is of use. One that was configured always is.
+/// Whether a connection is still needed. Configured connections always are.
 pub(super) fn is_wanted(connections: &[Connection], connection: &Connection) -> bool {
     if !connection.is_hinted {
         return true;
     }
-    // One that was configured may have introduced itself late, under that very address.
+    // A configured server may since have advertised this same address.
     let is_same = |other: &Connection| !other.is_hinted && has_address(other, &connection.address);
     let is_named = || votes(connections).any(|(_, named, _)| has_address(connection, named));
-    // It may be all that is left: an open session until there is one with the leader, an
-    // address until anybody can be asked.
+    // This may be the only server left. Keep an open session until there is one with the leader, and a
+    // closed connection until any session is open.
     let is_replaced = |other: &Connection| match connection.handle {
         Some(_) => leads(connections, other) == Some(true),
         None => other.handle.is_some(),
@@ -70,14 +69,14 @@ mod tests {
     use crate::connection_error::{At, ConnectionError};
     use crate::session::LeaderNotice;
 
-    const HERE: Domain = Domain([1; 16]);
+    const DOMAIN: Domain = Domain([1; 16]);
 
     type Open = (Arc<SessionHandle>, UnboundedReceiver<Command>);
 
-    /// A session of a server that calls itself by the address under which it is dialled.
+    /// Opens a session whose server advertises the address that was dialled.
     fn open(directory: &Directory, connection: usize, address: &str, leader: &str) -> Open {
         let server_info =
-            ServerInfo { domain: Some(HERE), own_address: Some(address.into()), ..ServerInfo::default() };
+            ServerInfo { domain: Some(DOMAIN), own_address: Some(address.into()), ..ServerInfo::default() };
         let open = SessionHandle::new(connection, address.into(), server_info);
         directory.opened(&open.0, Some(LeaderNotice::Leader(leader.into()))).unwrap();
         open
@@ -92,31 +91,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stranger_is_dialled_once_all_that_were_configured_were_tried() {
+    async fn hint_is_dialled_after_all_configured_addresses_were_tried() {
         let directory = Directory::new(["a:1".into(), "b:1".into()], false);
         let _a = open(&directory, 0, "a:1", "x:1");
-        assert!(hinted(&directory).await.is_none(), "that may be the name of the other one");
+        assert!(hinted(&directory).await.is_none(), "the address may be an alias of b:1");
         lose(&directory, 1);
         let hint = hinted(&directory).await.unwrap();
-        assert_eq!((&*hint.address.text, hint.domain), ("x:1", HERE));
+        assert_eq!((&*hint.address.text, hint.domain), ("x:1", DOMAIN));
         lose(&directory, 1);
-        assert!(hinted(&directory).await.is_none(), "it is known by now");
+        assert!(hinted(&directory).await.is_none(), "the address is already known");
         assert!(!directory.forget(hint.connection));
     }
 
     #[tokio::test]
-    async fn nobody_who_is_known_is_a_stranger() {
+    async fn known_or_invalid_address_is_not_a_hint() {
         let directory = Directory::new(["a:1".into(), "b:1".into()], false);
         let a = open(&directory, 0, "a:1", "a:1");
         let _b = open(&directory, 1, "inside:1", "inside:1");
         for known in ["a:1", "b:1", "inside:1", "", "no address"] {
-            directory.heard(&a.0, LeaderNotice::Moved(known.into()));
+            directory.on_notice(&a.0, LeaderNotice::Moved(known.into()));
             assert!(hinted(&directory).await.is_none(), "{known}");
         }
     }
 
     #[tokio::test]
-    async fn no_more_than_five_are_kept() {
+    async fn at_most_five_hints_are_kept() {
         let names = (0..7).map(|number| format!("a{number}:1")).collect::<Vec<_>>();
         let directory = Directory::new(names.iter().map(|name| name.as_str().into()), false);
         let leader = |number: usize| format!("x{number}:1");
@@ -128,32 +127,32 @@ mod tests {
             hints.push(hint);
         }
         assert_eq!(hints.len(), 5);
-        // Nobody names the first one any more: there is room for another.
+        // The first hint is no longer reported, which frees a slot.
         let first = hints.iter().find(|hint| *hint.address.text == *leader(0)).unwrap();
-        directory.heard(&sessions[0].0, LeaderNotice::Leader("a0:1".into()));
+        directory.on_notice(&sessions[0].0, LeaderNotice::Leader("a0:1".into()));
         assert!(directory.forget(first.connection) && !directory.forget(first.connection));
         lose(&directory, 1);
         assert!(hinted(&directory).await.is_some());
     }
 
     #[tokio::test]
-    async fn the_last_one_that_is_left_is_not_forgotten() {
+    async fn last_remaining_hint_is_not_forgotten() {
         let directory = Directory::new(["a:1".into()], false);
         let a = open(&directory, 0, "a:1", "x:1");
         let x = hinted(&directory).await.unwrap().connection;
         let mut session = open(&directory, x, "x:1", "x:1");
-        // The configured one is gone for ever, and the leader moves on to a third one.
+        // The configured server is gone for good, and leadership moves to a third server.
         lose(&directory, 0);
         drop(a);
-        directory.heard(&session.0, LeaderNotice::Leader("y:1".into()));
+        directory.on_notice(&session.0, LeaderNotice::Leader("y:1".into()));
         let y = hinted(&directory).await.unwrap().connection;
         let is_retired = |open: &mut Open| {
             std::iter::from_fn(|| open.1.try_recv().ok()).any(|it| matches!(it, Command::Retire))
         };
         assert!(!is_retired(&mut session));
         let _y = open(&directory, y, "y:1", "y:1");
-        assert!(is_retired(&mut session), "now it is of no use any more");
-        // Cut off from all, every address may be the one that comes back.
+        assert!(is_retired(&mut session), "the session is no longer needed");
+        // With no session open, any address may be the one that recovers.
         lose(&directory, x);
         lose(&directory, y);
         assert!(!directory.forget(x) && !directory.forget(y) && !directory.forget(0));

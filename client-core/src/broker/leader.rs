@@ -1,12 +1,11 @@
-//! What the notices of the servers mean: who leads, and what that is for each session.
+//! Determines the leader from the servers' notices.
 //!
-//! Several servers may say that they lead: one that is paused or cut off has not
-//! noticed that it does not any more. So it is a vote. The one that most open
-//! sessions name leads, and among equals the one that was named last.
+//! Several servers may claim leadership, because a paused or partitioned leader does not know that it
+//! was deposed. Notices therefore count as votes: the claimant named by the most open sessions wins,
+//! and the most recent claim breaks a tie.
 //!
-//! An address in a notice is matched through what the servers called themselves
-//! in their greetings, since configured names and advertised ones may differ;
-//! a server that did not introduce itself is known by its configured address.
+//! Addresses in notices are matched against the addresses advertised in greetings, which may differ
+//! from the configured ones. A server that advertises none is matched by its configured address.
 
 use std::sync::Arc;
 
@@ -14,56 +13,56 @@ use super::connection::Connection;
 use crate::connection::SessionHandle;
 use crate::session::{LeaderNotice, Leadership};
 
-/// The name by which notices about the leader call a connection.
+/// The address by which leader notices refer to a connection's server.
 fn name(connection: &Connection) -> &str {
-    let introduced =
+    let advertised =
         connection.server_info.as_ref().and_then(|server_info| server_info.own_address.as_deref());
-    introduced.unwrap_or(&connection.address)
+    advertised.unwrap_or(&connection.address)
 }
 
-/// Whether a notice that names `leader` may mean the server of a connection.
+/// Whether the address `leader` may refer to a connection's server.
 pub(super) fn has_address(connection: &Connection, leader: &str) -> bool {
     name(connection) == leader || *connection.address == *leader
 }
 
-fn is_introduced(connection: &Connection) -> bool {
+fn has_advertised_address(connection: &Connection) -> bool {
     connection.server_info.as_ref().is_some_and(|server_info| server_info.own_address.is_some())
 }
 
-/// Whom the server of an open session names, and the place of that notice among all.
+/// The leader that an open session's server names, and the sequence number of that notice.
 fn vote<'a>(connections: &'a [Connection], connection: &'a Connection) -> Option<(&'a str, u64)> {
     let ((notice, at), _) = connection.notice.as_ref().zip(connection.handle.as_ref())?;
     let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
     let is_itself = **named == *name(connection);
-    let says_who = match notice {
+    let is_vote = match notice {
         _ if named.is_empty() => false,
-        // It turned us away with its own name: that says nothing.
+        // A redirect to itself carries no information.
         LeaderNotice::Moved(_) => !is_itself,
-        // A server that never introduced itself may mean itself by a name that
-        // we do not know, unless that is the name of another one.
+        // A server with no advertised address may be naming itself by an alias, unless the address
+        // belongs to another known server.
         LeaderNotice::Leader(_) => {
             is_itself
-                || is_introduced(connection)
+                || has_advertised_address(connection)
                 || connections.iter().any(|other| has_address(other, named))
         }
     };
-    (says_who && !connection.is_foreign).then_some((named, *at))
+    (is_vote && !connection.is_foreign).then_some((named, *at))
 }
 
-/// The votes of all open sessions: who votes, for whom, and when.
+/// The votes of all open sessions, as (voter, leader, sequence number).
 pub(super) fn votes(connections: &[Connection]) -> impl Iterator<Item = (&Connection, &str, u64)> {
     let vote = |connection| vote(connections, connection).map(|(named, at)| (connection, named, at));
     connections.iter().filter_map(vote)
 }
 
-/// Which of the servers that say that they lead does.
+/// The winner among the servers that claim leadership.
 fn leader(connections: &[Connection]) -> Option<&str> {
-    let voices = |named: &str| votes(connections).filter(|(_, other, _)| *other == named).count();
-    let claims = votes(connections).filter(|(who, named, _)| name(who) == *named);
-    claims.max_by_key(|&(_, named, at)| (voices(named), at)).map(|(_, named, _)| named)
+    let vote_count = |named: &str| votes(connections).filter(|(_, other, _)| *other == named).count();
+    let claims = votes(connections).filter(|(voter, named, _)| name(voter) == *named);
+    claims.max_by_key(|&(_, named, at)| (vote_count(named), at)).map(|(_, named, _)| named)
 }
 
-/// Whether the server of a session leads; `None`: nothing is known.
+/// Whether a session's server is the leader; `None` if unknown.
 pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Option<bool> {
     if connection.is_foreign {
         return Some(false);
@@ -75,15 +74,15 @@ pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Opti
 /// Whether the server of an open session knows no leader, and will send a notice when it does. Until then
 /// it would reject an acquire with `Busy`, which the client must not retry.
 pub(super) fn is_awaiting_election(connection: &Connection) -> bool {
-    let names_nobody = |(notice, _): &(LeaderNotice, u64)| {
+    let has_no_leader = |(notice, _): &(LeaderNotice, u64)| {
         let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
         named.is_empty()
     };
     connection.handle.as_ref().is_some_and(|handle| handle.server_info.wants_acks)
-        && connection.notice.as_ref().is_some_and(names_nobody)
+        && connection.notice.as_ref().is_some_and(has_no_leader)
 }
 
-/// What the notices of all are for one session.
+/// The leadership status of one session, given all notices.
 pub(super) fn leadership(connections: &[Connection], connection: &Connection) -> Leadership {
     if leads(connections, connection) == Some(false) {
         return Leadership::Elsewhere;
@@ -95,18 +94,18 @@ pub(super) fn leadership(connections: &[Connection], connection: &Connection) ->
     }
 }
 
-/// The sessions that requests go to, and whether they are known to lead.
+/// The sessions to route requests to, and whether they are known to be with the leader.
 ///
-/// First those with the leader. Then the one that was named last, then all of
-/// which nothing is known, except those that [await an election](awaits_election).
+/// Prefers sessions with the leader, then the server most recently named as leader, then all of unknown
+/// status except those that [await an election](is_awaiting_election).
 pub(super) fn candidates(
     connections: &[Connection],
     last_named: Option<&str>,
 ) -> (Vec<Arc<SessionHandle>>, bool) {
-    let with = |wanted: Option<bool>, is_fit: &dyn Fn(&Connection) -> bool| {
-        let fit = connections.iter().filter(|one| is_fit(one) && leads(connections, one) == wanted);
-        let fit = fit.filter(|one| !is_awaiting_election(one));
-        fit.filter_map(|connection| connection.handle.clone()).collect::<Vec<_>>()
+    let with = |wanted: Option<bool>, is_eligible: &dyn Fn(&Connection) -> bool| {
+        let eligible = connections.iter().filter(|one| is_eligible(one) && leads(connections, one) == wanted);
+        let eligible = eligible.filter(|one| !is_awaiting_election(one));
+        eligible.filter_map(|connection| connection.handle.clone()).collect::<Vec<_>>()
     };
     let leading = with(Some(true), &|_| true);
     if !leading.is_empty() {
@@ -142,7 +141,7 @@ mod tests {
         (open, leadership)
     }
 
-    /// The connections that requests go to, by turns.
+    /// The connections that requests are routed to.
     fn chosen(directory: &Directory) -> Vec<usize> {
         let route = directory.route();
         let mut chosen =
@@ -161,8 +160,8 @@ mod tests {
         directory.failed(connection, &Arc::new(crate::connection_error::At { address: "it:1".into(), what }));
     }
 
-    /// What a session was told last, besides what it heard itself.
-    fn told(open: &mut (Open, Leadership)) -> Option<Leadership> {
+    /// The last leadership status sent to a session as a command.
+    fn last_status(open: &mut (Open, Leadership)) -> Option<Leadership> {
         let mut last = None;
         while let Ok(command) = open.0.1.try_recv() {
             if let Command::Leadership(leadership) = command {
@@ -177,18 +176,18 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_is_known_all_take_turns() {
+    fn all_sessions_rotate_when_the_leader_is_unknown() {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), None);
         let _b = open(&directory, 1, None, leader(""));
         let c = open(&directory, 2, None, None);
-        directory.heard(&c.0.0, moved(""));
+        directory.on_notice(&c.0.0, moved(""));
         assert_eq!(chosen(&directory), [0, 1, 2]);
         assert!(!directory.route().leads);
     }
 
     #[test]
-    fn one_that_leads_comes_first_and_one_that_denies_never() {
+    fn leader_is_preferred_and_followers_are_never_used() {
         let directory = directory();
         let (_a, leadership) = open(&directory, 0, Some("x:1"), leader("y:1"));
         assert_eq!(leadership, Leadership::Elsewhere);
@@ -197,21 +196,21 @@ mod tests {
         assert_eq!((chosen(&directory), directory.route().leads), (vec![1], true));
         lose(&directory, 1);
         drop(b);
-        assert_eq!(chosen(&directory), [2], "the one that denies is not asked");
+        assert_eq!(chosen(&directory), [2], "a follower gets no requests");
     }
 
     #[test]
-    fn of_two_that_claim_to_lead_the_last_notice_counts() {
+    fn latest_claim_breaks_a_tie() {
         let directory = directory();
         let a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("y:1"));
         assert_eq!(chosen(&directory), [1]);
-        directory.heard(&a.0.0, LeaderNotice::Leader("x:1".into()));
+        directory.on_notice(&a.0.0, LeaderNotice::Leader("x:1".into()));
         assert_eq!(chosen(&directory), [0]);
     }
 
     #[test]
-    fn two_connections_to_one_node_that_leads_take_turns() {
+    fn two_connections_to_the_leader_rotate() {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("x:1"), leader("x:1"));
@@ -219,48 +218,51 @@ mod tests {
     }
 
     #[test]
-    fn servers_without_an_introduction_are_matched_literally() {
+    fn servers_without_an_advertised_address_are_matched_literally() {
         let directory = directory();
         let (a, leadership) = open(&directory, 0, None, leader("a:1"));
         assert_eq!(leadership, Leadership::Undisputed);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![0], true));
-        // Another one that we know.
-        assert_eq!(directory.heard(&a.0, LeaderNotice::Leader("b:1".into())), Leadership::Elsewhere);
-        // One that we do not know may be itself, by another name.
-        assert_eq!(directory.heard(&a.0, LeaderNotice::Leader("elsewhere:1".into())), Leadership::Undisputed);
-        // But not if it sent us away.
-        assert_eq!(directory.heard(&a.0, moved("elsewhere:1")), Leadership::Elsewhere);
+        // Another known server.
+        assert_eq!(directory.on_notice(&a.0, LeaderNotice::Leader("b:1".into())), Leadership::Elsewhere);
+        // An unknown address may be an alias of the sender.
+        assert_eq!(
+            directory.on_notice(&a.0, LeaderNotice::Leader("elsewhere:1".into())),
+            Leadership::Undisputed
+        );
+        // But not in a redirect.
+        assert_eq!(directory.on_notice(&a.0, moved("elsewhere:1")), Leadership::Elsewhere);
     }
 
     #[test]
-    fn the_leader_that_was_named_last_is_preferred_among_the_unknown() {
+    fn last_named_leader_is_preferred_among_unknown_servers() {
         let directory = directory();
         let a = open(&directory, 0, None, None);
         let _b = open(&directory, 1, Some("y:1"), None);
         let _c = open(&directory, 2, None, None);
-        assert_eq!(directory.heard(&a.0.0, moved("y:1")), Leadership::Elsewhere);
+        assert_eq!(directory.on_notice(&a.0.0, moved("y:1")), Leadership::Elsewhere);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![1], false));
     }
 
     #[test]
-    fn a_server_that_moves_to_itself_says_nothing() {
+    fn redirect_to_self_is_ignored() {
         let directory = directory();
         let a = open(&directory, 0, Some("x:1"), leader("x:1"));
-        assert_eq!(directory.heard(&a.0.0, moved("x:1")), Leadership::Undisputed);
+        assert_eq!(directory.on_notice(&a.0.0, moved("x:1")), Leadership::Undisputed);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![0], false));
     }
 
     #[test]
-    fn two_that_point_at_each_other_are_both_left_alone() {
+    fn servers_that_name_each_other_are_both_unused() {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), leader("y:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
         assert_eq!(chosen(&directory), [0; 0]);
-        assert!(directory.route().error.is_some(), "and the reason is told");
+        assert!(directory.route().error.is_some(), "the route reports the reason");
     }
 
     #[test]
-    fn a_notice_ends_with_its_session() {
+    fn notice_is_discarded_with_its_session() {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), leader("y:1"));
         let (_a, leadership) = open(&directory, 0, Some("x:1"), None);
@@ -269,20 +271,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_left_when_another_one_is_there() {
+    fn route_switches_once_the_new_leader_is_connected() {
         let directory = directory();
         let mut a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let b = open(&directory, 1, Some("y:1"), leader("x:1"));
-        assert_eq!((chosen(&directory), told(&mut a)), (vec![0], None));
-        // A name alone may be an old one, or another one for the same server.
-        assert_eq!(directory.heard(&b.0.0, LeaderNotice::Leader("z:1".into())), Leadership::Elsewhere);
-        assert_eq!((chosen(&directory), told(&mut a)), (vec![0], Some(Leadership::Disputed)));
+        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![0], None));
+        // An address alone may be stale, or an alias of the same server.
+        assert_eq!(directory.on_notice(&b.0.0, LeaderNotice::Leader("z:1".into())), Leadership::Elsewhere);
+        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![0], Some(Leadership::Disputed)));
         let _c = open(&directory, 2, Some("z:1"), leader("z:1"));
-        assert_eq!((chosen(&directory), told(&mut a)), (vec![2], Some(Leadership::Elsewhere)));
+        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![2], Some(Leadership::Elsewhere)));
     }
 
     #[test]
-    fn of_two_that_claim_to_lead_the_one_that_others_name_does() {
+    fn claimant_with_more_votes_wins() {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
@@ -291,20 +293,20 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_is_cut_off_unseats_nobody() {
+    fn partitioned_follower_does_not_depose_the_leader() {
         let directory = directory();
         let mut a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
         let _c = open(&directory, 2, Some("z:1"), leader("y:1"));
         assert_eq!(chosen(&directory), [0]);
-        // But should the leader say nothing more, that is taken more seriously.
-        assert_eq!(told(&mut a), Some(Leadership::Disputed));
+        // But the leader's read timeout becomes shorter.
+        assert_eq!(last_status(&mut a), Some(Leadership::Disputed));
         lose(&directory, 2);
-        assert_eq!(told(&mut a), Some(Leadership::Undisputed));
+        assert_eq!(last_status(&mut a), Some(Leadership::Undisputed));
     }
 
     #[test]
-    fn an_old_leader_that_comes_back_with_its_old_notice_is_no_new_one() {
+    fn reconnected_old_leader_does_not_win_with_a_stale_notice() {
         let directory = directory();
         let a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("y:1"));

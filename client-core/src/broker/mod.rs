@@ -1,26 +1,24 @@
-//! The connections of a broker, kept in the background.
+//! Background management of a client's connections.
 //!
-//! # What a client does when the leader changes
-//! 1. A server sends a [`LeaderNotice`](crate::session::LeaderNotice): this one leads, or: not I.
-//!    The [`driver`] of that connection brings it to the [`Directory`].
+//! # Leader failover
+//! 1. A server sends a [`LeaderNotice`](crate::session::LeaderNotice) that names the leader or redirects
+//!    the client. The connection's [`driver`] passes it to the [`Directory`].
 //! 2. The directory counts the notices of all open sessions as votes ([`leader`]) and publishes a
-//!    [`Route`]. Whoever asks for a lock from then on is sent to the new leader. If there is no
-//!    session with it, callers wait for one until their deadline, and its address is dialled at
-//!    once ([`supervise`]), also if nobody configured it ([`hints`]).
-//! 3. The directory tells every session what that is for it
-//!    ([`Leadership`](crate::session::Leadership)). One with a server that does not lead gives back
-//!    the requests of which no byte was sent: their callers choose again, by the new route.
-//! 4. An acquire that was sent is never sent again. It asks the new leader for its place
-//!    (`acquire.rs`), which that one has from the log. Whoever had none there yet hears `Busy` from
-//!    the old leader, and so does its caller. If the old leader says nothing for a while, its session
-//!    ends (`session/keepalive.rs`). A release is sent again, to the new leader: its token makes that
-//!    harmless.
+//!    [`Route`], which sends new requests to the new leader. If there is no session with the leader,
+//!    callers wait for one until their deadline, and its address is dialled immediately
+//!    ([`supervise`]), even if it is not configured ([`hints`]).
+//! 3. The directory sends each session its [`Leadership`](crate::session::Leadership) status. A session
+//!    with a non-leader returns its unsent requests, and their callers retry on the new route.
+//! 4. A sent acquire is never resent. It reattaches (`acquire.rs`) to its queue entry, which the new
+//!    leader has from the log. If the entry was not yet replicated, the old leader responds with `Busy`,
+//!    which is returned to the caller. If the old leader stays silent, its session times out
+//!    (`session/keepalive.rs`). A release is resent to the new leader, which its token makes safe.
 //!
-//! A leader that dies says nothing: its connection ends, and its vote with it. The rest is the same.
-//! Tickets stay good: the new leader knows every lock and its lease.
+//! A leader that crashes sends no notice: its connection closes, which removes its vote. The remaining
+//! steps are the same. Tickets stay valid, because the new leader knows every lock and its lease.
 //!
-//! An acquire whose session has ended asks for its place in the same way. If the server that leads does not have
-//! it, the acquire is `Indeterminate`, and `verify.rs` clears it up, if the caller asks.
+//! An acquire whose session has closed reattaches in the same way. If the leader has no queue entry for
+//! it, the acquire is `Indeterminate`, and the caller can resolve it with `verify.rs`.
 
 mod cluster_matcher;
 mod connection;

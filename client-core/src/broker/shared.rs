@@ -1,4 +1,4 @@
-//! What the broker's tasks and its callers share.
+//! State shared between the client's tasks and its callers.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -21,21 +21,21 @@ pub(crate) struct Shared {
     pub(crate) directory: Directory,
     pub(crate) config: Config,
     pub(crate) held: HeldLocks,
-    /// For timers, whatever executor polls a caller's future.
+    /// Provides timers regardless of which executor polls a caller's future.
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
     next_owner: AtomicU64,
     pub(super) rotation: Rotation,
 }
 
-/// Why there is no session to ask.
+/// Why no session is available.
 #[derive(Debug)]
 pub(crate) enum NoSession {
-    /// The broker is closed.
+    /// The client is closed.
     Closed,
-    /// Every connection fails for an error of configuration.
+    /// Every connection fails with a configuration error.
     Refused(Arc<At<ConnectionError>>),
-    /// None came up in time.
+    /// No session opened before the deadline.
     Late(Option<Arc<At<ConnectionError>>>),
 }
 
@@ -52,12 +52,12 @@ impl Shared {
         }
     }
 
-    /// Now, on the clock of all deadlines.
+    /// The current time on the clock used for all deadlines.
     pub(crate) fn now(&self) -> u64 {
         (self.config.environment.now)()
     }
 
-    /// How long it is until then.
+    /// The time remaining until `until`.
     pub(crate) fn left(&self, until: u64) -> Duration {
         Duration::from_nanos(until.saturating_sub(self.now()))
     }
@@ -70,17 +70,16 @@ impl Shared {
         self.rotation.next(route.leads)
     }
 
-    /// A session to ask, by turns.
+    /// Picks an eligible session, round-robin.
     pub(crate) fn pick(&self) -> Option<Arc<SessionHandle>> {
         let route = self.directory.route();
         route.pick(self.next_turn(&route)).cloned()
     }
 
-    /// Waits until `choose` finds a session, up to `until`. Once the broker is
-    /// past `last_phase` there will be none.
+    /// Waits until `choose` returns a session.
     ///
     /// # Errors
-    /// Why there is none.
+    /// `until` has passed, the client is past `last_phase`, or every connection is misconfigured.
     pub(crate) async fn session(
         self: Arc<Self>,
         until: u64,
@@ -103,7 +102,7 @@ impl Shared {
                 }
             }
             tokio::select! {
-                // The end of the runtime shows as a phase; its timers must not be asked after that.
+                // Runtime shutdown appears as a phase change, and timers must not be polled after it.
                 biased;
                 _ = routes.changed() => {}
                 () = &mut timer => return Err(NoSession::Late(routes.borrow().error.clone())),
@@ -111,18 +110,18 @@ impl Shared {
         }
     }
 
-    /// Runs a task of the broker that outlives the call that begins it.
+    /// Spawns a background task on the client's runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         self.runtime.spawn((self.config.environment.task)(Box::pin(task))).abort_handle()
     }
 
-    /// Waits until the broker has come to a phase.
+    /// Waits until the client has reached `phase`.
     pub(crate) async fn reached(&self, phase: Phase) {
         // The sender lives as long as `self`.
         let _ = self.directory.watch().wait_for(|route| route.phase >= phase).await;
     }
 
-    /// Waits that long, unless the broker ends before.
+    /// Sleeps for `pause`, or until the client has shut down.
     pub(crate) async fn pause(&self, pause: Duration) {
         if !pause.is_zero() {
             tokio::select! {
@@ -139,19 +138,19 @@ impl Shared {
 
     fn sleep(&self, pause: Duration) -> Sleep {
         let _runtime = self.runtime.enter();
-        // Longer than any wait, and far from the end of the clock.
-        const LONGEST: Duration = Duration::from_secs(86_400 * 365);
-        tokio::time::sleep_until(Instant::now() + pause.min(LONGEST))
+        // Longer than any wait, but small enough not to overflow `Instant`.
+        const MAX_SLEEP: Duration = Duration::from_secs(86_400 * 365);
+        tokio::time::sleep_until(Instant::now() + pause.min(MAX_SLEEP))
     }
 }
 
-/// What keeps the tasks alive: each broker value, ticket and acquire holds it.
+/// Keeps the background tasks alive. Every client handle, ticket and acquire holds it.
 #[derive(Debug)]
 pub(crate) struct BrokerRef(pub(crate) Arc<Shared>);
 
 impl Drop for BrokerRef {
     fn drop(&mut self) {
-        // Compensations that are queued still go out.
+        // Queued background releases are still sent.
         self.0.directory.advance(Phase::Draining);
     }
 }

@@ -1,4 +1,4 @@
-//! The task that owns all tasks of a broker, and ends them in order.
+//! The root task, which owns a client's background tasks and shuts them down gracefully.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,22 +15,21 @@ use crate::address::Address;
 use crate::connection_error::{At, ConnectionError};
 use crate::quota::QuotaClass;
 
-/// For releases under way. With the ends of the sessions a close stays below 5 s;
-/// what a server does not confirm by then, its lease ends.
+/// How long to wait for in-flight releases. This keeps a close under 5 s, including closing the
+/// sessions. A lock whose release is unconfirmed by then expires with its lease.
 const RELEASES_DRAIN: Duration = Duration::from_millis(4750);
 
-/// Nobody waits for longer while none of them comes to its end, so that a close stays
-/// below 2 s where no server answers.
-const SILENCE: Duration = Duration::from_millis(1750);
+/// Stop waiting if no release completes for this long, so that a close takes under 2 s when no server
+/// responds.
+const STALL_TIMEOUT: Duration = Duration::from_millis(1750);
 
-/// For waiters that were told to leave their queues.
+/// How long to wait for cancelled waiters to leave their queues.
 const ACQUIRES_DRAIN: Duration = Duration::from_secs(1);
 
-/// How often a draining broker looks whether it is done.
-const LOOK: Duration = Duration::from_millis(5);
+/// How often a draining client checks for completion.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Runs the tasks of a broker from its start to its end; `releases` is that of the releases that
-/// nobody waits for.
+/// Runs a client's tasks until it has shut down. `releases` is the task that sends background releases.
 pub(crate) async fn keep(
     shared: Arc<Shared>,
     addresses: Vec<Address>,
@@ -52,7 +51,7 @@ pub(crate) async fn keep(
             Hint { connection, address, domain } = shared.directory.hint() => {
                 tasks.spawn(task(Box::pin(supervise(Arc::clone(&shared), connection, address, Some(domain)))));
             }
-            // Only those to servers that are of no use any more end before the broker.
+            // Only tasks of forgotten hints exit before the client does.
             Some(_) = tasks.join_next() => {}
         }
     }
@@ -63,7 +62,7 @@ pub(crate) async fn keep(
     drop(done);
 }
 
-/// Lets what is under way come to its end.
+/// Waits for in-flight requests to complete.
 async fn drain(shared: &Shared) {
     let began = Instant::now();
     let (mut releases, mut changed) = (0, began);
@@ -75,17 +74,18 @@ async fn drain(shared: &Shared) {
         if releases != now || is_between_leaders(shared) {
             (releases, changed) = (now, Instant::now());
         }
-        let for_releases = releases > 0 && changed.elapsed() < SILENCE && began.elapsed() < RELEASES_DRAIN;
+        let for_releases =
+            releases > 0 && changed.elapsed() < STALL_TIMEOUT && began.elapsed() < RELEASES_DRAIN;
         let for_acquires = shared.quotas.pending(QuotaClass::Acquire) > 0 && began.elapsed() < ACQUIRES_DRAIN;
         if !for_releases && !for_acquires {
             return;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether the nodes of a cluster are there and none of them leads, as far as they know. One
-/// will in a moment, and take the releases.
+/// Whether cluster nodes are reachable but the leader is not. A new leader is expected shortly, and
+/// will accept the releases.
 fn is_between_leaders(shared: &Shared) -> bool {
     let route = shared.directory.route();
     let elsewhere = |error: &Arc<At<ConnectionError>>| {
@@ -94,7 +94,7 @@ fn is_between_leaders(shared: &Shared) -> bool {
     route.pick(0).is_none() && route.error.as_ref().is_some_and(elsewhere)
 }
 
-/// Tells everyone that no task is left, also when the runtime drops them all.
+/// Advances to `Phase::Done` on drop, which also covers the runtime dropping all tasks.
 struct Done(Arc<Shared>);
 
 impl Drop for Done {

@@ -1,4 +1,4 @@
-//! Keeps one connection up, for ever.
+//! The reconnect loop of one connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,23 +15,22 @@ use crate::connection::{Command, ServerInfo, SessionHandle, Stream, connect};
 use crate::connection_error::{At, ConnectionError, Stage, chain};
 use crate::quota::QuotaClass;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LAST_PAUSE: Duration = Duration::from_millis(3200);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_millis(3200);
 
-/// Not longer as long as somebody waits for an answer: a place in a queue outlives its connection for
-/// three seconds only.
-const WAITED_FOR: Duration = Duration::from_millis(400);
+/// The backoff limit while acquires are pending: a queue entry survives a disconnect for only 3 s.
+const MAX_BACKOFF_WITH_WAITERS: Duration = Duration::from_millis(400);
 
-/// A session that ends sooner does not prove the server healthy.
-const HEALTHY: Duration = Duration::from_secs(1);
+/// A session must last this long to reset the backoff.
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 
-/// An attempt that takes longer needs an explanation.
-const QUICK: Duration = Duration::from_millis(500);
+/// An attempt that takes longer is reported as slow.
+const SLOW_CONNECT: Duration = Duration::from_millis(500);
 
-/// For the polite end of a stream, when everything that matters is over.
-const GOODBYE: Duration = Duration::from_millis(100);
+/// Timeout for the graceful close of a finished stream.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The pauses between attempts.
+/// Exponential backoff between connection attempts.
 #[derive(Debug)]
 struct Backoff {
     pause: Duration,
@@ -40,19 +39,18 @@ struct Backoff {
 
 impl Backoff {
     const fn new(random: fn() -> u64) -> Self {
-        Self { pause: FIRST_PAUSE, random }
+        Self { pause: MIN_BACKOFF, random }
     }
 
     /// Doubles each time.
     fn next(&mut self) -> Pause {
         let usual = self.pause;
-        self.pause = (usual * 2).min(LAST_PAUSE);
-        Pause { usual: self.by_chance(usual), if_waited_for: self.by_chance(usual.min(WAITED_FOR)) }
+        self.pause = (usual * 2).min(MAX_BACKOFF);
+        Pause { usual: self.jitter(usual), with_waiters: self.jitter(usual.min(MAX_BACKOFF_WITH_WAITERS)) }
     }
 
-    /// Up to a quarter longer, so that the clients of a server that comes back do not all arrive at
-    /// once; never shorter.
-    fn by_chance(&self, pause: Duration) -> Duration {
+    /// Adds up to 25% jitter, so that clients do not all reconnect at once when a server recovers.
+    fn jitter(&self, pause: Duration) -> Duration {
         const PARTS: u32 = 1024;
         let part = u32::try_from((self.random)() % u64::from(PARTS)).unwrap_or(0);
         pause + pause / 4 * part / PARTS
@@ -63,28 +61,28 @@ impl Backoff {
 #[derive(Clone, Copy, Debug)]
 struct Pause {
     usual: Duration,
-    /// As long as somebody waits for an answer.
-    if_waited_for: Duration,
+    /// Applies while acquires are pending.
+    with_waiters: Duration,
 }
 
 impl Pause {
-    async fn pass(self, shared: &Shared) {
-        let began = Instant::now();
+    async fn wait(self, shared: &Shared) {
+        let started = Instant::now();
         loop {
-            let is_waited_for = shared.quotas.pending(QuotaClass::Acquire) > 0;
-            let pause = if is_waited_for { self.if_waited_for } else { self.usual };
-            let left = pause.saturating_sub(began.elapsed());
+            let has_waiters = shared.quotas.pending(QuotaClass::Acquire) > 0;
+            let pause = if has_waiters { self.with_waiters } else { self.usual };
+            let left = pause.saturating_sub(started.elapsed());
             if left.is_zero() {
                 return;
             }
-            // Somebody may begin to wait meanwhile.
-            tokio::time::sleep(left.min(WAITED_FOR)).await;
+            // An acquire may start in the meantime.
+            tokio::time::sleep(left.min(MAX_BACKOFF_WITH_WAITERS)).await;
         }
     }
 }
 
-/// Opens sessions to one address, one after the other, until the broker stops or the
-/// address is forgotten. Its server must belong to the domain, if there is one.
+/// Keeps a session to one address open until the client stops or the address is forgotten. If `domain`
+/// is set, the server must belong to it.
 pub(super) async fn supervise(
     shared: Arc<Shared>,
     connection: usize,
@@ -100,7 +98,7 @@ pub(super) async fn supervise(
             () = shared.reached(Phase::Stopping) => return,
             attempt = open(&shared, connection, &address, domain) => attempt,
         };
-        let began = Instant::now();
+        let started = Instant::now();
         let ended = match attempt {
             Err(what) => Err(what),
             Ok((stream, server_info, first)) => {
@@ -116,7 +114,7 @@ pub(super) async fn supervise(
             Ok(None) => return,
             Ok(Some(_)) if shared.directory.forget(connection) => return,
             Ok(Some(why)) => {
-                if began.elapsed() >= HEALTHY {
+                if started.elapsed() >= HEALTHY_AFTER {
                     backoff = Backoff::new(random);
                     failures = 0;
                 }
@@ -132,7 +130,7 @@ pub(super) async fn supervise(
         tokio::select! {
             biased;
             () = shared.reached(Phase::Stopping) => return,
-            () = backoff.next().pass(&shared) => {}
+            () = backoff.next().wait(&shared) => {}
             () = named_leader(&shared, connection) => {}
         }
         if shared.directory.forget(connection) {
@@ -141,17 +139,17 @@ pub(super) async fn supervise(
     }
 }
 
-/// Returns when the server is said to be the new leader, but not before the shortest pause:
-/// whatever the others say, it is not dialled in a spin.
+/// Completes when the server is reported as the new leader, but not before the minimum backoff, so that
+/// notices cannot cause a busy reconnect loop.
 async fn named_leader(shared: &Shared, connection: usize) {
     let Some(redial) = shared.directory.redial(connection) else { return std::future::pending().await };
     let mut redial = std::pin::pin!(redial.notified());
     redial.as_mut().enable();
-    tokio::time::sleep(FIRST_PAUSE).await;
+    tokio::time::sleep(MIN_BACKOFF).await;
     redial.await;
 }
 
-/// One attempt. Whoever gives up before it ends is told what it waits for.
+/// Makes one connection attempt. If it is slow, records its stage for callers that time out meanwhile.
 async fn open(
     shared: &Shared,
     connection: usize,
@@ -160,7 +158,7 @@ async fn open(
 ) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
     let (stage, reached) = watch::channel(Stage::Connection);
     let mut attempt = std::pin::pin!(connect(&shared.config, address, domain, &stage));
-    if let Ok(outcome) = timeout(QUICK, &mut attempt).await {
+    if let Ok(outcome) = timeout(SLOW_CONNECT, &mut attempt).await {
         return outcome;
     }
     let what = ConnectionError::NotYet(*reached.borrow());
@@ -168,7 +166,7 @@ async fn open(
     attempt.await
 }
 
-/// One session, from the end of its handshake. `None`: the broker has stopped.
+/// Runs one session after its handshake. Returns `None` if the client has stopped.
 async fn serve<S: Socket>(
     socket: S,
     first: &[u8],
@@ -180,18 +178,18 @@ async fn serve<S: Socket>(
     let Some(mut driver) = opened else { return Ok(None) };
     tracing::debug!(address = %handle.address, greeting = ?handle.server_info, "session open");
     let why = (&mut driver).await;
-    // The polite end of the stream, when everything that matters is over.
-    let _ = timeout(GOODBYE, driver.shut_down()).await;
+    // All requests are complete, so a graceful close is best effort.
+    let _ = timeout(SHUTDOWN_TIMEOUT, driver.shut_down()).await;
     Ok(if matches!(why.what, ConnectionError::Stopped) { None } else { Some(why) })
 }
 
-/// The first failure of a row is worth a line; the rest would only repeat it.
+/// Logs only the first of consecutive failures as a warning.
 fn report(why: &At<ConnectionError>, failures: u32) {
     let reason = chain(&why.what);
     if failures == 0 {
-        tracing::warn!(address = %why.address, reason, "no session; trying again in the background");
+        tracing::warn!(address = %why.address, reason, "connection failed; reconnecting in the background");
     } else {
-        tracing::debug!(address = %why.address, reason, failures, "still no session");
+        tracing::debug!(address = %why.address, reason, failures, "reconnect failed");
     }
 }
 
@@ -200,18 +198,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_last_one_and_are_never_short() {
+    fn backoff_doubles_up_to_the_limit_and_jitter_only_adds() {
         let mut backoff = Backoff::new(rand::random);
         for nominal in [100, 200, 400, 800, 1600, 3200, 3200, 3200] {
             let nominal = Duration::from_millis(nominal);
-            let Pause { usual, if_waited_for } = backoff.next();
+            let Pause { usual, with_waiters } = backoff.next();
             assert!(usual >= nominal && usual <= nominal * 5 / 4, "{usual:?} for {nominal:?}");
-            assert!(if_waited_for >= nominal.min(WAITED_FOR) && if_waited_for <= WAITED_FOR * 5 / 4);
+            assert!(
+                with_waiters >= nominal.min(MAX_BACKOFF_WITH_WAITERS)
+                    && with_waiters <= MAX_BACKOFF_WITH_WAITERS * 5 / 4
+            );
         }
     }
 
     #[test]
-    fn pauses_differ_between_clients() {
+    fn backoff_differs_between_clients() {
         let mut pauses = (0..20).map(|_| Backoff::new(rand::random).next().usual).collect::<Vec<_>>();
         pauses.dedup();
         assert!(pauses.len() > 10, "{pauses:?}");

@@ -1,5 +1,4 @@
-//! The task that owns a socket, on a socket that takes as many bytes as the
-//! test says and then fails.
+//! Driver tests, using a socket that fails after a set number of bytes.
 
 use std::future::Future;
 use std::io;
@@ -21,9 +20,9 @@ use crate::options::Secret;
 use crate::quota::{QuotaClass, Quotas};
 use crate::session::{Kind, LeaderNotice, Outcome, Reply as _, Request, UnansweredReason};
 
-/// Takes `room` bytes, then fails or blocks. Never has anything to read.
+/// Accepts `room` bytes, then fails or blocks. Reads are always pending.
 #[derive(Debug)]
-struct Cutting<const LEAKY: bool> {
+struct FaultySocket<const LEAKY: bool> {
     room: usize,
     step: usize,
     then_fail: bool,
@@ -31,18 +30,18 @@ struct Cutting<const LEAKY: bool> {
     waker: Arc<Mutex<Option<Waker>>>,
 }
 
-impl<const LEAKY: bool> Socket for Cutting<LEAKY> {
+impl<const LEAKY: bool> Socket for FaultySocket<LEAKY> {
     const FAILED_WRITE_MAY_LEAK: bool = LEAKY;
 }
 
-impl<const LEAKY: bool> AsyncRead for Cutting<LEAKY> {
+impl<const LEAKY: bool> AsyncRead for FaultySocket<LEAKY> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         *self.waker.lock().unwrap() = Some(cx.waker().clone());
         Poll::Pending
     }
 }
 
-impl<const LEAKY: bool> AsyncWrite for Cutting<LEAKY> {
+impl<const LEAKY: bool> AsyncWrite for FaultySocket<LEAKY> {
     fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let take = bytes.len().min(self.room).min(self.step);
         if take == 0 {
@@ -96,46 +95,46 @@ fn session() -> (Arc<SessionHandle>, mpsc::UnboundedReceiver<Command>) {
 }
 
 fn acquire(shared: &Arc<Shared>, handle: &SessionHandle, owner: u64) -> oneshot::Receiver<Response> {
-    let (caller, answer) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
+    let (caller, response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
     let kind = Kind::Acquire { owner, wait_secs: u8::MAX, lease_secs: 10 };
     let request = Request { key: "seat:12".into(), kind, until: shared.now() + 30 * SECOND };
     handle.send(Command::Submit(request, caller)).unwrap();
-    answer
+    response
 }
 
-fn is_unsent(answer: &Response) -> bool {
-    matches!(answer, Response::Unsent(_))
+fn is_unsent(response: &Response) -> bool {
+    matches!(response, Response::Unsent(_))
 }
 
-fn is_lost(answer: &Response) -> bool {
-    matches!(answer, Response::Unanswered(unanswered) if matches!(unanswered.why, UnansweredReason::Lost(_)))
+fn is_lost(response: &Response) -> bool {
+    matches!(response, Response::Unanswered(inner) if matches!(inner.why, UnansweredReason::Lost(_)))
 }
 
 /// The length of an acquire of "seat:12".
 const FRAME: usize = 1 + 10 + 7 + 1;
 
-/// Cuts a connection with two acquires after `cut` bytes, taken `step` by `step`.
+/// Sends two acquires, `step` bytes per write, and fails the connection after `cut` bytes.
 async fn cut_after<const LEAKY: bool>(cut: usize, step: usize) -> (Response, Response, usize) {
     let shared = shared();
     let (handle, queue) = session();
     let taken = Arc::default();
-    let socket: Cutting<LEAKY> =
-        Cutting { room: cut, step, then_fail: true, taken: Arc::clone(&taken), waker: Arc::default() };
+    let socket: FaultySocket<LEAKY> =
+        FaultySocket { room: cut, step, then_fail: true, taken: Arc::clone(&taken), waker: Arc::default() };
     let driver = Driver::open(socket, b"", Arc::clone(&handle), queue, Arc::clone(&shared)).unwrap().unwrap();
     let (first, second) = (acquire(&shared, &handle, 1), acquire(&shared, &handle, 2));
     driver.await;
-    assert!(shared.pick().is_none(), "nobody chooses a session that is over");
-    let answers = (first.await.unwrap(), second.await.unwrap());
+    assert!(shared.pick().is_none(), "a closed session is not routable");
+    let responses = (first.await.unwrap(), second.await.unwrap());
     let taken = taken.lock().unwrap().len();
-    (answers.0, answers.1, taken)
+    (responses.0, responses.1, taken)
 }
 
 #[tokio::test]
-async fn only_what_began_to_leave_is_lost() {
+async fn only_sent_requests_are_lost() {
     for step in [1, 5, usize::MAX] {
         for cut in 0..2 * FRAME {
             let (first, second, taken) = cut_after::<false>(cut, step).await;
-            assert_eq!(taken, cut, "not one byte more than the socket took");
+            assert_eq!(taken, cut, "exactly the accepted bytes are written");
             assert!(if cut == 0 { is_unsent(&first) } else { is_lost(&first) }, "{cut}/{step}: {first:?}");
             assert!(
                 if cut <= FRAME { is_unsent(&second) } else { is_lost(&second) },
@@ -146,7 +145,7 @@ async fn only_what_began_to_leave_is_lost() {
 }
 
 #[tokio::test]
-async fn a_socket_that_may_have_leaked_loses_what_it_was_offered() {
+async fn failed_write_that_may_have_leaked_loses_all_its_requests() {
     for cut in [0, 1, FRAME, FRAME + 1] {
         let (first, second, _) = cut_after::<true>(cut, usize::MAX).await;
         assert!(is_lost(&first) && is_lost(&second), "{cut}");
@@ -154,10 +153,10 @@ async fn a_socket_that_may_have_leaked_loses_what_it_was_offered() {
 }
 
 #[tokio::test]
-async fn a_task_that_is_dropped_tells_everyone_the_truth() {
+async fn dropped_driver_reports_correct_outcomes() {
     let shared = shared();
     let (handle, queue) = session();
-    let socket: Cutting<false> = Cutting {
+    let socket: FaultySocket<false> = FaultySocket {
         room: FRAME,
         step: usize::MAX,
         then_fail: false,
@@ -175,16 +174,16 @@ async fn a_task_that_is_dropped_tells_everyone_the_truth() {
     assert!(is_lost(&sent.await.unwrap()));
     assert!(is_unsent(&offered.await.unwrap()));
     assert!(is_unsent(&queued.await.unwrap()));
-    let (caller, _answer) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
+    let (caller, _response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
     let request = Request { key: "k".into(), kind: Kind::Release { token: 1 }, until: u64::MAX };
-    assert!(handle.send(Command::Submit(request, caller)).is_err(), "nothing is queued for nobody");
+    assert!(handle.send(Command::Submit(request, caller)).is_err(), "the command queue is closed");
 }
 
 #[tokio::test]
-async fn a_burst_wakes_the_task_once() {
+async fn burst_wakes_the_task_once() {
     let shared = shared();
     let (handle, queue) = session();
-    let socket: Cutting<false> = Cutting {
+    let socket: FaultySocket<false> = FaultySocket {
         room: usize::MAX,
         step: usize::MAX,
         then_fail: false,
@@ -199,11 +198,11 @@ async fn a_burst_wakes_the_task_once() {
     let mut cx = Context::from_waker(&waker);
     assert!(Pin::new(&mut driver).poll(&mut cx).is_pending());
     let woken = wakes.0.load(std::sync::atomic::Ordering::SeqCst);
-    let answers = (1..=64).map(|owner| acquire(&shared, &handle, owner)).collect::<Vec<_>>();
+    let responses = (1..=64).map(|owner| acquire(&shared, &handle, owner)).collect::<Vec<_>>();
     assert_eq!(wakes.0.load(std::sync::atomic::Ordering::SeqCst) - woken, 1);
     assert!(Pin::new(&mut driver).poll(&mut cx).is_pending());
-    assert_eq!(taken.lock().unwrap().len(), 64 * FRAME, "one turn sends them all");
-    drop(answers);
+    assert_eq!(taken.lock().unwrap().len(), 64 * FRAME, "one poll sends them all");
+    drop(responses);
 }
 
 #[derive(Default)]
@@ -215,9 +214,9 @@ impl std::task::Wake for Wakes {
     }
 }
 
-/// Whoever hears of an end may be on another thread, and quicker than this one.
+/// The caller may be on another thread and submit its next request immediately.
 #[tokio::test]
-async fn an_end_is_told_when_its_place_is_free() {
+async fn permit_is_released_with_the_final_response() {
     let shared = shared();
     let kind = Kind::Acquire { owner: 1, wait_secs: 1, lease_secs: 1 };
     let request = Request { key: "k".into(), kind, until: u64::MAX };
@@ -233,15 +232,15 @@ async fn an_end_is_told_when_its_place_is_free() {
         (unanswered(UnansweredReason::Overdue), 1),
     ];
     for (outcome, pending) in ends {
-        let (mut caller, mut answer) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
-        caller.tell(&request, outcome);
-        let answer = answer.try_recv().unwrap();
-        assert_eq!(shared.quotas.pending(QuotaClass::Acquire), pending, "{answer:?}");
+        let (mut caller, mut response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
+        caller.notify(&request, outcome);
+        let response = response.try_recv().unwrap();
+        assert_eq!(shared.quotas.pending(QuotaClass::Acquire), pending, "{response:?}");
     }
 }
 
 #[tokio::test]
-async fn dropped_tickets_have_a_bound_of_their_own() {
+async fn dropped_tickets_have_a_separate_quota() {
     let shared = shared();
     let waiting = (0..16_384).map(|_| shared.quotas.admit(QuotaClass::Dropped).unwrap()).collect::<Vec<_>>();
     assert!(shared.quotas.admit(QuotaClass::Dropped).is_none());
@@ -253,25 +252,25 @@ async fn dropped_tickets_have_a_bound_of_their_own() {
     assert!(shared.quotas.admit(QuotaClass::Dropped).is_some());
 }
 
-/// Else the session would refuse what the directory goes on to send there, for ever and at once.
+/// Otherwise the session would reject every request that the directory routes to it, in a busy loop.
 #[tokio::test]
-async fn what_a_session_has_heard_itself_is_not_undone_by_older_news() {
+async fn stale_leadership_command_does_not_override_a_newer_notice() {
     let shared = shared_with(&["here:1", "there:1"]);
     let open = |connection: usize, address: &str| {
         let server_info = ServerInfo { own_address: Some(address.into()), ..ServerInfo::default() };
         SessionHandle::new(connection, address.into(), server_info)
     };
-    let ((here, queue), (there, _news)) = (open(0, "here:1"), open(1, "there:1"));
+    let ((here, queue), (there, _commands)) = (open(0, "here:1"), open(1, "there:1"));
     let (socket, mut server) = duplex(1024);
     let socket: Box<dyn ByteStream> = Box::new(socket);
     let driver = Driver::open(socket, b"Lhere:1\n", Arc::clone(&here), queue, Arc::clone(&shared));
     let driver = driver.unwrap().unwrap();
 
-    // The other one leads, as it says; before this session hears of it, its server says that it does.
+    // The other server claims leadership. Before this session processes that, its own server reclaims it.
     shared.directory.opened(&there, Some(LeaderNotice::Leader("there:1".into()))).unwrap();
     server.write_all(b"Lthere:1\nLhere:1\n").await.unwrap();
     tokio::spawn(driver);
     tokio::task::yield_now().await;
-    let _answer = acquire(&shared, &here, 1);
+    let _response = acquire(&shared, &here, 1);
     assert_eq!(server.read_u8().await.unwrap(), b'A');
 }

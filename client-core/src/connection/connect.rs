@@ -1,4 +1,4 @@
-//! From an address to an open session: names, TCP, TLS, handshake, in 5 s.
+//! Connection setup: name resolution, TCP, TLS and handshake, within 5 s.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,23 +22,23 @@ use crate::tls::{Tls, Unverified};
 /// For connect, TLS and handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A peer that vanished without a word is noticed within about 10 s.
+/// TCP keep-alive settings that detect a dead peer within about 10 s.
 const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PROBES: u32 = 3;
 #[cfg(any(target_os = "linux", target_os = "android"))]
-const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What every connection of a broker needs.
+/// Settings shared by all connections of a client.
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) secret: Secret,
     pub(crate) tls: Option<Tls>,
     pub(crate) expected_domain: Option<Domain>,
-    /// How this client calls itself; empty: not at all.
+    /// The name reported to servers; empty for none.
     pub(crate) client_name: String,
-    /// Of its first acquire. A random start and then one after the other: unique here for ever, and
-    /// among all clients as far as 64 bits go.
+    /// The owner of the first acquire. Owners are sequential from a random start, so they are unique
+    /// within a client, and across clients up to 64-bit collisions.
     pub(crate) first_owner: u64,
     pub(crate) environment: Environment,
 }
@@ -50,11 +50,12 @@ pub(crate) enum Stream {
     Simulated(Box<dyn ByteStream>),
 }
 
-/// Opens a session with a server of the expected domain, and shows how far it has come.
-/// Gives back what the server said of itself, and the bytes that it sent behind the handshake.
+/// Connects to a server of the expected domain, reporting progress through `stage`.
+///
+/// Returns the stream, the server's greeting and any bytes received after the handshake.
 ///
 /// # Errors
-/// Why no session is open.
+/// The connection or the handshake failed, or timed out.
 pub(crate) async fn connect(
     config: &Config,
     address: &Address,
@@ -88,12 +89,12 @@ pub(crate) async fn connect(
     };
     match timeout_at(deadline, opening).await {
         Ok(outcome) => outcome,
-        Err(_late) => Err(ConnectionError::Late(*stage.borrow())),
+        Err(_elapsed) => Err(ConnectionError::Late(*stage.borrow())),
     }
 }
 
-/// Tries the addresses of a name one after the other, each for its share of the
-/// time: one that swallows packets must not hide the next.
+/// Tries each resolved address in turn with a share of the remaining time, so that one that drops
+/// packets does not use up the timeout.
 async fn dial(address: &Address, deadline: Instant) -> Result<TcpStream, ConnectionError> {
     let resolved =
         tokio::net::lookup_host((&*address.host, address.port)).await.map_err(ConnectionError::Resolve)?;
@@ -108,7 +109,7 @@ async fn dial(address: &Address, deadline: Instant) -> Result<TcpStream, Connect
                 return Ok(socket);
             }
             Ok(Err(error)) => last = ConnectionError::Connect(error),
-            Err(_late) => last = ConnectionError::Late(Stage::Connection),
+            Err(_elapsed) => last = ConnectionError::Late(Stage::Connection),
         }
     }
     Err(last)
@@ -120,15 +121,15 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE_IDLE).with_interval(KEEP_ALIVE_INTERVAL);
     socket
         .set_tcp_keepalive(&keep_alive.clone().with_retries(KEEP_ALIVE_PROBES))
-        // Windows before 2017, and Wine, take no number of probes, and send ten.
+        // Wine and Windows before 2017 cannot set the probe count, and send ten.
         .or_else(|_| socket.set_tcp_keepalive(&keep_alive))?;
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
     Ok(())
 }
 
-/// A certificate or a protocol that is wrong stays wrong; a connection that
-/// broke during the handshake may be better next time.
+/// Separates certificate and protocol errors, which are permanent, from IO errors during the handshake,
+/// which may be transient.
 fn tls_error(error: io::Error) -> ConnectionError {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     if let Some(refused) = refused {

@@ -1,4 +1,4 @@
-//! Greeting, response, and the wait for the server's first frame.
+//! The client side of the handshake: greeting, response and the server's first frame.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -16,27 +16,26 @@ use tokio::time::timeout;
 use crate::connection_error::{ConnectionError, Stage};
 use crate::options::Secret;
 
-/// What a server said of itself in its greeting.
+/// The contents of a server's greeting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerInfo {
     pub(crate) domain: Option<Domain>,
     pub(crate) node: Option<u64>,
-    /// Tells a server that serves alone from every other one.
+    /// Distinguishes one standalone server process from any other.
     pub(crate) run: Option<u32>,
-    /// Its own address, as hints about the leader name it.
+    /// The advertised address, as it appears in leader notices.
     pub(crate) own_address: Option<Box<str>>,
-    /// Those that both ends speak.
+    /// The extensions that both sides support.
     pub(crate) extensions: Extensions,
-    /// It wants each leader notice acknowledged, and sends one as soon as it becomes the leader.
+    /// The server expects each leader notice to be acknowledged, and sends one as soon as it becomes
+    /// the leader.
     pub(crate) wants_acks: bool,
 }
 
-/// Proves the secret to the server. Gives back what the server said of itself,
-/// and the bytes that it sent behind the handshake.
+/// Authenticates to the server. Returns its greeting and any bytes received after the handshake.
 ///
 /// # Errors
-/// Why no session is open. Deadlines are the caller's, but for the patience
-/// with a server that sends no first frame.
+/// The handshake failed. The caller enforces all deadlines except the wait for the first frame.
 pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     (secret, introduction): (&Secret, Introduction<'_>),
@@ -47,7 +46,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stage.send_replace(Stage::Greeting);
     let end = read_line(socket, &mut bytes, MAX_GREETING_BYTES, Stage::Greeting).await?;
     let line = bytes.get(..end).unwrap_or_default();
-    if let Some(reason) = refusal(line) {
+    if let Some(reason) = parse_error_frame(line) {
         return Err(reason);
     }
     let greeting = Greeting::parse(line).map_err(ConnectionError::Handshake)?;
@@ -78,21 +77,21 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     bytes.drain(..=end);
 
     stage.send_replace(Stage::FirstFrame);
-    // Silence says that there will be no first frame. But a server that
-    // announces itself sends one, or after its pause for refusals an error;
-    // to go on before that would hand requests to a server about to refuse us.
-    let patience = if server_info == ServerInfo::default() { Duration::ZERO } else { REFUSAL_DELAY };
-    match timeout(FIRST_FRAME_TIMEOUT + patience, first_frame(socket, &mut bytes)).await {
+    // A timeout means that the server sends no first frame. A server with an extended greeting always
+    // sends one, or an error after its rejection delay. Wait for that too, or requests could go to a
+    // server that is about to reject the client.
+    let extra_wait = if server_info == ServerInfo::default() { Duration::ZERO } else { REFUSAL_DELAY };
+    match timeout(FIRST_FRAME_TIMEOUT + extra_wait, first_frame(socket, &mut bytes)).await {
         Ok(Err(ConnectionError::AuthFailed(_))) => {
             return Err(ConnectionError::AuthFailed(invisible(secret.as_bytes())));
         }
         Ok(outcome) => outcome?,
-        Err(_silence) => {}
+        Err(_elapsed) => {}
     }
     Ok((server_info, bytes))
 }
 
-/// Waits until a frame has begun. An error frame is read whole and told as such.
+/// Waits for the start of a frame. An error frame is read in full and returned as an error.
 async fn first_frame<S: AsyncRead + Unpin>(
     socket: &mut S,
     bytes: &mut Vec<u8>,
@@ -104,15 +103,15 @@ async fn first_frame<S: AsyncRead + Unpin>(
             None => read_more(socket, bytes, Stage::FirstFrame).await?,
             Some(b'E') => {
                 let end = read_line(socket, bytes, MAX_FRAME_BYTES, Stage::FirstFrame).await?;
-                // One that is malformed is the session's to judge, as everything else.
-                return bytes.get(..end).and_then(refusal).map_or(Ok(()), Err);
+                // A malformed error frame is left for the session to reject.
+                return bytes.get(..end).and_then(parse_error_frame).map_or(Ok(()), Err);
             }
             Some(_) => return Ok(()),
         }
     }
 }
 
-/// Reads until there is a line of at most `max` bytes; returns where its LF is.
+/// Reads a line of at most `max` bytes and returns the offset of its LF.
 async fn read_line<S: AsyncRead + Unpin>(
     socket: &mut S,
     bytes: &mut Vec<u8>,
@@ -144,9 +143,9 @@ async fn read_more<S: AsyncRead + Unpin>(
     }
 }
 
-/// What an `E` frame says, if the line is one. No greeting is: it has a space.
-fn refusal(line: &[u8]) -> Option<ConnectionError> {
+/// Parses the line as an `E` frame. A greeting never matches, because it contains a space.
+fn parse_error_frame(line: &[u8]) -> Option<ConnectionError> {
     let reason = line.strip_prefix(b"E")?;
-    let legal = !reason.is_empty() && reason.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
-    std::str::from_utf8(reason).ok().filter(|_| legal).map(ConnectionError::refused)
+    let is_valid = !reason.is_empty() && reason.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    std::str::from_utf8(reason).ok().filter(|_| is_valid).map(ConnectionError::refused)
 }

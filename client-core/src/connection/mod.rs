@@ -1,4 +1,4 @@
-//! A connection to one server: how it is opened, and the handle that requests are sent through.
+//! A connection to one server: its setup, and the handle through which requests are sent.
 
 mod connect;
 mod handshake;
@@ -15,30 +15,30 @@ pub(crate) use connect::{Config, Stream, connect};
 pub(crate) use handshake::ServerInfo;
 pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};
 
-/// The way to an open session.
+/// A handle to an open session.
 #[derive(Debug)]
 pub(crate) struct SessionHandle {
-    /// Which of the broker's connections it is.
+    /// The ID of the connection within the client.
     pub(crate) connection: usize,
     pub(crate) address: Arc<str>,
     pub(crate) server_info: ServerInfo,
     commands: mpsc::UnboundedSender<Command>,
 }
 
-/// What the task that owns the socket is told.
+/// A command for the task that owns the socket.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Send this, and tell the caller how it ends.
+    /// Send a request and report its outcome to the caller.
     Submit(Request, Caller),
-    /// The caller of that acquire has gone.
+    /// The caller of this acquire has gone away.
     Abandon { owner: u64, key: Arc<str> },
-    /// Another server has said who leads.
+    /// Another server's notice changed this session's leadership status.
     Leadership(Leadership),
-    /// Nobody needs this session any more: end it as soon as nothing is pending.
+    /// The session is no longer needed: close it once it is idle.
     Retire,
-    /// The broker closes: end what waits.
+    /// The client is closing: cancel the waiters.
     Drain,
-    /// End the session.
+    /// Close the session.
     Stop,
 }
 
@@ -52,13 +52,13 @@ impl SessionHandle {
         (Arc::new(Self { connection, address, server_info, commands }), queue)
     }
 
-    /// Hands a command to the task.
+    /// Sends a command to the task.
     ///
-    /// The queue needs no bound of its own: a request brings the permit that
-    /// bounds how many there are, and is followed by at most one `Abandon`.
+    /// The channel can be unbounded: each request holds a quota permit, and is followed by at most one
+    /// `Abandon`.
     ///
     /// # Errors
-    /// The command comes back if the session is over.
+    /// Returns the command if the session has closed.
     pub(crate) fn send(&self, command: Command) -> Result<(), Command> {
         self.commands.send(command).map_err(|refused| refused.0)
     }

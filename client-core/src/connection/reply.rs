@@ -1,4 +1,4 @@
-//! Brings the outcome of a request to its caller, and gives back a lock that no caller takes.
+//! Delivers the outcome of a request to its caller, and releases grants that no caller receives.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use crate::held_locks::Lock;
 use crate::quota::Permit;
 use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
 
-/// How a request ended, as its caller is told.
+/// The outcome of a request, as delivered to its caller.
 #[derive(Debug)]
 pub(crate) enum Response {
-    /// The lock, until `ends_at`. Whoever drops this unread releases it.
+    /// The lock is held until `ends_at`. Dropping this response unread releases it.
     Granted {
         hold: GrantGuard,
         ends_at: u64,
@@ -24,30 +24,30 @@ pub(crate) enum Response {
         place: u32,
         waiters: u32,
     },
-    /// The lease of a lock was renewed, until `ends_at`.
+    /// The lease was renewed until `ends_at`.
     Renewed {
         ends_at: u64,
     },
-    /// The server does not renew a lease now.
+    /// The server declined the renewal.
     NotRenewed,
     Released,
     NotHeld,
-    /// Another server leads, and has the place if there is one.
+    /// Another server is the leader, and has the queue entry if there is one.
     Elsewhere,
-    /// To an attach: the server knows of no such acquire.
+    /// For an attach: the server does not know the acquire.
     Unknown,
-    /// Nothing was sent; the permit comes back for the next try.
+    /// Nothing was sent. The permit is returned for the next attempt.
     Unsent(Permit),
-    /// To a release or a renewal: another server must be asked. The permit comes back for that.
+    /// For a release or renewal: retry on another server, with the returned permit.
     Moved(Permit),
     Unanswered(Unanswered),
 }
 
-/// A grant that nobody has taken yet: dropped, it is given back.
+/// Releases a grant on drop, unless it has been taken.
 pub(crate) struct GrantGuard {
     key: Arc<str>,
     token: u64,
-    /// Of the acquire. `None`: somebody has taken the grant.
+    /// The acquire's permit; `None` once the grant has been taken.
     permit: Option<Permit>,
 }
 
@@ -60,7 +60,7 @@ impl GrantGuard {
         Lock { key: Arc::clone(&self.key), token: self.token }
     }
 
-    /// Somebody has taken the grant, and sees to its release.
+    /// Disarms the guard. The caller becomes responsible for the release.
     pub(crate) fn take(mut self) {
         self.permit = None;
     }
@@ -76,21 +76,24 @@ impl Drop for GrantGuard {
 
 impl fmt::Debug for GrantGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hold").field("key", &self.key).field("token", &self.token).finish_non_exhaustive()
+        f.debug_struct("GrantGuard")
+            .field("key", &self.key)
+            .field("token", &self.token)
+            .finish_non_exhaustive()
     }
 }
 
-/// A byte was handed over and no bound answer came.
+/// The request was at least partially sent, and no matching response arrived.
 #[derive(Debug)]
 pub(crate) struct Unanswered {
     pub(crate) sent_at: u64,
     pub(crate) why: UnansweredReason,
-    /// For an acquire: who may take its grant, should there be one.
+    /// For an acquire: decides who gets its grant, if there is one.
     pub(crate) claim: Arc<Claim>,
 }
 
-/// Decides who gets the grant of an acquire that was given up as unanswered: a
-/// caller who asks again (verify), or the core, which releases a late one.
+/// Decides who gets the grant of an unanswered acquire: a caller that verifies it, or the client, which
+/// releases a late grant.
 #[derive(Debug, Default)]
 pub(crate) struct Claim(AtomicU8);
 
@@ -99,21 +102,21 @@ const VERIFIED: u8 = 1;
 const RELEASED: u8 = 2;
 
 impl Claim {
-    /// Whether a verify handed the ticket out.
+    /// Whether a verify has returned the ticket.
     pub(crate) fn is_verified(&self) -> bool {
         self.0.load(Ordering::Acquire) == VERIFIED
     }
 
-    fn take(&self, as_what: u8) -> bool {
-        self.0.compare_exchange(OPEN, as_what, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    fn take(&self, state: u8) -> bool {
+        self.0.compare_exchange(OPEN, state, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
-/// Whoever waits for an answer.
+/// The session's link to a waiting caller.
 #[derive(Debug)]
 pub(crate) struct Caller {
-    answer: Option<oneshot::Sender<Response>>,
-    /// Held as long as the session keeps the request, records included.
+    sender: Option<oneshot::Sender<Response>>,
+    /// Held while the session tracks the request, including as a tombstone.
     permit: Option<Permit>,
     claim: Option<Arc<Claim>>,
 }
@@ -121,40 +124,40 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) fn new(permit: Permit) -> (Self, oneshot::Receiver<Response>) {
         let (sender, receiver) = oneshot::channel();
-        (Self { answer: Some(sender), permit: Some(permit), claim: None }, receiver)
+        (Self { sender: Some(sender), permit: Some(permit), claim: None }, receiver)
     }
 
-    /// For the verify of an acquire that went unanswered.
+    /// Creates the caller for a verify of an unanswered acquire.
     pub(crate) fn verifying(permit: Permit, claim: Arc<Claim>) -> (Self, oneshot::Receiver<Response>) {
         let (mut caller, receiver) = Self::new(permit);
         caller.claim = Some(claim);
         (caller, receiver)
     }
 
-    /// The session never took the request.
+    /// Recovers the permit of a request that never reached the session.
     pub(crate) fn into_permit(mut self) -> Option<Permit> {
         self.permit.take()
     }
 
-    /// An answer that nobody takes is dropped, and a grant in it is released by that.
-    fn send(&mut self, answer: Response) {
-        if let Some(sender) = self.answer.take() {
-            drop(sender.send(answer));
+    /// If the receiver is gone, the response is dropped, which releases any grant in it.
+    fn send(&mut self, response: Response) {
+        if let Some(sender) = self.sender.take() {
+            drop(sender.send(response));
         }
     }
 
-    /// Nothing is left of the request. Whoever hears of it may send another one at once, so
-    /// its place is free before.
-    fn end(&mut self, answer: Response) {
+    /// Sends a final response. The permit is released first, because the caller may submit another
+    /// request immediately.
+    fn end(&mut self, response: Response) {
         self.permit = None;
-        self.send(answer);
+        self.send(response);
     }
 
     fn granted(&mut self, request: &Request, token: u64, ends_at: u64) {
         if let Some(claim) = &self.claim {
-            let verify = matches!(request.kind, Kind::Verify { .. }) && self.answer.is_some();
+            let verify = matches!(request.kind, Kind::Verify { .. }) && self.sender.is_some();
             if !claim.take(if verify { VERIFIED } else { RELEASED }) {
-                // Somebody else has taken it: for this caller there is none.
+                // The grant has already been claimed, so this caller does not get it.
                 return self.end(Response::Busy);
             }
         }
@@ -166,7 +169,7 @@ impl Caller {
 }
 
 impl Reply for Caller {
-    fn tell(&mut self, request: &Request, outcome: Outcome) {
+    fn notify(&mut self, request: &Request, outcome: Outcome) {
         match outcome {
             Outcome::Granted { token, ends_at } => self.granted(request, token, ends_at),
             Outcome::TimedOut => self.end(Response::TimedOut),
@@ -191,10 +194,10 @@ impl Reply for Caller {
             }
             Outcome::Unanswered { sent_at, why } => {
                 let claim = Arc::clone(self.claim.get_or_insert_default());
-                let recorded = !matches!(why, UnansweredReason::Lost(_));
-                let answer = Response::Unanswered(Unanswered { sent_at, why, claim });
-                // A late answer may still come, and takes a place until then.
-                if recorded { self.send(answer) } else { self.end(answer) }
+                let has_tombstone = !matches!(why, UnansweredReason::Lost(_));
+                let response = Response::Unanswered(Unanswered { sent_at, why, claim });
+                // A late response may still arrive, so the tombstone keeps the permit.
+                if has_tombstone { self.send(response) } else { self.end(response) }
             }
         }
     }

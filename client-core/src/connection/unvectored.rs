@@ -1,10 +1,9 @@
-//! Writes that cannot end the process.
+//! Socket writes that never raise SIGPIPE.
 //!
-//! To write to a connection that the server has reset raises SIGPIPE, which ends a program that
-//! does nothing about signals, as those in C do. The standard library asks for none with each
-//! `send`, but it cannot with `writev`, and that is what TLS writes with where a socket has it.
-//! Without it TLS writes one record after the other: what leaves together nearly always fits in
-//! one.
+//! Writing to a connection that the server has reset raises SIGPIPE, which by default kills a host
+//! program, such as one written in C. The standard library suppresses the signal for `send` but cannot
+//! for `writev`, which TLS uses where available. Without `writev`, TLS writes one record at a time, and
+//! a batch of requests almost always fits in one record.
 
 use std::io;
 use std::pin::Pin;
@@ -13,8 +12,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A socket that is never written to with `writev`: `poll_write_vectored` is left as it is,
-/// which writes the first buffer.
+/// A socket that never uses `writev`: the default `poll_write_vectored` writes only the first buffer.
 #[derive(Debug)]
 pub(crate) struct Unvectored(pub(super) TcpStream);
 
@@ -54,7 +52,7 @@ mod tests {
     use super::*;
     use crate::threads::without_signals;
 
-    /// Whether a SIGPIPE was raised on this thread. It must block it, so that it waits.
+    /// Whether SIGPIPE is pending on this thread, which must have it blocked.
     fn sigpipe_was_raised() -> bool {
         const SIGPIPE: u32 = 13;
         let status = fs::read_to_string("/proc/thread-self/status").unwrap();
@@ -62,8 +60,8 @@ mod tests {
         u64::from_str_radix(pending.trim(), 16).unwrap() >> (SIGPIPE - 1) & 1 == 1
     }
 
-    /// Writes as TLS does, until it is told that the other end has gone.
-    async fn write_to_nobody<S: AsyncWrite + Unpin>(wrap: impl FnOnce(TcpStream) -> S) {
+    /// Writes as TLS does, until the write fails with a broken pipe.
+    async fn write_to_closed_peer<S: AsyncWrite + Unpin>(wrap: impl FnOnce(TcpStream) -> S) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut socket = wrap(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         drop(listener.accept().await.unwrap());
@@ -76,12 +74,12 @@ mod tests {
     }
 
     #[test]
-    fn a_write_to_nobody_raises_no_signal() {
+    fn write_to_a_closed_peer_does_not_raise_sigpipe() {
         let raised = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(write_to_nobody(Unvectored));
+            runtime.block_on(write_to_closed_peer(Unvectored));
             let unvectored = sigpipe_was_raised();
-            runtime.block_on(write_to_nobody(|socket| socket));
+            runtime.block_on(write_to_closed_peer(|socket| socket));
             (unvectored, sigpipe_was_raised())
         };
         let raised = without_signals(|| thread::spawn(raised)).join().unwrap();

@@ -2,15 +2,18 @@
 
 use tokio::runtime::Handle;
 
-/// Calls `wake` when the submissions that can end now have ended; at once, unless this is a broker's
-/// thread. It is called exactly once, also if that thread ends.
+/// Calls `wake` after all submissions that are ready have completed.
 ///
-/// An event loop that is woken for the first outcome takes that one alone, and must be woken again.
+/// Outside a client thread, `wake` is called immediately. It is called exactly once, even if the client
+/// thread exits.
+///
+/// This batches wake-ups: an event loop that is woken for the first outcome would process only that
+/// one, and need to be woken again.
 ///
 /// ```
-/// let (ring, rung) = std::sync::mpsc::channel();
-/// ticketing::embed::after_batch(move || _ = ring.send(()));
-/// assert!(rung.try_recv().is_ok());
+/// let (sender, receiver) = std::sync::mpsc::channel();
+/// ticketing::embed::after_batch(move || _ = sender.send(()));
+/// assert!(receiver.try_recv().is_ok());
 /// ```
 pub fn after_batch(wake: impl FnOnce() + Send + 'static) {
     let wake = OnDrop(Some(wake));

@@ -5,9 +5,9 @@ use futures_util::future::Either;
 
 use crate::{Domain, Grant, Kept, Ticket, TicketError, Tickets};
 
-/// What an acquire has brought: one lock, or several that were acquired together.
+/// The result of an acquire: one lock, or several that were acquired together.
 ///
-/// Both are held, renewed and given back in the same way, so a binding has one object for them.
+/// Both are held, renewed and released in the same way, so a binding needs only one type.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -47,7 +47,7 @@ impl From<Tickets> for Locks {
 }
 
 impl Locks {
-    /// The ticket, unless there are several.
+    /// The ticket of a single-lock acquire; `None` for a multi-lock acquire.
     #[must_use]
     pub const fn one(&self) -> Option<&Ticket> {
         match &self.0 {
@@ -56,7 +56,7 @@ impl Locks {
         }
     }
 
-    /// The ticket of each lock, in the order in which they were taken.
+    /// The ticket of each lock, in acquisition order.
     pub fn tickets(&self) -> &[Ticket] {
         match &self.0 {
             Held::One(ticket) => std::slice::from_ref(ticket),
@@ -64,31 +64,31 @@ impl Locks {
         }
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one.
+    /// The fencing domain, within which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.tickets().first().and_then(Ticket::domain)
     }
 
-    /// What is surely left of the lease that ends first.
+    /// A lower bound on the time left on the lease that expires first.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.tickets().iter().map(Ticket::remaining).min().unwrap_or_default()
     }
 
-    /// Looks once more whether as much of each lease is left as the acquire asked for; see
+    /// Rechecks that each lease has the minimum remaining time that the acquire required; see
     /// [`check_lease`](super::check_lease).
     ///
     /// # Errors
-    /// As there, for the first that has too little.
+    /// The error of that function for the first ticket that fails.
     pub fn check_lease(&self) -> Result<(), TicketError> {
         self.tickets().iter().try_for_each(Ticket::check_lease)
     }
 
-    /// As [`Ticket::renew`] and [`Tickets::renew`].
+    /// See [`Ticket::renew`] and [`Tickets::renew`].
     ///
     /// # Errors
-    /// As there.
+    /// The same as those methods.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         match &self.0 {
             Held::One(ticket) => Either::Left(ticket.renew(lease)),
@@ -96,10 +96,10 @@ impl Locks {
         }
     }
 
-    /// As [`Ticket::keep`] and [`Tickets::keep`].
+    /// See [`Ticket::keep`] and [`Tickets::keep`].
     ///
     /// # Errors
-    /// As there.
+    /// The same as those methods.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         match &self.0 {
             Held::One(ticket) => ticket.keep(up_to),
@@ -107,10 +107,10 @@ impl Locks {
         }
     }
 
-    /// As [`Ticket::release`] and [`Tickets::release`].
+    /// See [`Ticket::release`] and [`Tickets::release`].
     ///
     /// # Errors
-    /// As there.
+    /// The same as those methods.
     pub fn release(self) -> impl Future<Output = Result<(), TicketError>> + Send {
         match self.0 {
             Held::One(ticket) => Either::Left(ticket.release()),
@@ -119,7 +119,8 @@ impl Locks {
         }
     }
 
-    /// As [`Ticket::detach`] and [`Tickets::detach`], in the order of [`tickets`](Locks::tickets).
+    /// See [`Ticket::detach`] and [`Tickets::detach`]. Grants are in the order of
+    /// [`tickets`](Locks::tickets).
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         match self.0 {

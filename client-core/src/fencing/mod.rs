@@ -1,11 +1,10 @@
-//! Fencing: what the lock promises, kept in your own database, in the transaction that writes.
+//! Fencing helpers that reject stale writes in your database, inside the writing transaction.
 //!
-//! A process can sleep through the end of its lease and go on writing. So each ticket has a
-//! token that is greater than all before it, and the database refuses the lesser one: the
-//! comparison with the highest token seen for the key, its update and the write are one
-//! transaction.
+//! A paused process can outlive its lease and continue to write. Each ticket therefore has a token
+//! greater than all earlier ones, and the database rejects lower tokens. One transaction compares the
+//! token with the highest seen for the key, updates that value and performs the write.
 //!
-//! A guard takes the transaction, and gives it back only if the write may follow:
+//! A guard takes the transaction, and returns it only if the write may proceed:
 //!
 //! ```
 //! # #[cfg(feature = "fencing-sqlite")]
@@ -21,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! Each database is a feature, and a module with its `guard` and the `SCHEMA` of the fence table.
-//! The rule and its reasons are in docs/fencing.md.
+//! Each database has a Cargo feature and a module with a `guard` function and the `SCHEMA` of the fence
+//! table. See docs/fencing.md for the rule and its rationale.
 
 #[cfg(feature = "fencing-mysql")]
 pub mod mysql;
@@ -35,14 +34,14 @@ use ticketing_protocol::handshake::Domain;
 
 use crate::{Grant, Ticket};
 
-/// What is shown to a fence: a ticket, or a grant, or whatever was handed on of one.
+/// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
-    /// The lock.
+    /// The lock key.
     pub key: &'a str,
     /// The fencing token.
     pub token: u64,
-    /// The fencing domain, where the server named one.
+    /// The fencing domain, if the server reported one.
     pub domain: Option<Domain>,
 }
 
@@ -58,60 +57,60 @@ impl<'a> From<&'a Grant> for Claim<'a> {
     }
 }
 
-/// Why the write must not follow. The transaction is rolled back.
+/// Why the write must not proceed. The transaction is rolled back.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FencingError {
-    /// A holder with a greater token was here: this one's lease is over.
+    /// The fence has seen a greater token, so this holder's lease has expired.
     #[error(
-        "lock {key:?}: the token {token} is stale: {seen} was here before. The lease was over, and somebody else has \
-         had the lock since; nothing was written"
+        "lock {key:?}: stale fencing token {token}: the fence has seen {seen}. The lease expired and \
+         another client acquired the lock; nothing was written"
     )]
     StaleToken {
-        /// The lock.
+        /// The lock key.
         key: String,
-        /// The fencing token that was shown.
+        /// The rejected fencing token.
         token: u64,
         /// The highest token seen for the key.
         seen: u64,
     },
-    /// The token is of another fencing domain than the fence: they cannot be compared.
+    /// The token and the fence have different fencing domains, so they cannot be compared.
     #[error(
-        "lock {key:?}: the ticket is of the fencing domain {domain}, and the fence of {seen_domain}. Either this \
-         client talks to the wrong lock service, or that was set up anew: then move the fence (\"A new domain\" in \
-         docs/fencing.md)"
+        "lock {key:?}: fencing domain mismatch: the ticket has {domain}, the fence has {seen_domain}. \
+         Either the client is connected to the wrong lock service, or the service was reinitialized and \
+         the fence must be migrated (see \"A new domain\" in docs/fencing.md)"
     )]
     ForeignDomain {
-        /// The lock.
+        /// The lock key.
         key: String,
-        /// The fencing token that was shown.
+        /// The rejected fencing token.
         token: u64,
         /// The fencing domain of the ticket.
         domain: Domain,
-        /// That of the fence.
+        /// The fencing domain stored in the fence.
         seen_domain: String,
     },
-    /// The fence table is missing, or cannot hold what it must.
+    /// The fence table is missing, or cannot store every key and token.
     #[error("{0}")]
     UnusableFence(String),
-    /// The server named no fencing domain, so its tokens cannot be compared.
-    #[error("lock {key:?}: its server named no fencing domain, so its tokens cannot be compared")]
+    /// The server reported no fencing domain, so its tokens cannot be compared.
+    #[error("lock {key:?}: the server reported no fencing domain, so its tokens cannot be compared")]
     NoDomain {
-        /// The lock.
+        /// The lock key.
         key: String,
     },
-    /// What the database says: a conflict, say, or a lost connection.
+    /// A database error, such as a conflict or a lost connection.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
 
-/// What `shape` found of the fence table: its columns, and how it is stored.
+/// The result of the `SHAPE` query: the fence table's columns and storage type.
 type Shape = (Option<String>, Option<String>);
 
-/// What stands in the fence table: domain and token.
-type Mark = (String, String);
+/// A row of the fence table: domain and token.
+type FenceRow = (String, String);
 
-/// The rule, without a database.
+/// The database-independent part of the fencing rule.
 #[derive(Clone, Copy)]
 struct Rule<'a> {
     claim: Claim<'a>,
@@ -126,53 +125,53 @@ impl<'a> Rule<'a> {
         }
     }
 
-    /// Of one width, so that texts compare as the numbers do.
+    /// The token, zero-padded so that text order matches numeric order.
     fn token(&self) -> String {
         format!("{:020}", self.claim.token)
     }
 
-    /// Whether the table can hold every key and token, and keeps them.
-    fn may_use(
+    /// Checks that the table can durably store every key and token.
+    fn check_table(
         (columns, storage): Shape,
-        wanted: &[&str],
-        stored: &str,
+        expected_columns: &[&str],
+        expected_storage: &str,
         schema: &str,
     ) -> Result<(), FencingError> {
         let (Some(columns), Some(storage)) = (columns, storage) else {
-            let text = format!("there is no fence table ticketing_fence; make it so:\n{schema}");
+            let text = format!("fence table ticketing_fence does not exist; create it with:\n{schema}");
             return Err(FencingError::UnusableFence(text));
         };
-        if wanted.contains(&&*columns) && storage == stored {
+        if expected_columns.contains(&&*columns) && storage == expected_storage {
             return Ok(());
         }
         Err(FencingError::UnusableFence(format!(
-            "the fence table ticketing_fence is ({columns}), stored as {storage}: that cannot hold every key and \
-             token, or loses them. It must be as this makes it:\n{schema}"
+            "fence table ticketing_fence has columns ({columns}) and storage {storage}, which cannot \
+             durably store every key and token. Expected schema:\n{schema}"
         )))
     }
 
-    /// Whether the write may follow, where the mark was raised before the table was looked at.
+    /// Checks the table and the row, for databases where the upsert runs before the schema query.
     #[cfg(any(feature = "fencing-mysql", feature = "fencing-sqlite"))]
-    fn judge(
+    fn check_table_and_row(
         &self,
-        mark: sqlx::Result<Mark>,
+        row: sqlx::Result<FenceRow>,
         shape: sqlx::Result<Shape>,
-        wanted: &[&str],
-        stored: &str,
+        expected_columns: &[&str],
+        expected_storage: &str,
         schema: &str,
     ) -> Result<(), FencingError> {
-        match (mark, shape) {
-            // The table may be why that failed; the database says less well what to do about it.
-            (mark, Ok(shape)) => {
-                Self::may_use(shape, wanted, stored, schema)?;
-                self.may_write(mark?)
+        match (row, shape) {
+            // Check the schema first: it may be why the upsert failed, and its error is more helpful.
+            (row, Ok(shape)) => {
+                Self::check_table(shape, expected_columns, expected_storage, schema)?;
+                self.check_row(row?)
             }
             (Err(error), Err(_)) | (Ok(_), Err(error)) => Err(error.into()),
         }
     }
 
-    /// Whether it is this claim's mark that stands in the table now.
-    fn may_write(&self, (seen_domain, seen): Mark) -> Result<(), FencingError> {
+    /// Checks that the row holds this claim's domain and token after the upsert.
+    fn check_row(&self, (seen_domain, seen): FenceRow) -> Result<(), FencingError> {
         let Claim { key, token, .. } = self.claim;
         let key = || key.to_owned();
         if seen_domain != self.domain.to_string() {
@@ -181,7 +180,7 @@ impl<'a> Rule<'a> {
         match seen.parse() {
             Ok(seen) if seen == token => Ok(()),
             Ok(seen) => Err(FencingError::StaleToken { key: key(), token, seen }),
-            Err(_) => Err(FencingError::UnusableFence(format!("the fence table holds {seen:?} for a token"))),
+            Err(_) => Err(FencingError::UnusableFence(format!("invalid token {seen:?} in fence table"))),
         }
     }
 }

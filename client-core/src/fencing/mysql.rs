@@ -1,11 +1,11 @@
-//! The fence in MySQL and MariaDB.
+//! Fencing for MySQL and MariaDB.
 
 use sqlx::{MySql, MySqlConnection, Transaction, query, query_as};
 
-use super::{Claim, FencingError, Mark, Rule};
+use super::{Claim, FenceRow, FencingError, Rule};
 
-/// The statement that makes the fence table, for a migration. One table serves all keys and
-/// any number of programs.
+/// The statement that creates the fence table, for use in a migration. One table serves all keys and
+/// any number of applications.
 pub const SCHEMA: &str = "CREATE TABLE ticketing_fence (
     lock_key VARBINARY(128) NOT NULL PRIMARY KEY,
     domain   CHAR(32) CHARACTER SET ascii NOT NULL,
@@ -26,45 +26,45 @@ const SHAPE: &str = "SELECT (SELECT CAST(GROUP_CONCAT(LOWER(column_name), ' ', c
        (SELECT CAST(engine AS CHAR) FROM information_schema.tables
          WHERE table_schema = DATABASE() AND table_name = 'ticketing_fence') AS storage";
 
-const RAISE: &str = "INSERT INTO ticketing_fence (lock_key, domain, token)
+const UPSERT: &str = "INSERT INTO ticketing_fence (lock_key, domain, token)
 VALUES (?, ?, CAST(? AS UNSIGNED))
 ON DUPLICATE KEY UPDATE token = IF(domain = ?, GREATEST(token, CAST(? AS UNSIGNED)), token)";
 
-const LOOK: &str = "SELECT domain AS domain, CAST(token AS CHAR) AS token
+const SELECT_ROW: &str = "SELECT domain AS domain, CAST(token AS CHAR) AS token
   FROM ticketing_fence WHERE lock_key = ? FOR UPDATE";
 
-/// Shows a ticket to the fence of its lock, and gives the transaction back for the write.
+/// Checks a ticket against the fence of its lock, and returns the transaction for the write.
 ///
 /// # Errors
-/// `StaleToken` if a holder with a greater token was here; the other kinds tell what is wrong
-/// with the fence, or with the database. The transaction is rolled back then.
+/// `StaleToken` if the fence has seen a greater token. The other variants describe a problem with the
+/// fence or the database. The transaction is rolled back on error.
 pub async fn guard<'t>(
     mut transaction: Transaction<'t, MySql>,
     claim: impl Into<Claim<'_>>,
 ) -> Result<Transaction<'t, MySql>, FencingError> {
     let rule = Rule::of(claim.into())?;
-    match raise(&mut transaction, rule).await {
+    match check(&mut transaction, rule).await {
         Ok(()) => Ok(transaction),
-        Err(refusal) => {
-            // Where that fails the connection is lost, and the transaction with it.
+        Err(error) => {
+            // If the rollback fails, the connection is lost, which also aborts the transaction.
             let _ = transaction.rollback().await;
-            Err(refusal)
+            Err(error)
         }
     }
 }
 
-/// Raises the mark, and looks at the table only then: in MySQL a plain read of what it says about
-/// tables fixes what the transaction sees, and the program would not see what the last holder wrote.
-async fn raise(connection: &mut MySqlConnection, rule: Rule<'_>) -> Result<(), FencingError> {
-    let mark = raise_and_look(&mut *connection, rule).await;
+/// Upserts the row before querying the schema. In MySQL a plain read of table metadata establishes the
+/// transaction's snapshot, which could hide the previous holder's writes from the application.
+async fn check(connection: &mut MySqlConnection, rule: Rule<'_>) -> Result<(), FencingError> {
+    let row = upsert_and_select(&mut *connection, rule).await;
     let shape = query_as(SHAPE).fetch_one(connection).await;
-    rule.judge(mark, shape, COLUMNS, STORAGE, SCHEMA)
+    rule.check_table_and_row(row, shape, COLUMNS, STORAGE, SCHEMA)
 }
 
-async fn raise_and_look(connection: &mut MySqlConnection, rule: Rule<'_>) -> sqlx::Result<Mark> {
+async fn upsert_and_select(connection: &mut MySqlConnection, rule: Rule<'_>) -> sqlx::Result<FenceRow> {
     let (domain, token) = (rule.domain.to_string(), rule.token());
-    let raised =
-        query(RAISE).bind(rule.claim.key.as_bytes()).bind(&domain).bind(&token).bind(&domain).bind(&token);
-    raised.execute(&mut *connection).await?;
-    query_as(LOOK).bind(rule.claim.key.as_bytes()).fetch_one(connection).await
+    let upsert =
+        query(UPSERT).bind(rule.claim.key.as_bytes()).bind(&domain).bind(&token).bind(&domain).bind(&token);
+    upsert.execute(&mut *connection).await?;
+    query_as(SELECT_ROW).bind(rule.claim.key.as_bytes()).fetch_one(connection).await
 }

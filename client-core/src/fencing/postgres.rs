@@ -1,11 +1,11 @@
-//! The fence in PostgreSQL.
+//! Fencing for PostgreSQL.
 
 use sqlx::{PgConnection, Postgres, Transaction, query_as};
 
 use super::{Claim, FencingError, Rule, Shape};
 
-/// The statement that makes the fence table, for a migration. One table serves all keys and
-/// any number of programs.
+/// The statement that creates the fence table, for use in a migration. One table serves all keys and
+/// any number of applications.
 pub const SCHEMA: &str = "CREATE TABLE ticketing_fence (
     lock_key text PRIMARY KEY,
     domain   text NOT NULL,
@@ -22,35 +22,36 @@ const SHAPE: &str = "SELECT (SELECT string_agg(attname || ' ' || format_type(att
            AND (attname IN ('lock_key', 'domain', 'token') OR indrelid IS NOT NULL)) AS columns,
        (SELECT CAST(relpersistence AS text) FROM pg_class WHERE oid = to_regclass(CAST('ticketing_fence' AS text))) AS storage";
 
-const RAISE_AND_LOOK: &str = "INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
+const UPSERT_RETURNING: &str = "INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
 VALUES ($1, $2, CAST(CAST($3 AS text) AS numeric))
 ON CONFLICT (lock_key) DO UPDATE
    SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END
 RETURNING fence.domain AS domain, CAST(fence.token AS text) AS token";
 
-/// Shows a ticket to the fence of its lock, and gives the transaction back for the write.
+/// Checks a ticket against the fence of its lock, and returns the transaction for the write.
 ///
 /// # Errors
-/// `StaleToken` if a holder with a greater token was here; the other kinds tell what is wrong
-/// with the fence, or with the database. The transaction is rolled back then.
+/// `StaleToken` if the fence has seen a greater token. The other variants describe a problem with the
+/// fence or the database. The transaction is rolled back on error.
 pub async fn guard<'t>(
     mut transaction: Transaction<'t, Postgres>,
     claim: impl Into<Claim<'_>>,
 ) -> Result<Transaction<'t, Postgres>, FencingError> {
     let rule = Rule::of(claim.into())?;
-    match raise(&mut transaction, rule).await {
+    match check(&mut transaction, rule).await {
         Ok(()) => Ok(transaction),
-        Err(refusal) => {
-            // Where that fails the connection is lost, and the transaction with it.
+        Err(error) => {
+            // If the rollback fails, the connection is lost, which also aborts the transaction.
             let _ = transaction.rollback().await;
-            Err(refusal)
+            Err(error)
         }
     }
 }
 
-async fn raise(connection: &mut PgConnection, rule: Rule<'_>) -> Result<(), FencingError> {
+async fn check(connection: &mut PgConnection, rule: Rule<'_>) -> Result<(), FencingError> {
     let shape: Shape = query_as(SHAPE).fetch_one(&mut *connection).await?;
-    Rule::may_use(shape, COLUMNS, STORAGE, SCHEMA)?;
-    let mark = query_as(RAISE_AND_LOOK).bind(rule.claim.key).bind(rule.domain.to_string()).bind(rule.token());
-    rule.may_write(mark.fetch_one(connection).await?)
+    Rule::check_table(shape, COLUMNS, STORAGE, SCHEMA)?;
+    let row =
+        query_as(UPSERT_RETURNING).bind(rule.claim.key).bind(rule.domain.to_string()).bind(rule.token());
+    rule.check_row(row.fetch_one(connection).await?)
 }

@@ -1,53 +1,51 @@
-//! What a server says about who leads, and what that means for its session.
+//! Leader notices and their effect on a session.
 
 use crate::clock::MILLISECOND;
 
-/// A server's notice about who leads: an address, or empty for "not known".
+/// A server's report of the leader's address, which is empty if unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderNotice {
-    /// `L`: this one leads.
+    /// `L`: this address is the leader.
     Leader(Box<str>),
-    /// `M`: not I; perhaps this one.
+    /// `M`: the sender is not the leader; this address may be.
     Moved(Box<str>),
 }
 
-/// Who leads, by the notices of all servers, as far as it concerns one session.
+/// The status of one session's server, derived from the notices of all servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Leadership {
     /// No open session names another leader.
     #[default]
     Undisputed,
-    /// Another leader is named, but this server may lead all the same.
+    /// Another leader has been reported, but this server may still be the leader.
     Disputed,
-    /// Another server leads: whatever was not sent goes there, and what was sent
-    /// is not waited for much longer.
+    /// Another server is the leader. Unsent requests are rerouted, and sent ones time out soon.
     Elsewhere,
 }
 
-/// How long renewals, releases and verifies have for an answer of their own after an `M`.
-const OWN_ANSWER: u64 = 100 * MILLISECOND;
+/// How long after an `M` a renewal, release or verify may still get its own response.
+const REDIRECT_GRACE: u64 = 100 * MILLISECOND;
 
-/// What came of `M`, which names no request.
+/// Tracks `M` frames, which do not identify a request.
 ///
-/// A server that does not lead says it behind the `B` of each acquire, and in place of
-/// any answer to a renewal, a release or a verify. But a `B` may also have none, if it was said
-/// while the server still led, and a release that reached it in time is answered as
-/// usual. So whoever has no answer goes elsewhere as soon as there was an `M` for each,
-/// and in any case after a moment.
+/// A non-leader sends `M` after the `B` of each acquire, and instead of the response to a renewal,
+/// release or verify. However, a `B` sent before the server stepped down has no `M`, and a release that
+/// arrived in time gets its normal response. Unanswered requests are therefore rerouted once there is
+/// an `M` for each of them, or at the latest after a grace period.
 #[derive(Debug, Default)]
 pub(super) struct Redirects {
-    /// `M`s that are not those of an acquire.
+    /// Number of `M` frames not attributed to an acquire.
     pub(super) count: usize,
-    pub(super) is_unreported: bool,
-    /// When the moment is over.
+    pub(super) has_new: bool,
+    /// End of the grace period.
     until: Option<u64>,
 }
 
 impl Redirects {
-    /// Whether there was an `M` that may concern a request.
-    pub(super) fn began(&mut self, now: u64) -> bool {
-        if std::mem::take(&mut self.is_unreported) {
-            self.until.get_or_insert(now + OWN_ANSWER);
+    /// Starts the grace period if a new `M` has arrived. Returns whether it has started.
+    pub(super) fn start_grace(&mut self, now: u64) -> bool {
+        if std::mem::take(&mut self.has_new) {
+            self.until.get_or_insert(now + REDIRECT_GRACE);
         }
         self.until.is_some()
     }

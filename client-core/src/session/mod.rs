@@ -1,10 +1,10 @@
-//! One connection after its handshake, as a plain value: requests and bytes in,
-//! bytes and fates out. No socket, no clock, no task: time is an argument, so a
-//! test moves it by hand and sees every rule.
+//! Sans-IO state machine of one connection after its handshake.
 //!
-//! Each request has exactly one fate. Which one hangs on a single fact, kept by
-//! the outbox: whether a byte of it was handed to the socket. Before that it is
-//! free to go elsewhere; after that only a bound answer says anything.
+//! Requests and bytes go in; bytes and outcomes come out. Time is an argument, so tests control it.
+//!
+//! Each request has exactly one outcome, which depends on whether any of its bytes were written to the
+//! socket. The outbox tracks this. An unsent request can be rerouted. Once it is sent, only a matching
+//! response determines its result.
 
 mod keepalive;
 mod leadership;
@@ -40,7 +40,7 @@ pub(crate) struct Session<R> {
 }
 
 impl<R: Reply> Session<R> {
-    /// A session whose handshake is over.
+    /// Creates a session for a connection that has completed its handshake.
     pub(crate) fn new(now: u64, extensions: Extensions) -> Self {
         let state = SessionState {
             requests: PendingRequests::new(),
@@ -48,7 +48,7 @@ impl<R: Reply> Session<R> {
             timers: Timers::new(),
             keepalive: Keepalive::new(now, extensions.has(Extensions::PLACES)),
             extension: extensions.has(Extensions::FIRST),
-            owed: 0,
+            outstanding: 0,
             offered_at: now,
             closing: false,
             notice: None,
@@ -59,22 +59,24 @@ impl<R: Reply> Session<R> {
         Self { decoder: Decoder::with(extensions), state }
     }
 
-    /// Acknowledges each `L` from now on. The caller must [`learn`](Self::learn) from a notice before it
-    /// transmits again: the acknowledgement guarantees that no acquire follows one that names another leader.
+    /// Enables acknowledgement of each `L`.
+    ///
+    /// The caller must apply a notice with [`set_leadership`](Self::set_leadership) before it transmits
+    /// again: acknowledging a notice that names another leader guarantees that no acquire follows.
     pub(crate) const fn acknowledge_notices(&mut self) {
         self.state.acknowledges = true;
     }
 
-    /// Takes a request in. Nothing is sent before [`Session::transmit`].
+    /// Queues a request. Nothing is sent before [`Session::transmit`].
     pub(crate) fn submit(&mut self, now: u64, request: Request, mut reply: R) {
         let state = &mut self.state;
-        let too_late = state.closing && !matches!(request.kind, Kind::Release { .. });
+        let rejected = state.closing && !matches!(request.kind, Kind::Release { .. });
         if request.until <= now
-            || too_late
+            || rejected
             || state.keepalive.is_elsewhere()
-            || state.requests.clashes(&request)
+            || state.requests.conflicts(&request)
         {
-            reply.tell(&request, Outcome::Unsent);
+            reply.notify(&request, Outcome::Unsent);
             return;
         }
         let until = request.until;
@@ -83,128 +85,127 @@ impl<R: Reply> Session<R> {
         state.outbox.push(Entry::Request { index, serial });
     }
 
-    /// The caller of this acquire or attach has gone.
+    /// Cancels an acquire or attach whose caller has gone away.
     pub(crate) fn abandon(&mut self, owner: u64, key: &str) {
         let correlation_key = CorrelationKey::Owner(owner);
-        if let Some(index) = self.state.requests.bound(correlation_key, key, |_| true) {
-            self.state.discard(index);
+        if let Some(index) = self.state.requests.find_sent(correlation_key, key, |_| true) {
+            self.state.make_tombstone(index);
             self.state.cancel(index);
         } else if let Some(index) = self.state.requests.queued(correlation_key, key) {
             self.state.drop_unsent(index);
         }
     }
 
-    /// Whether something waits to be written.
+    /// Whether the outbox has anything to write.
     pub(crate) fn has_unsent(&self) -> bool {
         !self.state.outbox.is_empty()
     }
 
-    /// Whether nothing is pending, on either side.
+    /// Whether there is nothing to write and no outstanding response.
     pub(crate) fn is_idle(&self) -> bool {
-        self.state.owed == 0 && self.state.outbox.is_empty()
+        self.state.outstanding == 0 && self.state.outbox.is_empty()
     }
 
-    /// The next bytes to write; empty: nothing. None of them counts as handed
-    /// over before [`Session::wrote`] says so.
+    /// Returns the next bytes to write, if any. They count as sent only after [`Session::wrote`].
     pub(crate) fn transmit(&mut self, now: u64) -> &[u8] {
         self.state.offered_at = now;
-        let behind = !self.state.outbox.is_empty();
-        if self.state.keepalive.sign(now, behind) {
+        let has_queued = !self.state.outbox.is_empty();
+        if self.state.keepalive.should_send(now, has_queued) {
             self.state.outbox.push(Entry::KeepAlive);
         }
-        let most = if self.state.keepalive.is_quiet(now) { self.state.probe(now) } else { usize::MAX };
+        let max_entries = if self.state.keepalive.is_quiet(now) { self.state.probe(now) } else { usize::MAX };
         let SessionState { requests, outbox, .. } = &mut self.state;
-        outbox.fill(most, |entry, out| encode(requests, entry, now, out))
+        outbox.fill(max_entries, |entry, out| encode(requests, entry, now, out))
     }
 
-    /// The socket took this many of the bytes of the last `transmit`.
+    /// Records that the socket accepted this many bytes of the last `transmit`.
     pub(crate) fn wrote(&mut self, bytes: usize) {
         let state = &mut self.state;
-        // The time of `transmit`, not of its outcome: a lease must be counted
-        // from a moment before the server could have seen the request.
+        // Use the time of `transmit`, not of the completed write: a lease must be measured from before
+        // the server could have seen the request.
         let at = state.offered_at;
         state.keepalive.wrote(at);
-        state.outbox.took(bytes);
+        state.outbox.advance(bytes);
         while let Some(entry) = state.outbox.pop_written() {
-            state.handed_over(entry, at);
+            state.mark_sent(entry, at);
         }
     }
 
-    /// A write failed, and any of the bytes of the last `transmit` may have left.
+    /// Records a failed write that may have sent any bytes of the last `transmit`.
     pub(crate) fn maybe_wrote(&mut self) {
         self.wrote(self.state.outbox.unwritten().len());
     }
 
-    /// The socket takes nothing now.
+    /// Records that the write would block.
     pub(crate) fn write_blocked(&mut self, now: u64) {
         self.state.keepalive.blocked(now);
     }
 
-    /// All that was to be written has left.
+    /// Records that everything has been written and flushed.
     pub(crate) fn write_idle(&mut self) {
         self.state.keepalive.unblocked();
     }
 
-    /// Bytes came in.
+    /// Processes received bytes.
     ///
     /// # Errors
-    /// The reason to give the session up.
+    /// A fatal error; the session must be closed.
     pub(crate) fn read(&mut self, now: u64, bytes: &[u8]) -> Result<(), ConnectionError> {
         let Self { decoder, state } = self;
         let first = !decoder.is_mid_frame() && bytes.first() == Some(&b'\n');
         state.after_busy = false;
-        // A frame behind a fatal one counts for nothing.
+        // Frames after a fatal one are ignored.
         let mut outcome = Ok(());
         let read = decoder.feed(bytes, |frame| {
             if outcome.is_ok() {
-                outcome = state.answer(frame);
+                outcome = state.handle_message(frame);
             }
         });
-        // Behind a frame: no text begins with LF, and only M and L may have none.
+        // Detect a keep-alive after a frame: no text field starts with LF, and only M and L may be empty.
         let last = !decoder.is_mid_frame() && bytes.ends_with(b"\n\n");
-        state.keepalive.heard(now, first || last);
-        state.redirect_unsent(now);
-        state.keepalive.pending(now, state.owed > 0);
+        state.keepalive.on_read(now, first || last);
+        state.redirect_outstanding(now);
+        state.keepalive.pending(now, state.outstanding > 0);
         outcome.and(read.map_err(ConnectionError::Malformed))
     }
 
-    /// Does what is due.
+    /// Fires expired timers.
     ///
     /// # Errors
-    /// The reason to give the session up.
+    /// A fatal error; the session must be closed.
     pub(crate) fn handle_timeout(&mut self, now: u64) -> Result<(), ConnectionError> {
         while let Some(index) = self.state.timers.pop_due(now) {
-            self.state.due(index);
+            self.state.on_timer(index);
         }
         if self.state.redirects.is_due(now) {
-            self.state.redirect_unsent(now);
-            self.state.keepalive.pending(now, self.state.owed > 0);
+            self.state.redirect_outstanding(now);
+            self.state.keepalive.pending(now, self.state.outstanding > 0);
         }
         self.state.keepalive.check(now)
     }
 
-    /// When to call [`Session::handle_timeout`] and [`Session::transmit`] next, if nothing happens before.
+    /// The latest time at which to call [`Session::handle_timeout`] and [`Session::transmit`] again.
     pub(crate) fn next_deadline(&self) -> u64 {
         let state = &self.state;
         let timers = state.timers.next_deadline().unwrap_or(u64::MAX);
         timers.min(state.keepalive.next_deadline()).min(state.redirects.next_deadline())
     }
 
-    /// The server's last notice about who leads, if it is new.
+    /// Takes the server's latest leader notice, if there is a new one.
     pub(crate) fn take_notice(&mut self) -> Option<LeaderNotice> {
         self.state.notice.take()
     }
 
-    /// Takes note of who leads, which other servers may have said.
-    pub(crate) fn learn(&mut self, now: u64, leadership: Leadership) {
-        self.state.keepalive.learn(now, leadership);
+    /// Applies a leadership change, which may originate from another server's notice.
+    pub(crate) fn set_leadership(&mut self, now: u64, leadership: Leadership) {
+        self.state.keepalive.set_leadership(now, leadership);
         if leadership == Leadership::Elsewhere {
-            self.give_back_unsent();
+            self.return_unsent();
         }
     }
 
-    /// Gives back every request of which no byte was handed over: they can go elsewhere.
-    fn give_back_unsent(&mut self) {
+    /// Completes every unsent request as `Unsent`, so that its caller can reroute it.
+    fn return_unsent(&mut self) {
         for entry in self.state.outbox.entries().collect::<Vec<_>>() {
             if let Entry::Request { index, .. } = entry
                 && self.state.is_live(entry)
@@ -214,8 +215,7 @@ impl<R: Reply> Session<R> {
         }
     }
 
-    /// The broker closes: no acquire begins any more, and waiters leave the
-    /// queue where the server lets them.
+    /// Starts a graceful shutdown: rejects new acquires, and cancels waiters if the server supports it.
     pub(crate) fn drain(&mut self) {
         self.state.closing = true;
         for index in self.state.requests.indices() {
@@ -228,16 +228,16 @@ impl<R: Reply> Session<R> {
         }
     }
 
-    /// The connection is over; everyone still waiting is told.
+    /// Completes all pending requests after the connection has closed.
     pub(crate) fn end(&mut self, why: &Arc<At<ConnectionError>>) {
         for index in self.state.requests.indices() {
             let Some(mut slot) = self.state.take(index) else { continue };
             match slot.state {
-                State::Queued => slot.tell(Outcome::Unsent),
+                State::Queued => slot.notify(Outcome::Unsent),
                 State::Sent(Sent { at, awaited: true, .. }) => {
                     let outcome =
                         Outcome::Unanswered { sent_at: at, why: UnansweredReason::Lost(Arc::clone(why)) };
-                    slot.tell(outcome);
+                    slot.notify(outcome);
                 }
                 State::Sent(_) => {}
             }

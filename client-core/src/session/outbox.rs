@@ -1,25 +1,23 @@
-//! What is to be written, and how much of it was handed to the socket.
+//! The write queue, which tracks exactly which frames have been sent.
 //!
-//! A frame that was encoded but of which no byte was taken is not bound to this
-//! connection: it can be withdrawn, or go elsewhere. So entries stay queued
-//! until their first byte is taken, and are encoded anew for each attempt; only
-//! the rest of a frame that was cut in the middle is kept as bytes.
+//! A frame of which the socket has accepted no byte can still be cancelled or rerouted. Entries
+//! therefore stay queued until their first byte is written, and are re-encoded for each attempt. Only
+//! the remainder of a partially written frame is kept as bytes.
 
 use std::collections::VecDeque;
 
-/// About as much as one write takes. More would only be encoded again when the
-/// socket is slow.
+/// Roughly what one write accepts. Anything more would be re-encoded when the socket is slow.
 const CHUNK_BYTES: usize = 32 * 1024;
 
-/// Entries whose request is gone are swept when they are this many and the majority.
-const MANY_STALE: usize = 64;
+/// Stale entries are swept once there are this many and they make up half of the queue.
+const SWEEP_THRESHOLD: usize = 64;
 
 /// One frame to write.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Entry {
-    /// The request in this place of the ledger, if it is still the one with this serial.
+    /// The pending request at `index`, provided that its serial still matches.
     Request { index: usize, serial: u64 },
-    /// The cancel of that acquire.
+    /// A cancel for that acquire.
     Cancel { index: usize, serial: u64 },
     /// An empty frame.
     KeepAlive,
@@ -30,14 +28,14 @@ pub(super) enum Entry {
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     queue: VecDeque<Entry>,
-    /// The rest of a frame that was cut, then the frames of the first entries.
+    /// The remainder of a partially written frame, then the frames of the leading entries.
     chunk: Vec<u8>,
-    /// How much of `chunk` was taken.
-    taken: usize,
-    /// Where the frame of each of the first entries starts in `chunk`.
+    /// Number of bytes of `chunk` already written.
+    written: usize,
+    /// Offset in `chunk` of each encoded entry.
     starts: Vec<usize>,
-    /// How many first entries have lost a byte and wait to be popped.
-    gone: usize,
+    /// Number of leading entries that are at least partially written and not yet popped.
+    started: usize,
     stale: usize,
 }
 
@@ -53,28 +51,28 @@ impl Outbox {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.taken == self.chunk.len()
+        self.queue.is_empty() && self.written == self.chunk.len()
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry> + '_ {
         self.queue.iter().copied()
     }
 
-    /// Notes that the request of an entry is gone; `is_live` tells which are not.
+    /// Counts an entry whose request was removed, and sweeps the queue if there are many.
     pub(super) fn note_stale(&mut self, is_live: impl Fn(Entry) -> bool) {
         self.stale += 1;
-        if self.stale >= MANY_STALE && self.stale * 2 >= self.queue.len() {
+        if self.stale >= SWEEP_THRESHOLD && self.stale * 2 >= self.queue.len() {
             self.rewind();
             self.queue.retain(|&entry| is_live(entry));
             self.stale = 0;
         }
     }
 
-    /// The bytes for the next write, of so many entries at most. `encode` appends the
-    /// frame of an entry, or nothing if its request is gone.
-    pub(super) fn fill(&mut self, most: usize, mut encode: impl FnMut(Entry, &mut Vec<u8>)) -> &[u8] {
+    /// Returns the bytes for the next write, covering at most `max_entries` entries. `encode` appends
+    /// an entry's frame, or nothing if the entry is stale.
+    pub(super) fn fill(&mut self, max_entries: usize, mut encode: impl FnMut(Entry, &mut Vec<u8>)) -> &[u8] {
         self.rewind();
-        for &entry in self.queue.iter().take(most) {
+        for &entry in self.queue.iter().take(max_entries) {
             if self.chunk.len() >= CHUNK_BYTES {
                 break;
             }
@@ -82,44 +80,44 @@ impl Outbox {
             encode(entry, &mut self.chunk);
         }
         if self.chunk.is_empty() {
-            // Nothing but entries without a frame.
+            // All of these entries were stale.
             self.queue.drain(..self.starts.len());
             self.starts.clear();
         }
         self.unwritten()
     }
 
-    /// What `fill` gave out last.
+    /// The unwritten part of the last `fill`.
     pub(super) fn unwritten(&self) -> &[u8] {
-        self.chunk.get(self.taken..).unwrap_or_default()
+        self.chunk.get(self.written..).unwrap_or_default()
     }
 
-    /// Notes that the socket took the next `bytes`. The entries of which a byte
-    /// is now gone are given out by [`Outbox::pop_written`].
-    pub(super) fn took(&mut self, bytes: usize) {
-        self.taken = (self.taken + bytes).min(self.chunk.len());
-        if self.taken == self.chunk.len() {
-            self.gone = self.starts.len();
+    /// Records that the socket accepted `bytes` more bytes. [`Outbox::pop_written`] then yields the
+    /// entries that are at least partially written.
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.written = (self.written + bytes).min(self.chunk.len());
+        if self.written == self.chunk.len() {
+            self.started = self.starts.len();
         } else {
-            self.gone = self.starts.iter().take_while(|&&start| start < self.taken).count();
-            if let Some(&untouched) = self.starts.get(self.gone) {
+            self.started = self.starts.iter().take_while(|&&start| start < self.written).count();
+            if let Some(&untouched) = self.starts.get(self.started) {
                 self.chunk.truncate(untouched);
             }
         }
-        // It may have stopped between two frames.
-        if self.taken == self.chunk.len() {
+        // The write may have stopped on a frame boundary.
+        if self.written == self.chunk.len() {
             self.chunk.clear();
-            self.taken = 0;
+            self.written = 0;
         }
         self.starts.clear();
     }
 
     pub(super) fn pop_written(&mut self) -> Option<Entry> {
-        self.gone = self.gone.checked_sub(1)?;
+        self.started = self.started.checked_sub(1)?;
         self.queue.pop_front()
     }
 
-    /// Forgets the frames of which no byte was taken.
+    /// Discards encoded frames of which no byte was written.
     fn rewind(&mut self) {
         if let Some(&untouched) = self.starts.first() {
             self.chunk.truncate(untouched);
@@ -133,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_withdrawn_behind_a_whole_frame_is_not_waited_for() {
+    fn stale_entry_after_a_complete_frame_leaves_the_outbox_empty() {
         let mut outbox = Outbox::default();
         outbox.push(Entry::KeepAlive);
         outbox.push(Entry::Request { index: 0, serial: 1 });
@@ -142,7 +140,7 @@ mod tests {
             Entry::Request { .. } | Entry::Cancel { .. } => out.extend_from_slice(b"request"),
         };
         assert_eq!(outbox.fill(usize::MAX, frame), b"\nrequest");
-        outbox.took(1);
+        outbox.advance(1);
         assert!(matches!(outbox.pop_written(), Some(Entry::KeepAlive)) && outbox.pop_written().is_none());
         assert_eq!(outbox.fill(usize::MAX, |_, _| {}), b"", "the request is gone");
         assert!(outbox.is_empty());

@@ -1,4 +1,4 @@
-//! The pending requests, found by what an answer names: the key, and the owner or the token.
+//! Pending requests, indexed by the fields of a response: the key, and the owner or token.
 
 use hashbrown::HashMap;
 use slab::Slab;
@@ -6,60 +6,60 @@ use ticketing_timers::TimerId;
 
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 
-/// One request that is not over.
+/// One pending request.
 #[derive(Debug)]
 pub(super) struct Slot<R> {
     pub(super) request: Request,
-    /// Nobody waits for the answer of a question that the session asks for itself.
+    /// `None` for the session's own probes.
     reply: Option<R>,
     pub(super) state: State,
     pub(super) timer: Option<TimerId>,
-    /// Tells this request from a later one in the same place.
+    /// Distinguishes this request from a later one that reuses the slot.
     pub(super) serial: u64,
-    /// The next request with the same bond, in the order of submission.
+    /// The next request with the same correlation key, in submission order.
     next: Option<usize>,
 }
 
-/// How far a request has come.
+/// Whether a request has been sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State {
-    /// Not one byte was handed to the socket.
+    /// No byte has been written to the socket.
     Queued,
-    /// A byte was.
+    /// At least one byte has been written.
     Sent(Sent),
 }
 
-/// What is known of a request that was handed to the socket.
+/// The state of a sent request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
-    /// The moment just before its first byte was handed over.
+    /// The time just before its first byte was written.
     pub(super) at: u64,
-    /// The wait that was asked for.
+    /// The wait that was sent on the wire.
     pub(super) wait_secs: u8,
-    /// Whether somebody still waits for the answer. If not, this is the record
-    /// of a request that was given up, kept so that its answer stays bound.
+    /// Whether the caller is still waiting. If not, the slot is a tombstone, kept so that a late
+    /// response can still be matched.
     pub(super) awaited: bool,
-    /// Whether the server is to say something about it. It has said all that it
-    /// will about a release or a verify once it said that it does not lead.
-    pub(super) owed: bool,
-    pub(super) cut: Cutoff,
-    /// Whether a cancel was queued behind it.
+    /// Whether a response is still expected. None is expected for a release or verify once the server
+    /// has reported that it is not the leader.
+    pub(super) outstanding: bool,
+    pub(super) cutoff: Cutoff,
+    /// Whether a cancel has been queued for it.
     pub(super) cancelled: bool,
 }
 
-/// Whether the core itself takes an acquire out of the server's queue, because
-/// the wait on the wire, in whole seconds, is longer than what the caller has left.
+/// Whether the client must cancel an acquire itself, because the wait on the wire, rounded up to whole
+/// seconds, outlasts the caller's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cutoff {
     No,
-    /// At the caller's deadline.
+    /// Cancel at the caller's deadline.
     Due,
-    /// The cancel is on its way; if the waiter leaves the queue, its wait ran out.
+    /// The cancel has been issued. If it dequeues the waiter, the outcome is a timeout.
     Done,
 }
 
 impl<R> Slot<R> {
-    /// What is known since the first byte was handed over.
+    /// Returns `None` if the request is unsent.
     pub(super) const fn sent(&self) -> Option<Sent> {
         match self.state {
             State::Queued => None,
@@ -67,31 +67,31 @@ impl<R> Slot<R> {
         }
     }
 
-    /// Whether it may wait in a queue, and be granted the lock.
+    /// Whether the request can wait in a queue and be granted the lock.
     pub(super) const fn is_acquire(&self) -> bool {
         matches!(self.request.kind, Kind::Acquire { .. } | Kind::Attach { .. })
     }
 
-    /// Whether somebody wants to know how it ends.
+    /// Whether the request has a caller, that is, it is not a probe.
     pub(super) const fn has_caller(&self) -> bool {
         self.reply.is_some()
     }
 }
 
 impl<R: Reply> Slot<R> {
-    pub(super) fn tell(&mut self, outcome: Outcome) {
+    pub(super) fn notify(&mut self, outcome: Outcome) {
         if let Some(reply) = &mut self.reply {
-            reply.tell(&self.request, outcome);
+            reply.notify(&self.request, outcome);
         }
     }
 }
 
-/// The table of all of them.
+/// All pending requests of a session.
 #[derive(Debug)]
 pub(super) struct PendingRequests<R> {
     slots: Slab<Slot<R>>,
-    /// The first request of each bond. Owners are unique; a token can be
-    /// renewed and released by several callers at once.
+    /// The first request for each correlation key. Owners are unique, but several callers can renew or
+    /// release one token concurrently.
     heads: HashMap<CorrelationKey, usize>,
     serial: u64,
 }
@@ -109,9 +109,9 @@ impl<R> PendingRequests<R> {
         self.slots.get_mut(index)
     }
 
-    /// Whether an answer could not be told from that of a request that is here:
-    /// the owner of an acquire is unique, and attach and verify have the answers of their acquire.
-    pub(super) fn clashes(&self, request: &Request) -> bool {
+    /// Whether a response to `request` would be ambiguous. Attach and verify get the same responses as
+    /// the acquire with their owner.
+    pub(super) fn conflicts(&self, request: &Request) -> bool {
         let Some(&head) = self.heads.get(&request.correlation_key()) else { return false };
         match request.kind {
             Kind::Acquire { .. } | Kind::Attach { .. } => true,
@@ -126,7 +126,7 @@ impl<R> PendingRequests<R> {
         self.slots.iter().map(|(index, _)| index).collect()
     }
 
-    /// Takes in a request that is not sent yet; returns its index and serial.
+    /// Adds an unsent request. Returns its index and serial.
     pub(super) fn insert(&mut self, request: Request, reply: Option<R>) -> (usize, u64) {
         let correlation_key = request.correlation_key();
         self.serial += 1;
@@ -147,46 +147,45 @@ impl<R> PendingRequests<R> {
         (index, serial)
     }
 
-    /// The request that an answer belongs to: of those that it fits, the first that was
-    /// sent and is still awaited, else the first record.
+    /// Finds the request that a response belongs to: the first matching sent request that is still
+    /// awaited, or else the first matching tombstone.
     ///
-    /// Awaited ones come first because whatever the server says about a lock
-    /// is as true for them: a release that was asked for again may see the
-    /// answer of the first try.
-    pub(super) fn bound(
+    /// Awaited requests take priority because a response about a lock is equally valid for them. For
+    /// example, a retried release may get the response to the first attempt.
+    pub(super) fn find_sent(
         &self,
         correlation_key: CorrelationKey,
         key: &str,
-        fits: impl Fn(Kind) -> bool,
+        accepts: impl Fn(Kind) -> bool,
     ) -> Option<usize> {
         let head = self.heads.get(&correlation_key).copied()?;
-        let mut record = None;
+        let mut tombstone = None;
         for index in self.chain(head) {
             let slot = self.slots.get(index)?;
             match slot.state {
-                State::Sent(sent) if *slot.request.key == *key && fits(slot.request.kind) => {
+                State::Sent(sent) if *slot.request.key == *key && accepts(slot.request.kind) => {
                     if sent.awaited {
                         return Some(index);
                     }
-                    record = record.or(Some(index));
+                    tombstone = tombstone.or(Some(index));
                 }
                 State::Sent(_) | State::Queued => {}
             }
         }
-        record
+        tombstone
     }
 
-    /// The renewal that was sent first of all that are open for a token, and when.
+    /// The oldest sent renewal that is still pending for a token.
     pub(super) fn first_renewal(&self, token: u64, key: &str) -> Option<(usize, Sent)> {
         let head = self.heads.get(&CorrelationKey::Token(token)).copied()?;
         self.chain(head).find_map(|index| {
             let slot = self.slots.get(index)?;
-            let is_meant = matches!(slot.request.kind, Kind::Renew { .. }) && *slot.request.key == *key;
-            Some((index, slot.sent().filter(|_| is_meant)?))
+            let is_match = matches!(slot.request.kind, Kind::Renew { .. }) && *slot.request.key == *key;
+            Some((index, slot.sent().filter(|_| is_match)?))
         })
     }
 
-    /// The first request with this bond and key of which nothing was sent.
+    /// The first unsent request with this correlation key and lock key.
     pub(super) fn queued(&self, correlation_key: CorrelationKey, key: &str) -> Option<usize> {
         let head = self.heads.get(&correlation_key).copied()?;
         self.chain(head).find(|&index| {
@@ -194,7 +193,7 @@ impl<R> PendingRequests<R> {
         })
     }
 
-    /// Takes a request out.
+    /// Removes a request and unlinks it from its chain.
     pub(super) fn remove(&mut self, index: usize) -> Option<Slot<R>> {
         let slot = self.slots.try_remove(index)?;
         let correlation_key = slot.request.correlation_key();

@@ -1,4 +1,4 @@
-//! What a session is asked, and how each request ends.
+//! Requests and their outcomes.
 
 use std::sync::Arc;
 
@@ -7,74 +7,73 @@ use ticketing_protocol::{ClientFrame, ClientMessage, Key};
 use crate::clock::{MILLISECOND, SECOND};
 use crate::connection_error::{At, ConnectionError};
 
-/// How much of a lease its holder counts on; the rest is for the drift of two clocks.
+/// The fraction of a lease that the holder relies on. The remainder is a margin for clock drift.
 pub(crate) const USABLE_LEASE_PER_MILLE: u64 = 995;
 
 /// A request. `until` is always the caller's own deadline.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// A legal key; checked where it came in.
+    /// The lock key, already validated.
     pub key: Arc<str>,
-    /// What is asked.
+    /// The operation.
     pub kind: Kind,
-    /// While not one byte was handed to the socket, the request ends here.
+    /// The request expires at this time if it is still unsent.
     pub until: u64,
 }
 
-/// Which request it is.
+/// The operation and its parameters.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     /// Queue for the key.
     Acquire {
-        /// New for every acquire.
+        /// Unique for each acquire.
         owner: u64,
-        /// The wait that the caller asked for; 0: one immediate try. On the wire it
-        /// is what is left of it until `until`.
+        /// The caller's wait; 0 is a try-lock. The wire carries the time remaining until `until`.
         wait_secs: u8,
-        /// The lease that the caller asked for.
+        /// The requested lease.
         lease_secs: u8,
     },
-    /// Go on with an acquire whose session ended: it keeps its place, or gets anew what it was granted.
+    /// Resume an acquire whose session closed. It keeps its queue position, or receives its grant again.
     Attach {
         /// Owner of that acquire.
         owner: u64,
         /// Its lease.
         lease_secs: u8,
     },
-    /// Settle an acquire whose answer was lost.
+    /// Resolve an acquire whose response was lost.
     Verify {
         /// Owner of that acquire.
         owner: u64,
         /// Its lease.
         lease_secs: u8,
-        /// When the first byte of that acquire was handed over.
+        /// When the first byte of that acquire was written.
         sent_at: u64,
     },
-    /// Ask for a place in the queue.
+    /// Query the queue position.
     Place {
         /// Owner of the acquire.
         owner: u64,
     },
-    /// Hold the lock for longer.
+    /// Extend the lease.
     Renew {
         /// The fencing token of the grant.
         token: u64,
-        /// The new lease, from the receipt of this on.
+        /// The new lease, measured from when the server receives the request.
         lease_secs: u8,
     },
-    /// Give the lock back.
+    /// Release the lock.
     Release {
         /// The fencing token of the grant.
         token: u64,
     },
 }
 
-/// What an answer is bound by, besides the key.
+/// Together with the lock key, matches a response to its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CorrelationKey {
-    /// An acquire, or an attach or a verify, which never meet their acquire on one connection.
+    /// An acquire, attach or verify. The last two are never pending on the same connection as their acquire.
     Owner(u64),
-    /// A question for a place.
+    /// A queue position query.
     Place(u64),
     /// A renewal or a release.
     Token(u64),
@@ -91,20 +90,20 @@ impl Request {
         }
     }
 
-    /// How long it may have to wait in a queue: what is left, in whole seconds, rounded up.
+    /// The remaining wait, rounded up to whole seconds.
     pub(crate) fn wait_secs(&self, now: u64) -> u8 {
-        let most = match self.kind {
+        let max_secs = match self.kind {
             Kind::Acquire { wait_secs, .. } => wait_secs,
-            // The server knows it.
+            // The server tracks the original wait.
             Kind::Attach { .. } => u8::MAX,
             Kind::Verify { .. } | Kind::Place { .. } | Kind::Renew { .. } | Kind::Release { .. } => 0,
         };
-        // `now` may have been read a little before the acquire began.
+        // `now` may have been read slightly before the acquire started.
         let left = self.until.saturating_sub(now).div_ceil(SECOND).max(1);
-        u8::try_from(left).unwrap_or(u8::MAX).min(most)
+        u8::try_from(left).unwrap_or(u8::MAX).min(max_secs)
     }
 
-    /// What leaves now.
+    /// Builds the message to send at `now`.
     pub(crate) fn message<'a>(&self, key: Key<'a>, now: u64) -> ClientMessage<'a> {
         let frame = match self.kind {
             Kind::Acquire { owner, lease_secs, .. } => {
@@ -123,8 +122,8 @@ impl Request {
         frame.into()
     }
 
-    /// Up to when the holder may surely act, for a grant or renewal of a request that was
-    /// handed over at `sent_at`. The server began to count no earlier than that moment.
+    /// A conservative lease expiry for a grant or renewal whose request was sent at `sent_at`. The
+    /// server cannot have started counting before then.
     pub(crate) const fn ends_at(&self, sent_at: u64, ends_ms: u32) -> u64 {
         let (since, lease_secs) = match self.kind {
             Kind::Acquire { lease_secs, .. } | Kind::Attach { lease_secs, .. } => (sent_at, lease_secs),
@@ -136,7 +135,7 @@ impl Request {
     }
 }
 
-/// How a request ended on this session.
+/// The outcome of a request on one session.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     /// Granted; the holder may act until `ends_at`.
@@ -146,57 +145,57 @@ pub(crate) enum Outcome {
         /// On the clock of the session.
         ends_at: u64,
     },
-    /// The wait ran out.
+    /// The wait timed out.
     TimedOut,
     /// Not acquired, and never will be.
     Busy,
-    /// Where the acquire stands.
+    /// The queue position of the acquire.
     Place {
         /// 1 is the head of the queue; 0: not queued.
         place: u32,
-        /// How many wait for the key.
+        /// Number of waiters for the key.
         waiters: u32,
     },
-    /// The lock is held for longer; its holder may act until `ends_at`.
+    /// Renewed; the holder may act until `ends_at`.
     Renewed {
         /// On the clock of the session.
         ends_at: u64,
     },
-    /// The server does not renew the lease now: its old end stands.
+    /// The server declined the renewal. The previous expiry still applies.
     NotRenewed,
     /// Released.
     Released,
     /// Not held under that token.
     NotHeld,
-    /// The server that leads has to be asked for the place.
+    /// The waiter must reattach to the leader.
     Elsewhere,
-    /// The server knows of no such acquire. One that is still on its way may come.
+    /// The server does not know the acquire, though it may still be in flight.
     Unknown,
-    /// Not one byte was handed to the socket: it may go on elsewhere.
+    /// No byte was written to the socket, so the request can be rerouted.
     Unsent,
-    /// A byte was handed over at `sent_at` and no bound answer came.
+    /// The request was at least partially sent, and no matching response arrived.
     Unanswered {
-        /// The moment just before its first byte was handed over.
+        /// The time just before its first byte was written.
         sent_at: u64,
-        /// Why there is no answer.
+        /// Why there is no response.
         why: UnansweredReason,
     },
 }
 
-/// Why no answer came.
+/// Why no response arrived.
 #[derive(Clone, Debug)]
 pub(crate) enum UnansweredReason {
-    /// In time; the session lives on and still expects it.
+    /// The response timed out. The session stays open and still expects it.
     Overdue,
-    /// The node does not lead: it cannot serve this. The session lives on.
+    /// The node is not the leader and cannot serve the request. The session stays open.
     Moved,
-    /// The connection ended.
+    /// The connection closed.
     Lost(Arc<At<ConnectionError>>),
 }
 
-/// Whoever is to be told how a request ended.
+/// Receives the outcome of a request.
 pub(crate) trait Reply {
-    /// Called once; and once more with the late answer, if the first call said
-    /// [`Outcome::Unanswered`] while the session lived on.
-    fn tell(&mut self, request: &Request, outcome: Outcome);
+    /// Called once. If that call reported [`Outcome::Unanswered`] and the session stayed open, it is
+    /// called again with the late response.
+    fn notify(&mut self, request: &Request, outcome: Outcome);
 }

@@ -1,4 +1,4 @@
-//! What each frame of the server means for the requests that are pending.
+//! Matches server frames to pending requests.
 
 use ticketing_protocol::{ServerFrame, ServerMessage};
 
@@ -23,18 +23,18 @@ const fn is_renewal(kind: Kind) -> bool {
 
 impl<R: Reply> SessionState<R> {
     /// # Errors
-    /// The reason to give the session up.
-    pub(super) fn answer(&mut self, message: ServerMessage<'_>) -> Result<(), ConnectionError> {
+    /// A fatal error; the session must be closed.
+    pub(super) fn handle_message(&mut self, message: ServerMessage<'_>) -> Result<(), ConnectionError> {
         let after_busy = std::mem::take(&mut self.after_busy);
         let frame = match message {
             ServerMessage::Frame(frame) => frame,
             ServerMessage::Elsewhere { owner, key } => {
-                return self.settle(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
+                return self.complete(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
                     Outcome::Elsewhere
                 });
             }
             ServerMessage::Unknown { owner, key } => {
-                return self.settle(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
+                return self.complete(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
                     Outcome::Unknown
                 });
             }
@@ -48,28 +48,30 @@ impl<R: Reply> SessionState<R> {
                 self.granted(token, owner, ends_ms, key.as_str())
             }
             ServerFrame::TimedOut { owner, key } => {
-                self.settle(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| Outcome::TimedOut)
+                self.complete(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| {
+                    Outcome::TimedOut
+                })
             }
             ServerFrame::Busy { owner, key } => {
                 self.after_busy = true;
-                self.settle(
+                self.complete(
                     CorrelationKey::Owner(owner),
                     key.as_str(),
                     "B",
                     |_| true,
                     |_, sent| {
-                        // The waiter that we took out ourselves has waited its time.
-                        if sent.cut == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
+                        // The client cancelled this waiter at its deadline, so report a timeout.
+                        if sent.cutoff == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
                     },
                 )
             }
             ServerFrame::Released { token, key } => {
                 let releases = |kind| matches!(kind, Kind::Release { .. });
-                self.settle(CorrelationKey::Token(token), key.as_str(), "R", releases, |_, _| {
+                self.complete(CorrelationKey::Token(token), key.as_str(), "R", releases, |_, _| {
                     Outcome::Released
                 })
             }
-            ServerFrame::NotHeld { token, key } => self.settle(
+            ServerFrame::NotHeld { token, key } => self.complete(
                 CorrelationKey::Token(token),
                 key.as_str(),
                 "N",
@@ -78,11 +80,11 @@ impl<R: Reply> SessionState<R> {
             ),
             ServerFrame::Place { owner, place, waiters, key } => {
                 let outcome = Outcome::Place { place, waiters };
-                self.settle(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
+                self.complete(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
             }
             ServerFrame::Moved { address } => {
                 self.redirects.count += usize::from(!after_busy);
-                self.redirects.is_unreported = true;
+                self.redirects.has_new = true;
                 self.notice = Some(LeaderNotice::Moved(address.into()));
                 Ok(())
             }
@@ -98,7 +100,7 @@ impl<R: Reply> SessionState<R> {
     }
 
     fn granted(&mut self, token: u64, owner: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
-        self.settle(
+        self.complete(
             CorrelationKey::Owner(owner),
             key,
             "a grant",
@@ -107,79 +109,79 @@ impl<R: Reply> SessionState<R> {
         )
     }
 
-    /// Renewals of a token are answered in their order, but an `M` in place of an answer does not say
-    /// which one it is for. So an answer may be for the first that is open, and counts from there; whoever
-    /// waits is told.
+    /// Renewals of a token are answered in order, but an `M` does not say which response it replaces.
+    /// This response may thus belong to the oldest pending renewal, so the lease is measured from that
+    /// one. The result goes to the caller that is still waiting.
     fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
         let first = self.requests.first_renewal(token, key);
-        let awaited = self.requests.bound(CorrelationKey::Token(token), key, is_renewal);
+        let awaited = self.requests.find_sent(CorrelationKey::Token(token), key, is_renewal);
         let (Some((first, since)), Some(awaited)) = (first, awaited) else {
             return Err(ConnectionError::Unsolicited("K"));
         };
         if let Some(slot) = self.requests.get_mut(awaited) {
             let ends_at = slot.request.ends_at(since.at, ends_ms);
-            slot.tell(if ends_ms == 0 { Outcome::NotRenewed } else { Outcome::Renewed { ends_at } });
-            // The one that is left stands for the other from here on.
+            slot.notify(if ends_ms == 0 { Outcome::NotRenewed } else { Outcome::Renewed { ends_at } });
+            // The remaining slot takes over the role of the removed one.
             if first != awaited
                 && let State::Sent(sent) = &mut slot.state
             {
-                self.owed -= usize::from(sent.owed && !since.owed);
-                self.owed += usize::from(!sent.owed && since.owed);
-                sent.owed = since.owed;
+                self.outstanding -= usize::from(sent.outstanding && !since.outstanding);
+                self.outstanding += usize::from(!sent.outstanding && since.outstanding);
+                sent.outstanding = since.outstanding;
             }
-            self.discard(awaited);
+            self.make_tombstone(awaited);
         }
         drop(self.take(first));
         Ok(())
     }
 
-    /// Ends the request that an answer is bound to.
-    fn settle(
+    /// Completes the request that a response matches.
+    fn complete(
         &mut self,
         correlation_key: CorrelationKey,
         key: &str,
-        answer: &'static str,
-        fits: impl Fn(Kind) -> bool,
+        frame_name: &'static str,
+        accepts: impl Fn(Kind) -> bool,
         outcome: impl FnOnce(&Request, Sent) -> Outcome,
     ) -> Result<(), ConnectionError> {
-        let slot = self.requests.bound(correlation_key, key, fits).and_then(|index| self.take(index));
+        let slot = self.requests.find_sent(correlation_key, key, accepts).and_then(|index| self.take(index));
         let Some((mut slot, sent)) = slot.and_then(|slot| slot.sent().map(|sent| (slot, sent))) else {
-            return Err(ConnectionError::Unsolicited(answer));
+            return Err(ConnectionError::Unsolicited(frame_name));
         };
         let outcome = outcome(&slot.request, sent);
-        slot.tell(outcome);
+        slot.notify(outcome);
         Ok(())
     }
 
-    /// Lets the renewals, releases and verifies go that this server will not answer: another
-    /// one must be asked. All can be asked twice; their records keep late answers bound.
-    pub(super) fn redirect_unsent(&mut self, now: u64) {
-        if !self.redirects.began(now) {
+    /// Reroutes the renewals, releases and verifies that this server will not answer. All are safe to
+    /// retry. Tombstones remain to match late responses.
+    pub(super) fn redirect_outstanding(&mut self, now: u64) {
+        if !self.redirects.start_grace(now) {
             return;
         }
-        let is_owed = |&index: &usize| {
+        let is_outstanding = |&index: &usize| {
             self.requests.get(index).is_some_and(|slot| {
-                let asks_leader = matches!(
+                let needs_leader = matches!(
                     slot.request.kind,
                     Kind::Renew { .. } | Kind::Release { .. } | Kind::Verify { .. }
                 );
-                asks_leader && slot.sent().is_some_and(|sent| sent.owed)
+                needs_leader && slot.sent().is_some_and(|sent| sent.outstanding)
             })
         };
-        let owed = self.requests.indices().into_iter().filter(is_owed).collect::<Vec<_>>();
-        if self.redirects.count < owed.len() && !self.redirects.is_due(now) {
+        let outstanding = self.requests.indices().into_iter().filter(is_outstanding).collect::<Vec<_>>();
+        if self.redirects.count < outstanding.len() && !self.redirects.is_due(now) {
             return;
         }
         self.redirects = Redirects::default();
-        for index in owed {
+        for index in outstanding {
             let Some(slot) = self.requests.get_mut(index) else { continue };
             let State::Sent(sent) = &mut slot.state else { continue };
             let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Moved };
-            sent.owed = false;
-            self.owed -= 1;
+            sent.outstanding = false;
+            self.outstanding -= 1;
             if sent.awaited {
-                slot.tell(outcome);
-                self.discard(index);
+                slot.notify(outcome);
+                self.make_tombstone(index);
             } else if !slot.has_caller() {
                 drop(self.take(index));
             }

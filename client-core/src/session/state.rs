@@ -1,4 +1,4 @@
-//! The requests of a session, from their submission to their fate.
+//! The lifecycle of a session's requests, from submission to outcome.
 
 use std::sync::Arc;
 
@@ -13,14 +13,13 @@ use super::pending::{Cutoff, PendingRequests, Sent, Slot, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::clock::{MILLISECOND, SECOND};
 
-/// How long past its wait an acquire is awaited before it counts as lost.
-const ANSWER_GRACE_SECS: u16 = 5;
+/// How long after its wait an unanswered acquire is considered lost.
+const RESPONSE_GRACE_SECS: u16 = 5;
 
-/// The wait on the wire may be this much longer than what the caller has left
-/// before it is worth a cancel.
-const CUT_TOLERANCE: u64 = 100 * MILLISECOND;
+/// How far the wait on the wire may exceed the caller's deadline without needing a cancel.
+const CUTOFF_TOLERANCE: u64 = 100 * MILLISECOND;
 
-/// All but the decoder, whose frames borrow what they were read from.
+/// Session state, separate from the decoder because decoded frames borrow from it.
 #[derive(Debug)]
 pub(super) struct SessionState<R> {
     pub(super) requests: PendingRequests<R>,
@@ -28,13 +27,13 @@ pub(super) struct SessionState<R> {
     pub(super) timers: Timers<usize>,
     pub(super) keepalive: Keepalive,
     pub(super) extension: bool,
-    /// How many requests the server owes an answer, records included.
-    pub(super) owed: usize,
-    /// When the bytes of the last `transmit` were given out.
+    /// Number of responses expected from the server, including those for tombstones.
+    pub(super) outstanding: usize,
+    /// The time of the last `transmit`.
     pub(super) offered_at: u64,
-    /// The broker closes: only releases are taken.
+    /// The client is closing, and only releases are accepted.
     pub(super) closing: bool,
-    /// The last notice that nobody has taken yet.
+    /// The latest leader notice, until it is taken.
     pub(super) notice: Option<LeaderNotice>,
     /// Whether each `L` is acknowledged.
     pub(super) acknowledges: bool,
@@ -43,7 +42,7 @@ pub(super) struct SessionState<R> {
     pub(super) redirects: Redirects,
 }
 
-/// Appends the frame of an entry, or nothing if its request is gone.
+/// Appends the frame of an entry, or nothing if the entry is stale.
 pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, out: &mut Vec<u8>) {
     let (index, serial) = match entry {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => (index, serial),
@@ -56,7 +55,7 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
         }
     };
     let Some(slot) = requests.get(index).filter(|slot| slot.serial == serial) else { return };
-    // The key was checked where it came in.
+    // The key has already been validated.
     let Ok(key) = Key::new(&slot.request.key) else { return };
     match (entry, slot.request.correlation_key()) {
         (Entry::Cancel { .. }, CorrelationKey::Owner(owner)) => {
@@ -68,35 +67,35 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
 }
 
 impl<R: Reply> SessionState<R> {
-    /// Nothing has come for long: the other end may be gone, and with it whatever is sent
-    /// there. No acquire leaves before it has answered something that changes nothing.
-    /// Gives back how many of the first entries may leave.
+    /// Holds acquires back until the server responds to a side-effect-free probe. After a long silence
+    /// the connection may be dead, and an acquire sent on it would be indeterminate. Returns how many
+    /// leading entries may be sent.
     pub(super) fn probe(&mut self, now: u64) -> usize {
-        let Some((place, key)) = self.first_acquire() else { return usize::MAX };
-        let others_go_first = self.outbox.entries().take(place).any(|entry| self.is_live(entry));
+        let Some((position, key)) = self.first_acquire() else { return usize::MAX };
+        let others_go_first = self.outbox.entries().take(position).any(|entry| self.is_live(entry));
         if others_go_first || !self.keepalive.probe(now) {
-            return place;
+            return position;
         }
-        // Nobody waits under the owner 0, and 0 is no token.
+        // Neither owner 0 nor token 0 is ever in use.
         let kind = if self.extension { Kind::Place { owner: 0 } } else { Kind::Release { token: 0 } };
         let (index, serial) = self.requests.insert(Request { key, kind, until: u64::MAX }, None);
         self.outbox.push_first(Entry::Request { index, serial });
         1
     }
 
-    /// The first acquire that waits to be sent: its place and its key.
+    /// The outbox position and key of the first unsent acquire.
     fn first_acquire(&self) -> Option<(usize, Arc<str>)> {
-        self.outbox.entries().enumerate().find_map(|(place, entry)| match entry {
+        self.outbox.entries().enumerate().find_map(|(position, entry)| match entry {
             Entry::Request { index, .. } if self.is_live(entry) => {
                 let slot = self.requests.get(index).filter(|slot| slot.is_acquire())?;
-                Some((place, Arc::clone(&slot.request.key)))
+                Some((position, Arc::clone(&slot.request.key)))
             }
             Entry::Request { .. } | Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack => None,
         })
     }
 
-    /// The first byte of a frame is gone.
-    pub(super) fn handed_over(&mut self, entry: Entry, at: u64) {
+    /// Records that the first byte of a frame was written.
+    pub(super) fn mark_sent(&mut self, entry: Entry, at: u64) {
         let Entry::Request { index, .. } = entry else { return };
         if !self.is_live(entry) {
             return;
@@ -104,28 +103,30 @@ impl<R: Reply> SessionState<R> {
         let Some(slot) = self.requests.get_mut(index) else { return };
         let wait_secs = slot.request.wait_secs(at);
         let wire_end = at.saturating_add(u64::from(wait_secs) * SECOND);
-        let late = wire_end > slot.request.until.saturating_add(CUT_TOLERANCE);
+        let late = wire_end > slot.request.until.saturating_add(CUTOFF_TOLERANCE);
         let acquire = slot.is_acquire();
-        // Only the server knows when the wait of an attach ends.
+        // Only the server knows when the wait of an attach expires.
         let late = late || matches!(slot.request.kind, Kind::Attach { .. });
-        let cut = if acquire && wait_secs > 0 && late && self.extension { Cutoff::Due } else { Cutoff::No };
+        let cutoff =
+            if acquire && wait_secs > 0 && late && self.extension { Cutoff::Due } else { Cutoff::No };
         let awaited = slot.has_caller();
-        slot.state = State::Sent(Sent { at, wait_secs, awaited, owed: true, cut, cancelled: false });
-        self.owed += 1;
+        slot.state =
+            State::Sent(Sent { at, wait_secs, awaited, outstanding: true, cutoff, cancelled: false });
+        self.outstanding += 1;
         self.keepalive.pending(at, true);
-        if acquire && cut == Cutoff::No {
+        if acquire && cutoff == Cutoff::No {
             self.arm(index, at, overdue_at(at, wait_secs));
         }
     }
 
-    /// The timer of a request has run out.
-    pub(super) fn due(&mut self, index: usize) {
+    /// Handles the expiry of a request's timer.
+    pub(super) fn on_timer(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         slot.timer = None;
         match &mut slot.state {
             State::Queued => self.unsent(index),
-            State::Sent(sent) if sent.cut == Cutoff::Due => {
-                sent.cut = Cutoff::Done;
+            State::Sent(sent) if sent.cutoff == Cutoff::Due => {
+                sent.cutoff = Cutoff::Done;
                 let (at, wait_secs) = (sent.at, sent.wait_secs);
                 self.cancel(index);
                 self.arm(index, at, overdue_at(at, wait_secs));
@@ -133,13 +134,13 @@ impl<R: Reply> SessionState<R> {
             State::Sent(sent) => {
                 let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Overdue };
                 sent.awaited = false;
-                slot.tell(outcome);
+                slot.notify(outcome);
             }
         }
     }
 
-    /// Keeps a request that was sent as a record: nobody awaits it any more.
-    pub(super) fn discard(&mut self, index: usize) {
+    /// Turns a sent request into a tombstone, which no caller awaits.
+    pub(super) fn make_tombstone(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         if let State::Sent(sent) = &mut slot.state {
             sent.awaited = false;
@@ -149,7 +150,7 @@ impl<R: Reply> SessionState<R> {
         }
     }
 
-    /// Asks the server to take an acquire out of its queue.
+    /// Queues a cancel that removes an acquire from the server's queue.
     pub(super) fn cancel(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         let acquire = slot.is_acquire();
@@ -163,13 +164,13 @@ impl<R: Reply> SessionState<R> {
         }
     }
 
-    /// Ends a request of which nothing was sent.
+    /// Completes a request that was never sent.
     pub(super) fn unsent(&mut self, index: usize) {
         if let Some(mut slot) = self.take(index) {
             if !slot.has_caller() {
                 self.keepalive.abort_probe();
             }
-            slot.tell(Outcome::Unsent);
+            slot.notify(Outcome::Unsent);
         }
         self.note_stale();
     }
@@ -188,35 +189,36 @@ impl<R: Reply> SessionState<R> {
         is_live(&self.requests, entry)
     }
 
-    /// Takes a request out, timer and all.
+    /// Removes a request and cancels its timer.
     pub(super) fn take(&mut self, index: usize) -> Option<Slot<R>> {
         let slot = self.requests.remove(index)?;
         if let Some(timer) = slot.timer {
             self.timers.cancel(timer);
         }
-        self.owed -= usize::from(slot.sent().is_some_and(|sent| sent.owed));
+        self.outstanding -= usize::from(slot.sent().is_some_and(|sent| sent.outstanding));
         Some(slot)
     }
 
-    /// Sets the one timer of a request.
+    /// Sets or replaces the timer of a request.
     pub(super) fn arm(&mut self, index: usize, now: u64, at: u64) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         if let Some(timer) = slot.timer.take() {
             self.timers.cancel(timer);
         }
-        // Whole seconds ahead of a moment near now, so that timers of one list come in order.
+        // Express the deadline as whole seconds after a time near `now`, so that each timer list stays
+        // ordered.
         let secs = u16::try_from(at.saturating_sub(now).div_ceil(SECOND)).unwrap_or(u16::MAX);
         let secs = secs.min(ticketing_timers::MAX_SECS);
         slot.timer = Some(self.timers.set(at.saturating_sub(u64::from(secs) * SECOND), secs, index));
     }
 }
 
-/// When an acquire that was handed over counts as lost.
+/// When a sent acquire is considered lost.
 fn overdue_at(at: u64, wait_secs: u8) -> u64 {
-    at.saturating_add(u64::from(u16::from(wait_secs) + ANSWER_GRACE_SECS) * SECOND)
+    at.saturating_add(u64::from(u16::from(wait_secs) + RESPONSE_GRACE_SECS) * SECOND)
 }
 
-/// Whether an entry still has its request.
+/// Whether the entry's request is still pending.
 fn is_live<R>(requests: &PendingRequests<R>, entry: Entry) -> bool {
     match entry {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => {

@@ -1,4 +1,4 @@
-//! Places to sleep on Linux: 32 on one word, each told apart by a bit of its own.
+//! Thread parking on Linux. 32 threads share a futex word, each with its own bit of the bitset.
 
 use std::num::NonZeroU32;
 use std::ptr;
@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::thread::futex::{Flags, wait_bitset, wake_bitset};
 
-/// Each counts how often its threads were woken, so that none falls asleep over that.
+/// Each word counts wake-ups, so that one that races with a wait is not lost.
 static WORDS: [AtomicU32; 256] = [const { AtomicU32::new(0) }; 256];
 
-/// How many threads there were. Beyond as many as there are places, some share one and
-/// are woken in vain now and then.
+/// Number of parkers allocated. Once all bits are in use, threads share them and see occasional
+/// spurious wake-ups.
 static THREADS: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     static PARKER: Parker = Parker::number(THREADS.fetch_add(1, Ordering::Relaxed));
 }
 
-/// Where a thread sleeps, or several of one word.
+/// Identifies one parked thread, or several that share a word.
 #[derive(Clone, Debug)]
 pub(super) struct Parker {
     word: &'static AtomicU32,
@@ -25,7 +25,7 @@ pub(super) struct Parker {
 }
 
 impl Parker {
-    pub(super) fn of_this_thread() -> Self {
+    pub(super) fn current() -> Self {
         PARKER.with(Self::clone)
     }
 
@@ -34,19 +34,19 @@ impl Parker {
         Self { word, bits: NonZeroU32::new(1 << (number % u32::BITS)).unwrap_or(NonZeroU32::MIN) }
     }
 
-    /// Sleeps until that is so.
-    pub(super) fn sleep_until(&self, is_so: impl Fn() -> bool) {
+    /// Blocks until `is_ready` returns true.
+    pub(super) fn sleep_until(&self, is_ready: impl Fn() -> bool) {
         loop {
             let wakes = self.word.load(Ordering::Acquire);
-            if is_so() {
+            if is_ready() {
                 return;
             }
-            // Whatever ends it, the loop looks again.
+            // The loop rechecks the condition however the wait ends.
             let _ = wait_bitset(self.word, Flags::PRIVATE, wakes, None, self.bits);
         }
     }
 
-    /// Adds it to those that are to be woken.
+    /// Adds this parker to a wake list, merging it with one that shares its word.
     pub(super) fn join(&self, others: &mut Vec<Self>) {
         match others.iter_mut().find(|other| ptr::eq(other.word, self.word)) {
             Some(other) => other.bits |= self.bits,
@@ -54,10 +54,10 @@ impl Parker {
         }
     }
 
-    /// Makes whoever sleeps here look again.
+    /// Wakes the parked threads so that they recheck their conditions.
     pub(super) fn wake(&self) {
         self.word.fetch_add(1, Ordering::Release);
-        // It cannot fail with such an address.
+        // This cannot fail for a valid address.
         let _ = wake_bitset(self.word, Flags::PRIVATE, i32::MAX.cast_unsigned(), self.bits);
     }
 }

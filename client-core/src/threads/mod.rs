@@ -1,16 +1,15 @@
-//! Threads that wait for a future, woken many at a time.
+//! Blocking on futures, with batched wake-ups.
 //!
-//! To wake a thread costs a system call, and the thread that is woken may take the core from
-//! the one that woke it. One read brings the answers of many callers, so their threads are
-//! woken [together](Together), at its end: Linux wakes any of the threads that wait on one
-//! word in one call. Elsewhere each costs a call of its own.
+//! Waking a thread costs a system call, and the woken thread may preempt the waker. One read carries
+//! responses for many callers, so their threads are woken in a [batch](WakeBatch) after it. Linux can
+//! wake any subset of the threads that wait on one futex word in one call. Other systems need one call
+//! per thread.
 //!
-//! Then they go first: what they ask for next is there when the broker's thread goes on, and
-//! leaves in one write. Otherwise each would find that thread asleep, and have to wake it.
+//! The client thread then yields, so that the woken threads can queue their next requests for a single
+//! write. Otherwise each would find the client thread asleep and have to wake it.
 //!
-//! And whoever is about to wait lets others run first, a few times. On a busy machine the answer is
-//! often there by then, and nobody sleeps and is woken; on an idle one it costs a microsecond or
-//! two.
+//! A thread also yields a few times before it parks. On a busy machine the response has often arrived
+//! by then, which saves a sleep and a wake-up. On an idle one this costs a microsecond or two.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -24,7 +23,7 @@ use std::thread;
 // The standard library parks and unparks single threads only.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod futex;
-// Built for the tests everywhere, or most developers would never compile it.
+// Also built for tests on every platform, or most developers would never compile it.
 #[cfg(any(test, not(any(target_os = "linux", target_os = "android"))))]
 mod park;
 mod signals;
@@ -35,13 +34,12 @@ use futex::Parker;
 use park::Parker;
 pub use signals::without_signals;
 
-/// How often a thread lets others run before it sleeps: bench/README.md has what it gains.
-const PATIENCE: usize = 8;
+/// How many times a thread yields before it parks. See bench/README.md for the effect.
+const YIELDS_BEFORE_PARK: usize = 8;
 
-/// Runs a future of a broker to its end on this thread; the broker's thread does its IO.
+/// Blocks the current thread on one of the client's futures. The client thread performs the IO.
 ///
-/// Not for that thread itself, where it would wait for ever; see
-/// [`is_own_thread`](crate::embed::Embedded::is_own_thread).
+/// Calling this on the client thread deadlocks; see [`is_own_thread`](crate::embed::Embedded::is_own_thread).
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -57,7 +55,7 @@ const PATIENCE: usize = 8;
 /// ```
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
-    let waiter = Arc::new(Waiter { woken: AtomicBool::new(false), parker: Parker::of_this_thread() });
+    let waiter = Arc::new(Waiter { woken: AtomicBool::new(false), parker: Parker::current() });
     let waker = Waker::from(Arc::clone(&waiter));
     let mut context = Context::from_waker(&waker);
     loop {
@@ -68,7 +66,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// A thread that waits for one future.
+/// A thread that is blocked on one future.
 struct Waiter {
     woken: AtomicBool,
     parker: Parker,
@@ -77,7 +75,7 @@ struct Waiter {
 impl Waiter {
     fn wait(&self) {
         let is_woken = || self.woken.swap(false, Ordering::Acquire);
-        for _ in 0..PATIENCE {
+        for _ in 0..YIELDS_BEFORE_PARK {
             if is_woken() {
                 return;
             }
@@ -94,43 +92,43 @@ impl Wake for Waiter {
 
     fn wake_by_ref(self: &Arc<Self>) {
         self.woken.store(true, Ordering::Release);
-        // A thread that is about to end gathers nothing any more.
-        let is_gathered = GATHERED.try_with(|gathered| match &mut *gathered.borrow_mut() {
+        // Thread-local storage is unavailable during thread exit; wake immediately in that case.
+        let is_batched = BATCH.try_with(|batch| match &mut *batch.borrow_mut() {
             Some(parkers) => {
                 self.parker.join(parkers);
                 true
             }
             None => false,
         });
-        if !is_gathered.unwrap_or(false) {
+        if !is_batched.unwrap_or(false) {
             self.parker.wake();
         }
     }
 }
 
 thread_local! {
-    /// Who is to be woken by this thread at the end of its [`WakeBatch`].
-    static GATHERED: RefCell<Option<Vec<Parker>>> = const { RefCell::new(None) };
+    /// The threads to wake when this thread's [`WakeBatch`] is dropped.
+    static BATCH: RefCell<Option<Vec<Parker>>> = const { RefCell::new(None) };
 }
 
-/// While it lives, this thread wakes nobody who waits in [`block_on`]; its end wakes them
-/// all, and lets them go first. For code that never waits itself.
+/// Defers this thread's wake-ups of [`block_on`] callers. On drop, wakes them all and yields. The
+/// thread must not block while it holds one.
 pub(crate) struct WakeBatch {
-    /// Bound to its thread.
-    _here: PhantomData<*const ()>,
+    /// Makes the type `!Send`.
+    _not_send: PhantomData<*const ()>,
 }
 
 impl WakeBatch {
     pub(crate) fn begin() -> Self {
-        // A thread that is about to end wakes each at once.
-        let _ = GATHERED.try_with(|gathered| gathered.replace(Some(Vec::new())));
-        Self { _here: PhantomData }
+        // During thread exit, wake-ups are not batched.
+        let _ = BATCH.try_with(|batch| batch.replace(Some(Vec::new())));
+        Self { _not_send: PhantomData }
     }
 }
 
 impl Drop for WakeBatch {
     fn drop(&mut self) {
-        let parkers = GATHERED.try_with(RefCell::take).ok().flatten().unwrap_or_default();
+        let parkers = BATCH.try_with(RefCell::take).ok().flatten().unwrap_or_default();
         if !parkers.is_empty() {
             parkers.iter().for_each(Parker::wake);
             thread::yield_now();
@@ -148,14 +146,14 @@ mod tests {
 
     use super::{WakeBatch, block_on};
 
-    /// Longer than any machine needs for anything here.
+    /// A timeout that is generous on any machine.
     const LONG: Duration = Duration::from_secs(60);
 
-    /// More than sleep on one word.
+    /// More threads than share one futex word.
     const THREADS: u32 = 100;
 
     #[test]
-    fn those_who_are_woken_together_all_wake() {
+    fn batch_wakes_every_thread() {
         let (report, reports) = mpsc::channel();
         let senders: Vec<_> = (0..THREADS)
             .map(|_| {
@@ -165,35 +163,35 @@ mod tests {
                 sender
             })
             .collect();
-        let together = WakeBatch::begin();
+        let batch = WakeBatch::begin();
         for (value, sender) in (0..THREADS).zip(senders) {
             sender.send(value).unwrap();
         }
-        drop(together);
+        drop(batch);
         let mut values: Vec<_> = (0..THREADS).map(|_| reports.recv_timeout(LONG).unwrap().unwrap()).collect();
         values.sort_unstable();
         assert_eq!(values, Vec::from_iter(0..THREADS));
     }
 
     #[test]
-    fn no_wake_is_lost_however_it_meets_the_sleep() {
-        let (questions, asked) = mpsc::channel::<oneshot::Sender<u32>>();
-        let answering = thread::spawn(move || {
-            for (turn, question) in (0..).zip(asked) {
-                let _together = (turn % 3 == 0).then(WakeBatch::begin);
-                question.send(turn).unwrap();
+    fn wake_that_races_with_park_is_not_lost() {
+        let (requests, received) = mpsc::channel::<oneshot::Sender<u32>>();
+        let responder = thread::spawn(move || {
+            for (round, request) in (0..).zip(received) {
+                let _batch = (round % 3 == 0).then(WakeBatch::begin);
+                request.send(round).unwrap();
             }
         });
-        for turn in 0..20_000 {
+        for round in 0..20_000 {
             let (sender, receiver) = oneshot::channel();
-            questions.send(sender).unwrap();
-            assert_eq!(block_on(receiver), Ok(turn));
+            requests.send(sender).unwrap();
+            assert_eq!(block_on(receiver), Ok(round));
         }
-        drop(questions);
-        answering.join().unwrap();
+        drop(requests);
+        responder.join().unwrap();
     }
 
-    /// What each kind of parker must keep, on every system.
+    /// The contract of every parker implementation.
     macro_rules! parkers {
         ($($kind:ident),*) => {$(
             #[test]
@@ -202,22 +200,22 @@ mod tests {
                 use super::$kind::Parker;
 
                 let step = AtomicU32::new(0);
-                let (tell, told) = mpsc::channel();
+                let (sender, receiver) = mpsc::channel();
                 thread::scope(|scope| {
                     for _ in 0..THREADS {
-                        let (tell, step) = (tell.clone(), &step);
+                        let (sender, step) = (sender.clone(), &step);
                         scope.spawn(move || {
                             for next in 1..=3 {
-                                tell.send(Parker::of_this_thread()).unwrap();
-                                Parker::of_this_thread().sleep_until(|| step.load(Ordering::Acquire) >= next);
+                                sender.send(Parker::current()).unwrap();
+                                Parker::current().sleep_until(|| step.load(Ordering::Acquire) >= next);
                             }
                         });
                     }
                     for next in 1..=3 {
-                        // Everyone has come to this step.
+                        // Wait until every thread has reached this step.
                         let parkers: Vec<Parker> =
-                            (0..THREADS).map(|_| told.recv_timeout(LONG).unwrap()).collect();
-                        // The first time in vain.
+                            (0..THREADS).map(|_| receiver.recv_timeout(LONG).unwrap()).collect();
+                        // The first wake-up is spurious.
                         for now in [next - 1, next] {
                             step.store(now, Ordering::Release);
                             let mut joined = Vec::new();

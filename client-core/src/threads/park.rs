@@ -1,29 +1,29 @@
-//! Places to sleep where the system wakes one thread at a time.
+//! Portable thread parking, which wakes one thread at a time.
 
 use std::thread::{self, Thread};
 
-/// Where a thread sleeps.
+/// Identifies a parked thread.
 #[derive(Clone, Debug)]
 pub(super) struct Parker(Thread);
 
 impl Parker {
-    pub(super) fn of_this_thread() -> Self {
+    pub(super) fn current() -> Self {
         Self(thread::current())
     }
 
-    /// Sleeps until that is so.
-    pub(super) fn sleep_until(&self, is_so: impl Fn() -> bool) {
-        while !is_so() {
+    /// Blocks until `is_ready` returns true.
+    pub(super) fn sleep_until(&self, is_ready: impl Fn() -> bool) {
+        while !is_ready() {
             thread::park();
         }
     }
 
-    /// Adds it to those that are to be woken.
+    /// Adds this parker to a wake list.
     pub(super) fn join(&self, others: &mut Vec<Self>) {
         others.push(self.clone());
     }
 
-    /// Makes whoever sleeps here look again.
+    /// Wakes the thread so that it rechecks its condition.
     pub(super) fn wake(&self) {
         self.0.unpark();
     }

@@ -1,10 +1,10 @@
-//! Threads that the signals of the program do not reach.
+//! Spawning threads with signals blocked.
 
 #[cfg(unix)]
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 
-/// What a thread raises by its own mistake. Blocked, it would end the process without a word
-/// from whoever reports crashes.
+/// Signals that a thread's own faults raise. Blocking them would kill the process without running its
+/// crash handlers.
 #[cfg(unix)]
 const FAULTS: [Signal; 7] = [
     Signal::SIGABRT,
@@ -16,19 +16,19 @@ const FAULTS: [Signal; 7] = [
     Signal::SIGTRAP,
 ];
 
-/// Starts a thread to which the system gives none of the program's signals, nor to those that
-/// come of it.
+/// Calls `start` with all signals except faults blocked, so that the threads it spawns, and their
+/// descendants, never receive the program's signals.
 ///
-/// A signal to a process goes to any of its threads that does not block it. A program that
-/// blocks SIGTERM to read it from a signalfd would be ended by a thread of which it does not
-/// know, and its handlers would run there, behind the back of the thread that waits for them.
+/// A process-directed signal goes to any thread that does not block it. A program that blocks SIGTERM
+/// to read it from a signalfd would be killed through a library thread, and signal handlers would run
+/// there instead of interrupting the thread that expects them.
 ///
-/// A mask is inherited, so it is set while the thread starts: there is no moment without it.
+/// A new thread inherits the mask, so there is no window in which it is unmasked.
 #[cfg(unix)]
 pub fn without_signals<T>(start: impl FnOnce() -> T) -> T {
     let mut signals = SigSet::all();
     FAULTS.into_iter().for_each(|fault| signals.remove(fault));
-    // It fails for nothing but a wrong argument.
+    // This fails only for an invalid argument.
     let before = signals.thread_swap_mask(SigmaskHow::SIG_BLOCK);
     let started = start();
     if let Ok(before) = before {
@@ -37,7 +37,7 @@ pub fn without_signals<T>(start: impl FnOnce() -> T) -> T {
     started
 }
 
-/// There are none here.
+/// Calls `start`. This platform has no signal masks.
 #[cfg(not(unix))]
 pub fn without_signals<T>(start: impl FnOnce() -> T) -> T {
     start()
@@ -56,18 +56,18 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_and_those_that_come_of_it_get_no_signal_but_their_own_faults() {
+    fn spawned_threads_and_descendants_block_all_signals_except_faults() {
         let before = blocked();
         let thread =
             without_signals(|| thread::spawn(|| (blocked(), thread::spawn(blocked).join().unwrap())));
-        assert_eq!(blocked(), before, "the thread that starts it is as it was");
-        let (there, beyond) = thread.join().unwrap();
-        assert_eq!(there, beyond);
-        // The system lets nobody block these two.
+        assert_eq!(blocked(), before, "the spawning thread's mask is restored");
+        let (child, grandchild) = thread.join().unwrap();
+        assert_eq!(child, grandchild);
+        // SIGKILL and SIGSTOP cannot be blocked.
         let never = [&FAULTS[..], &[Signal::SIGKILL, Signal::SIGSTOP]].concat();
         assert!(
-            Signal::iterator().all(|signal| there.contains(&signal) != never.contains(&signal)),
-            "{there:?}"
+            Signal::iterator().all(|signal| child.contains(&signal) != never.contains(&signal)),
+            "{child:?}"
         );
     }
 }

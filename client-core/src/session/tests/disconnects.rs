@@ -1,10 +1,8 @@
-//! A connection that ends after any number of bytes: of which requests a byte
-//! was handed over is known exactly, and only those are lost.
+//! Disconnects at every byte offset: exactly the requests that were at least partially written are lost.
 
 use super::*;
 
-/// What the requests of `submit` look like on the wire, with the offset at
-/// which each one starts.
+/// The encoding of the requests of `submit`, and the offset of each.
 fn requests() -> (Vec<u8>, Vec<(u64, usize)>) {
     let mut bytes = Vec::new();
     let mut starts = Vec::new();
@@ -30,7 +28,7 @@ fn submit(rig: &mut Rig) {
 }
 
 #[test]
-fn after_every_cut_exactly_what_began_is_lost() {
+fn disconnect_loses_exactly_the_sent_requests() {
     let (wire, starts) = requests();
     for cut in 0..=wire.len() {
         for step in [1, 2, 7, wire.len()] {
@@ -49,16 +47,16 @@ fn after_every_cut_exactly_what_began_is_lost() {
                 .iter()
                 .map(|&(id, start)| format!("{id} {}", if start < cut { "lost sent 0" } else { "unsent" }))
                 .collect::<Vec<_>>();
-            let mut told = rig.told();
+            let mut outcomes = rig.outcomes();
             expected.sort();
-            told.sort();
-            assert_eq!(told, expected, "cut at {cut} in steps of {step}");
+            outcomes.sort();
+            assert_eq!(outcomes, expected, "cut at {cut} in steps of {step}");
         }
     }
 }
 
 #[test]
-fn bytes_that_were_offered_and_not_taken_were_not_handed_over() {
+fn blocked_write_leaves_requests_unsent() {
     let mut rig = Rig::new(true);
     submit(&mut rig);
     for _ in 0..3 {
@@ -66,27 +64,27 @@ fn bytes_that_were_offered_and_not_taken_were_not_handed_over() {
         rig.session.write_blocked(rig.now);
     }
     rig.end();
-    assert!(rig.told().iter().all(|told| told.ends_with("unsent")));
+    assert!(rig.outcomes().iter().all(|outcome| outcome.ends_with("unsent")));
 }
 
 #[test]
-fn a_failed_write_that_may_have_leaked_loses_all_that_was_offered() {
+fn failed_write_that_may_have_leaked_loses_all_its_requests() {
     let mut rig = Rig::new(true);
     submit(&mut rig);
     rig.write(3);
     assert!(!rig.session.transmit(rig.now).is_empty());
     rig.session.maybe_wrote();
-    // What came later was not offered.
+    // This request was not part of the failed write.
     rig.acquire(6, 30);
     rig.end();
-    let mut told = rig.told();
-    told.sort();
-    assert_eq!(told.pop().as_deref(), Some("6 unsent"));
-    assert!(told.iter().all(|told| told.ends_with("lost sent 0")), "{told:?}");
+    let mut outcomes = rig.outcomes();
+    outcomes.sort();
+    assert_eq!(outcomes.pop().as_deref(), Some("6 unsent"));
+    assert!(outcomes.iter().all(|outcome| outcome.ends_with("lost sent 0")), "{outcomes:?}");
 }
 
 #[test]
-fn a_burst_larger_than_one_write_goes_out_whole_and_in_order() {
+fn burst_larger_than_one_write_is_sent_completely_and_in_order() {
     let mut rig = Rig::new(true);
     for owner in 0..5000 {
         rig.acquire(owner, 30);

@@ -1,8 +1,8 @@
-//! Signs of life: sent, expected, and missed.
+//! Keep-alives, probes and failure detection.
 
 use super::*;
 
-/// Steps through time and counts the empty frames that go out.
+/// Advances the clock and returns the times, in ms, at which keep-alives were sent.
 fn keep_alives(rig: &mut Rig, secs: u64) -> Vec<u64> {
     let mut at = Vec::new();
     for step in 1..=secs * 10 {
@@ -19,19 +19,19 @@ fn keep_alives(rig: &mut Rig, secs: u64) -> Vec<u64> {
 }
 
 #[test]
-fn an_idle_session_sends_one_every_15_seconds() {
+fn idle_session_sends_a_keep_alive_every_15_seconds() {
     let mut rig = Rig::new(true);
     assert_eq!(keep_alives(&mut rig, 50), [15_000, 30_000, 45_000]);
 }
 
 #[test]
-fn with_requests_pending_one_goes_out_every_2_seconds() {
+fn busy_session_sends_a_keep_alive_every_2_seconds() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.write_all();
-    // The first one at once, so that the server expects more.
+    // The first is sent early, so that the server starts to expect them.
     assert_eq!(keep_alives(&mut rig, 5), [100, 2100, 4100]);
-    rig.hear(busy(1)).unwrap();
+    rig.receive(busy(1)).unwrap();
     assert_eq!(keep_alives(&mut rig, 20), [14_100]);
     rig.session.read(rig.now, b"\n").unwrap();
     rig.acquire(2, 30);
@@ -40,7 +40,7 @@ fn with_requests_pending_one_goes_out_every_2_seconds() {
 }
 
 #[test]
-fn records_count_as_pending_since_the_server_still_has_them() {
+fn tombstones_count_as_pending() {
     let mut rig = Rig::new(false);
     rig.acquire(1, 30);
     rig.write_all();
@@ -49,7 +49,7 @@ fn records_count_as_pending_since_the_server_still_has_them() {
 }
 
 #[test]
-fn a_server_that_does_not_lead_owes_no_answer_to_a_release() {
+fn redirected_release_is_not_outstanding() {
     let moved = ServerFrame::Moved { address: "b:1" };
     for overdue in [false, true] {
         let mut rig = Rig::new(true);
@@ -58,21 +58,21 @@ fn a_server_that_does_not_lead_owes_no_answer_to_a_release() {
         rig.verify(2, 22, START);
         rig.write_all();
         if overdue {
-            rig.pass(5 * SEC).unwrap();
+            rig.advance(5 * SEC).unwrap();
         }
-        rig.hear(moved).unwrap();
-        // It may be silent for as long as it likes, and then lead.
-        rig.pass(3600 * SEC).unwrap();
+        rig.receive(moved).unwrap();
+        // The server may stay silent indefinitely, and later become the leader.
+        rig.advance(3600 * SEC).unwrap();
         rig.session.read(rig.now, b"\n").unwrap();
         rig.acquire(3, 30);
         rig.write_all();
-        rig.pass(6 * SEC - 1).unwrap();
-        assert!(matches!(rig.pass(1), Err(ConnectionError::Silent)), "overdue: {overdue}");
+        rig.advance(6 * SEC - 1).unwrap();
+        assert!(matches!(rig.advance(1), Err(ConnectionError::Silent)), "overdue: {overdue}");
     }
 }
 
 #[test]
-fn other_traffic_takes_its_place() {
+fn other_traffic_replaces_keep_alives() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 255);
     rig.write_all();
@@ -85,7 +85,7 @@ fn other_traffic_takes_its_place() {
 }
 
 #[test]
-fn the_next_deadline_is_never_behind_a_keep_alive_or_a_timer() {
+fn next_deadline_covers_keep_alives_and_timers() {
     let mut rig = Rig::new(true);
     assert_eq!(rig.session.next_deadline(), START + 15 * SEC);
     rig.acquire(1, 1);
@@ -97,8 +97,8 @@ fn the_next_deadline_is_never_behind_a_keep_alive_or_a_timer() {
 }
 
 #[test]
-fn silence_counts_only_where_the_server_has_sent_a_keep_alive() {
-    let spoken: [(&[u8], bool); 6] = [
+fn read_timeout_applies_only_after_a_server_keep_alive() {
+    let cases: [(&[u8], bool); 6] = [
         (b"", false),
         (b"L\n", false),
         (b"L\nLa:1\n", false),
@@ -106,61 +106,61 @@ fn silence_counts_only_where_the_server_has_sent_a_keep_alive() {
         (b"\nLa:1\n", true),
         (b"L\n\n", true),
     ];
-    for (bytes, silent) in spoken {
+    for (bytes, silent) in cases {
         let mut rig = Rig::new(true);
         rig.session.read(rig.now, bytes).unwrap();
         rig.acquire(1, 30);
         rig.write_all();
-        rig.pass(6 * SEC - 1).unwrap();
-        assert_eq!(matches!(rig.pass(1), Err(ConnectionError::Silent)), silent, "{bytes:?}");
+        rig.advance(6 * SEC - 1).unwrap();
+        assert_eq!(matches!(rig.advance(1), Err(ConnectionError::Silent)), silent, "{bytes:?}");
     }
 }
 
 #[test]
-fn a_newline_inside_a_frame_is_no_keep_alive() {
+fn newline_inside_a_frame_is_not_a_keep_alive() {
     let mut rig = Rig::new(true);
     rig.acquire(10, 30);
     rig.write_all();
-    // T with the owner 10 = 0x0a, cut just before that byte.
+    // A T frame with owner 10 (0x0a), split just before that byte.
     let mut frame = Vec::new();
     timed_out(10).encode(&mut frame);
     rig.session.read(rig.now, &frame[..8]).unwrap();
     rig.session.read(rig.now, &frame[8..]).unwrap();
-    assert_eq!(rig.told(), ["10 timed out"]);
+    assert_eq!(rig.outcomes(), ["10 timed out"]);
     rig.acquire(1, 30);
     rig.write_all();
-    rig.pass(7 * SEC).unwrap();
+    rig.advance(7 * SEC).unwrap();
 }
 
 #[test]
-fn silence_begins_when_there_is_something_to_answer() {
+fn read_timeout_starts_with_the_first_pending_request() {
     let mut rig = Rig::new(true);
     rig.session.read(rig.now, b"\n").unwrap();
-    // Nothing pending: silent for as long as it likes.
-    rig.pass(3600 * SEC).unwrap();
+    // With nothing pending, there is no read timeout.
+    rig.advance(3600 * SEC).unwrap();
     rig.session.read(rig.now, b"\n").unwrap();
     rig.acquire(1, 30);
     rig.write_all();
-    rig.pass(5 * SEC).unwrap();
-    // Any byte is a sign of life.
+    rig.advance(5 * SEC).unwrap();
+    // Any byte resets the read timeout.
     rig.session.read(rig.now, b"\n").unwrap();
-    rig.pass(6 * SEC - 1).unwrap();
-    assert!(matches!(rig.pass(1), Err(ConnectionError::Silent)));
+    rig.advance(6 * SEC - 1).unwrap();
+    assert!(matches!(rig.advance(1), Err(ConnectionError::Silent)));
     rig.end();
-    assert_eq!(rig.told(), [format!("1 lost sent {}", 3_600_000)]);
+    assert_eq!(rig.outcomes(), [format!("1 lost sent {}", 3_600_000)]);
 }
 
 #[test]
-fn a_request_that_waits_to_be_sent_makes_no_silence() {
+fn unsent_request_does_not_start_the_read_timeout() {
     let mut rig = Rig::new(true);
     rig.session.read(rig.now, b"\n").unwrap();
     rig.acquire(1, 30);
-    rig.pass(20 * SEC).unwrap();
+    rig.advance(20 * SEC).unwrap();
 }
 
-/// What a session does with a request that was sent after `sent_ms`, when another leader
-/// is known after 10 s: when it is given up, counted from there.
-fn left_after(leadership: Leadership, sent_ms: u64, hears: impl Fn(u64) -> bool) -> Option<u64> {
+/// Sends a request at `sent_ms` and reports another leader at 10 s. Returns how many ms after that the
+/// session closes.
+fn closed_after(leadership: Leadership, sent_ms: u64, receives: impl Fn(u64) -> bool) -> Option<u64> {
     let mut rig = Rig::new(true);
     let known = START + 10 * SEC;
     for ms in (0..20_000).step_by(100) {
@@ -169,15 +169,15 @@ fn left_after(leadership: Leadership, sent_ms: u64, hears: impl Fn(u64) -> bool)
             rig.acquire(1, 200);
         }
         if rig.now == known {
-            rig.session.learn(rig.now, leadership);
+            rig.session.set_leadership(rig.now, leadership);
         }
-        if hears(ms) {
+        if receives(ms) {
             rig.session.read(rig.now, b"\n").unwrap();
         }
         if let Err(error) = rig.session.handle_timeout(rig.now) {
             assert!(matches!(error, ConnectionError::Outdated | ConnectionError::Silent), "{error}");
             rig.end();
-            assert_eq!(rig.told(), [format!("1 lost sent {sent_ms}")]);
+            assert_eq!(rig.outcomes(), [format!("1 lost sent {sent_ms}")]);
             return Some(rig.now.saturating_sub(known) / MILLISECOND);
         }
         rig.write_all();
@@ -186,37 +186,41 @@ fn left_after(leadership: Leadership, sent_ms: u64, hears: impl Fn(u64) -> bool)
 }
 
 #[test]
-fn a_deposed_leader_is_not_waited_for_whatever_it_said_before_and_says() {
+fn deposed_leader_times_out_despite_keep_alives() {
     for sent_ms in [0, 5000, 9900] {
-        assert_eq!(left_after(Leadership::Elsewhere, sent_ms, |_| false), Some(2000), "paused at {sent_ms}");
-        let cut_off = left_after(Leadership::Elsewhere, sent_ms, |ms| ms % 2000 == 0);
-        assert_eq!(cut_off, Some(2000), "it lives, without its peers");
+        assert_eq!(
+            closed_after(Leadership::Elsewhere, sent_ms, |_| false),
+            Some(2000),
+            "paused at {sent_ms}"
+        );
+        let cut_off = closed_after(Leadership::Elsewhere, sent_ms, |ms| ms % 2000 == 0);
+        assert_eq!(cut_off, Some(2000), "alive, but partitioned from its peers");
     }
 }
 
 #[test]
-fn a_disputed_leader_needs_to_show_signs_of_life() {
+fn disputed_leader_must_send_keep_alives() {
     for sent_ms in [0, 9900] {
-        assert_eq!(left_after(Leadership::Disputed, sent_ms, |_| false), Some(2500));
-        assert_eq!(left_after(Leadership::Disputed, sent_ms, |ms| ms % 2000 == 0), None);
+        assert_eq!(closed_after(Leadership::Disputed, sent_ms, |_| false), Some(2500));
+        assert_eq!(closed_after(Leadership::Disputed, sent_ms, |ms| ms % 2000 == 0), None);
     }
-    assert_eq!(left_after(Leadership::Undisputed, 0, |_| false), None);
+    assert_eq!(closed_after(Leadership::Undisputed, 0, |_| false), None);
 }
 
 #[test]
-fn a_deposed_leader_that_owes_nothing_may_stay() {
+fn idle_session_with_a_deposed_leader_stays_open() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.write_all();
-    rig.session.learn(rig.now, Leadership::Elsewhere);
-    rig.hear(busy(1)).unwrap();
-    rig.pass(3600 * SEC).unwrap();
+    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+    rig.receive(busy(1)).unwrap();
+    rig.advance(3600 * SEC).unwrap();
 }
 
-/// A session on which nothing was heard for so many milliseconds.
+/// A session that has received nothing for `ms` milliseconds.
 fn quiet_for(ms: u64, extension: bool) -> Rig {
     let mut rig = Rig::new(extension);
-    rig.pass(ms * MILLISECOND).unwrap();
+    rig.advance(ms * MILLISECOND).unwrap();
     if ms >= 15_000 {
         assert_eq!(rig.session.transmit(rig.now), b"\n");
         rig.session.wrote(1);
@@ -225,26 +229,26 @@ fn quiet_for(ms: u64, extension: bool) -> Rig {
 }
 
 #[test]
-fn a_quiet_session_is_tried_before_an_acquire_goes_over_it() {
+fn quiet_session_is_probed_before_an_acquire() {
     for extension in [true, false] {
         let mut rig = quiet_for(60_000, extension);
         rig.acquire(1, 30);
         rig.acquire(2, 30);
         assert_eq!(rig.write_all(), [if extension { "P 0" } else { "R 0" }]);
         rig.acquire(3, 30);
-        assert_eq!(rig.write_all(), [""; 0], "all wait for one answer");
-        rig.pass(SEC).unwrap();
-        let answer = ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() };
-        rig.hear(if extension { answer } else { not_held(0) }).unwrap();
+        assert_eq!(rig.write_all(), [""; 0], "all acquires wait for one probe");
+        rig.advance(SEC).unwrap();
+        let response = ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() };
+        rig.receive(if extension { response } else { not_held(0) }).unwrap();
         let sent = rig.write_all();
         assert_eq!(sent, ["A 1 wait 29 lease 10", "A 2 wait 29 lease 10", "A 3 wait 29 lease 10"]);
-        rig.hear(busy(1)).unwrap();
-        assert_eq!(rig.told(), ["1 busy"], "and nobody else hears of it");
+        rig.receive(busy(1)).unwrap();
+        assert_eq!(rig.outcomes(), ["1 busy"], "the probe has no caller");
     }
 }
 
 #[test]
-fn a_session_that_was_heard_of_lately_is_not_tried() {
+fn recently_active_session_is_not_probed() {
     let mut rig = quiet_for(10_000, true);
     rig.acquire(1, 30);
     assert_eq!(rig.write_all(), ["A 1 wait 30 lease 10"]);
@@ -256,68 +260,68 @@ fn a_session_that_was_heard_of_lately_is_not_tried() {
 }
 
 #[test]
-fn after_a_freeze_an_acquire_is_not_lost_with_a_dead_connection() {
+fn acquire_stays_unsent_on_a_dead_connection_after_a_freeze() {
     let mut rig = quiet_for(3_600_000, true);
     rig.acquire(1, 30);
     rig.acquire(2, 30);
     rig.write_all();
     assert!(rig.session.next_deadline() <= rig.now + 2 * SEC);
-    rig.pass(2 * SEC - 1).unwrap();
-    assert!(matches!(rig.pass(1), Err(ConnectionError::Gone)));
+    rig.advance(2 * SEC - 1).unwrap();
+    assert!(matches!(rig.advance(1), Err(ConnectionError::Gone)));
     rig.end();
-    assert_eq!(rig.told(), ["1 unsent", "2 unsent"]);
+    assert_eq!(rig.outcomes(), ["1 unsent", "2 unsent"]);
 }
 
 #[test]
-fn what_can_be_asked_twice_waits_for_no_trial() {
+fn retryable_request_does_not_wait_for_a_probe() {
     let mut rig = quiet_for(60_000, true);
     rig.release(1, 9);
     rig.acquire(2, 30);
     assert_eq!(rig.write_all(), ["R 9"]);
     assert_eq!(rig.write_all(), ["P 0"]);
-    rig.hear(released(9)).unwrap();
-    assert_eq!(rig.write_all(), ["A 2 wait 30 lease 10"], "any answer will do");
-    assert_eq!(rig.told(), ["1 released"]);
+    rig.receive(released(9)).unwrap();
+    assert_eq!(rig.write_all(), ["A 2 wait 30 lease 10"], "any response completes the probe");
+    assert_eq!(rig.outcomes(), ["1 released"]);
 }
 
 #[test]
-fn a_trial_that_was_not_sent_is_not_waited_for() {
+fn unsent_probe_does_not_time_out() {
     let mut rig = quiet_for(60_000, true);
     rig.acquire(1, 30);
     assert!(!rig.session.transmit(rig.now).is_empty());
     rig.session.write_blocked(rig.now);
-    rig.session.learn(rig.now, Leadership::Elsewhere);
+    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
     assert!(rig.session.transmit(rig.now).is_empty());
     rig.session.write_idle();
-    rig.pass(5 * SEC).unwrap();
-    assert_eq!(rig.told(), ["1 unsent"]);
+    rig.advance(5 * SEC).unwrap();
+    assert_eq!(rig.outcomes(), ["1 unsent"]);
 }
 
 #[test]
-fn a_write_without_progress_ends_the_session() {
+fn stalled_write_closes_the_session() {
     let mut rig = Rig::new(false);
     rig.acquire(1, 30);
     rig.acquire(2, 30);
     rig.write(3);
     rig.session.write_blocked(rig.now);
-    rig.pass(4 * SEC).unwrap();
+    rig.advance(4 * SEC).unwrap();
     rig.session.write_blocked(rig.now);
     // One byte is progress.
     rig.write(1);
     rig.session.write_blocked(rig.now);
-    rig.pass(5 * SEC - 1).unwrap();
-    assert!(matches!(rig.pass(1), Err(ConnectionError::Stuck)));
+    rig.advance(5 * SEC - 1).unwrap();
+    assert!(matches!(rig.advance(1), Err(ConnectionError::Stuck)));
     rig.end();
-    assert_eq!(rig.told(), ["1 lost sent 0", "2 unsent"]);
+    assert_eq!(rig.outcomes(), ["1 lost sent 0", "2 unsent"]);
 }
 
 #[test]
-fn a_socket_with_nothing_to_take_is_not_stuck() {
+fn empty_outbox_clears_the_write_timeout() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.session.write_blocked(rig.now);
     rig.session.abandon(1, KEY);
     assert!(rig.session.transmit(rig.now).is_empty());
     rig.session.write_idle();
-    rig.pass(10 * SEC).unwrap();
+    rig.advance(10 * SEC).unwrap();
 }

@@ -1,5 +1,4 @@
-//! The session under a clock that the test moves, with sockets that take as
-//! many bytes as the test says.
+//! Session tests with a manual clock and simulated partial writes.
 
 mod disconnects;
 mod keepalive;
@@ -24,42 +23,42 @@ const SEC: u64 = SECOND;
 const START: u64 = 1_000_000 * SECOND;
 const KEY: &str = "seat:12";
 
-/// Every fate that was told, in order, with the number of the request.
-type Told = Rc<RefCell<Vec<(u64, Outcome)>>>;
+/// Every reported outcome with its request ID, in order.
+type Outcomes = Rc<RefCell<Vec<(u64, Outcome)>>>;
 
 #[derive(Debug)]
 struct Recorder {
     id: u64,
-    told: Told,
+    outcomes: Outcomes,
 }
 
 impl Reply for Recorder {
-    fn tell(&mut self, _: &Request, outcome: Outcome) {
-        self.told.borrow_mut().push((self.id, outcome));
+    fn notify(&mut self, _: &Request, outcome: Outcome) {
+        self.outcomes.borrow_mut().push((self.id, outcome));
     }
 }
 
-/// A session, its clock, and what it said.
+/// A session, its clock and its reported outcomes.
 struct Rig {
     session: Session<Recorder>,
-    told: Told,
+    outcomes: Outcomes,
     now: u64,
-    /// What a server at the other end reads.
+    /// Decodes the written bytes as a server would.
     server: Decoder<ToServer>,
 }
 
 impl Rig {
     fn new(extension: bool) -> Self {
-        Self::speaking(if extension { Extensions::FIRST } else { Extensions::NONE })
+        Self::with_extensions(if extension { Extensions::FIRST } else { Extensions::NONE })
     }
 
-    fn speaking(extensions: Extensions) -> Self {
+    fn with_extensions(extensions: Extensions) -> Self {
         let session = Session::new(START, extensions);
-        Self { session, told: Told::default(), now: START, server: Decoder::with(extensions) }
+        Self { session, outcomes: Outcomes::default(), now: START, server: Decoder::with(extensions) }
     }
 
     fn recorder(&self, id: u64) -> Recorder {
-        Recorder { id, told: Rc::clone(&self.told) }
+        Recorder { id, outcomes: Rc::clone(&self.outcomes) }
     }
 
     fn submit(&mut self, id: u64, kind: Kind, until: u64) {
@@ -67,20 +66,20 @@ impl Rig {
         self.session.submit(self.now, request, self.recorder(id));
     }
 
-    /// An acquire whose number and owner are the same, with a lease of 10 s.
+    /// Submits an acquire with a 10 s lease. The owner is also the request ID.
     fn acquire(&mut self, owner: u64, wait_secs: u64) {
         let until = self.now + wait_secs.max(1) * SEC;
         let wait_secs = u8::try_from(wait_secs).unwrap();
         self.submit(owner, Kind::Acquire { owner, wait_secs, lease_secs: 10 }, until);
     }
 
-    /// Goes on with an acquire of a lease of 10 s.
+    /// Submits an attach with a 10 s lease.
     fn attach(&mut self, owner: u64, wait_secs: u64) {
         let until = self.now + wait_secs.max(1) * SEC;
         self.submit(owner, Kind::Attach { owner, lease_secs: 10 }, until);
     }
 
-    /// With a lease of 10 s.
+    /// Submits a renewal with a 10 s lease.
     fn renew(&mut self, id: u64, token: u64) {
         self.submit(id, Kind::Renew { token, lease_secs: 10 }, self.now + 5 * SEC);
     }
@@ -93,11 +92,10 @@ impl Rig {
         self.submit(id, Kind::Verify { owner, lease_secs: 10, sent_at }, self.now + 3 * SEC);
     }
 
-    /// The socket takes up to `most` bytes; what it took, as the server's
-    /// decoder sees it.
-    fn write(&mut self, most: usize) -> Vec<String> {
+    /// Writes up to `max_bytes` and returns the frames that the server decodes.
+    fn write(&mut self, max_bytes: usize) -> Vec<String> {
         let bytes = self.session.transmit(self.now).to_vec();
-        let taken = bytes.len().min(most);
+        let taken = bytes.len().min(max_bytes);
         if taken > 0 {
             self.session.wrote(taken);
         }
@@ -110,13 +108,13 @@ impl Rig {
         self.write(usize::MAX)
     }
 
-    fn hear<'a>(&mut self, message: impl Into<ServerMessage<'a>>) -> Result<(), ConnectionError> {
+    fn receive<'a>(&mut self, message: impl Into<ServerMessage<'a>>) -> Result<(), ConnectionError> {
         let mut bytes = Vec::new();
         message.into().encode(&mut bytes);
         self.session.read(self.now, &bytes)
     }
 
-    fn pass(&mut self, nanos: u64) -> Result<(), ConnectionError> {
+    fn advance(&mut self, nanos: u64) -> Result<(), ConnectionError> {
         self.now += nanos;
         self.session.handle_timeout(self.now)
     }
@@ -126,14 +124,14 @@ impl Rig {
         self.session.end(&why);
     }
 
-    /// What was told since the last call.
-    fn told(&mut self) -> Vec<String> {
-        let told = std::mem::take(&mut *self.told.borrow_mut());
-        told.iter().map(|(id, outcome)| format!("{id} {}", self.show_fate(outcome))).collect()
+    /// The outcomes reported since the last call.
+    fn outcomes(&mut self) -> Vec<String> {
+        let outcomes = std::mem::take(&mut *self.outcomes.borrow_mut());
+        outcomes.iter().map(|(id, outcome)| format!("{id} {}", self.show_outcome(outcome))).collect()
     }
 
     /// Times are shown in milliseconds since the start.
-    fn show_fate(&self, outcome: &Outcome) -> String {
+    fn show_outcome(&self, outcome: &Outcome) -> String {
         let ms = |at: u64| (at - START) / MILLISECOND;
         match outcome {
             Outcome::Granted { token, ends_at } => format!("granted {token} ends {}", ms(*ends_at)),

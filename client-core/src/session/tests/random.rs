@@ -1,5 +1,5 @@
-//! Any order of requests, writes, cuts, cancels, answers and time, against a
-//! server that keeps a plain list of what it read.
+//! Property test: arbitrary interleavings of requests, partial writes, cancels, responses and clock
+//! advances, against a model server.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ enum Step {
     Abandon(prop::sample::Index),
     Write(usize),
     Response(prop::sample::Index, u8),
-    Pass { ms: u64 },
-    GiveBack,
+    Advance { ms: u64 },
+    Reroute,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -29,9 +29,9 @@ fn step() -> impl Strategy<Value = Step> {
         2 => any::<prop::sample::Index>().prop_map(Step::Abandon),
         6 => (0..60_usize).prop_map(Step::Write),
         6 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(which, how)| Step::Response(which, how)),
-        2 => (0..2500_u64).prop_map(|ms| Step::Pass { ms }),
-        1 => (9000..12_000_u64).prop_map(|ms| Step::Pass { ms }),
-        1 => Just(Step::GiveBack),
+        2 => (0..2500_u64).prop_map(|ms| Step::Advance { ms }),
+        1 => (9000..12_000_u64).prop_map(|ms| Step::Advance { ms }),
+        1 => Just(Step::Reroute),
     ]
 }
 
@@ -42,59 +42,59 @@ enum Open {
     Attach(u64),
     Renewal(u64),
     Release(u64),
-    /// What a session asks for itself after a long silence.
-    Trial,
+    /// The session's own probe after a long silence.
+    Probe,
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     #[test]
-    fn each_request_has_one_truthful_fate(
+    fn each_request_has_one_correct_outcome(
         extensions in prop::sample::select(vec![Extensions::NONE, Extensions::FIRST, Extensions::PLACES, Extensions::ALL]),
         steps in prop::collection::vec(step(), 1..120),
     ) {
-        let mut rig = Rig::speaking(extensions);
+        let mut rig = Rig::with_extensions(extensions);
         let extension = extensions.has(Extensions::FIRST);
         let mut id = 0;
         let mut owners = Vec::new();
-        let mut given_up = Vec::new();
+        let mut abandoned = Vec::new();
         let mut open = Vec::new();
-        // What the server was asked, by owner or token, which are never used twice.
+        // How often the server read each request, by owner or token. Neither is ever reused.
         let mut read = BTreeMap::<u64, u32>::new();
-        let mut began = BTreeMap::<u64, bool>::new();
+        let mut submitted = BTreeMap::<u64, bool>::new();
         for step in steps {
             match step {
                 Step::Acquire { wait } => {
                     id += 1;
                     owners.push(id);
-                    began.insert(id, false);
+                    submitted.insert(id, false);
                     rig.acquire(id, wait);
                 }
                 Step::Attach { wait } if extensions.has(Extensions::PLACES) => {
                     id += 1;
                     owners.push(id);
-                    began.insert(id, false);
+                    submitted.insert(id, false);
                     rig.attach(id, wait);
                 }
                 Step::Renew if extensions.has(Extensions::RENEWALS) => {
                     id += 1;
-                    began.insert(id, false);
+                    submitted.insert(id, false);
                     rig.renew(id, id);
                 }
                 Step::Release => {
                     id += 1;
-                    began.insert(id, false);
+                    submitted.insert(id, false);
                     rig.release(id, id);
                 }
                 Step::Abandon(which) if !owners.is_empty() => {
                     let owner = *which.get(&owners);
                     rig.session.abandon(owner, KEY);
-                    given_up.push(owner);
+                    abandoned.push(owner);
                 }
-                Step::Write(most) => {
+                Step::Write(max_bytes) => {
                     let bytes = rig.session.transmit(rig.now).to_vec();
-                    let taken = bytes.len().min(most);
+                    let taken = bytes.len().min(max_bytes);
                     if taken > 0 {
                         rig.session.wrote(taken);
                     } else if !bytes.is_empty() {
@@ -111,7 +111,7 @@ proptest! {
                             *read.entry(owner).or_default() += 1;
                             open.push(Open::Acquire(owner));
                         }
-                        ClientMessage::Frame(ClientFrame::Place { owner: 0, .. }) => open.push(Open::Trial),
+                        ClientMessage::Frame(ClientFrame::Place { owner: 0, .. }) => open.push(Open::Probe),
                         ClientMessage::Frame(ClientFrame::Release { token: 0, .. }) => open.push(Open::Release(0)),
                         ClientMessage::Frame(ClientFrame::Release { token, .. }) => {
                             *read.entry(token).or_default() += 1;
@@ -139,24 +139,24 @@ proptest! {
                             1 => busy(owner),
                             _ => timed_out(owner),
                         }),
-                        Open::Trial => ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() }.into(),
+                        Open::Probe => ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() }.into(),
                         Open::Renewal(token) if how % 3 > 0 => {
                             ServerMessage::Renewed { token, ends_ms: 500 * u32::from(how % 3 - 1), key: key() }
                         }
                         Open::Release(token) if token > 0 && how % 2 == 0 => released(token).into(),
                         Open::Renewal(token) | Open::Release(token) => not_held(token).into(),
                     };
-                    prop_assert!(rig.hear(message).is_ok(), "{message:?}");
+                    prop_assert!(rig.receive(message).is_ok(), "{message:?}");
                 }
-                Step::Pass { ms } => {
-                    let alive = rig.pass(ms * MILLISECOND);
+                Step::Advance { ms } => {
+                    let alive = rig.advance(ms * MILLISECOND);
                     if alive.is_err() {
                         break;
                     }
                 }
-                Step::GiveBack => {
-                    rig.session.learn(rig.now, Leadership::Elsewhere);
-                    rig.session.learn(rig.now, Leadership::Undisputed);
+                Step::Reroute => {
+                    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+                    rig.session.set_leadership(rig.now, Leadership::Undisputed);
                 }
                 Step::Attach { .. } | Step::Renew | Step::Abandon(_) | Step::Response(..) => {}
             }
@@ -165,29 +165,29 @@ proptest! {
 
         // No request was ever written twice.
         prop_assert!(read.values().all(|&times| times == 1), "{read:?}");
-        let mut fates = BTreeMap::<u64, Vec<Outcome>>::new();
-        for (id, outcome) in rig.told.borrow_mut().drain(..) {
-            fates.entry(id).or_default().push(outcome);
+        let mut by_request = BTreeMap::<u64, Vec<Outcome>>::new();
+        for (id, outcome) in rig.outcomes.borrow_mut().drain(..) {
+            by_request.entry(id).or_default().push(outcome);
         }
-        for &id in began.keys() {
-            let told = fates.remove(&id).unwrap_or_default();
+        for &id in submitted.keys() {
+            let outcomes = by_request.remove(&id).unwrap_or_default();
             let was_read = read.contains_key(&id);
-            match told.as_slice() {
-                // Only a caller that has gone hears nothing.
-                [] => prop_assert!(given_up.contains(&id), "{id} was told nothing"),
+            match outcomes.as_slice() {
+                // Only an abandoned request may have no outcome.
+                [] => prop_assert!(abandoned.contains(&id), "{id} has no outcome"),
                 [Outcome::Unsent] => prop_assert!(!was_read, "{id} was sent"),
                 [Outcome::Unanswered { .. }] => {}
-                // The late answer to a record.
+                // A late response to a tombstone.
                 [Outcome::Unanswered { why: UnansweredReason::Overdue, .. }, late] => {
-                    let answer = !matches!(late, Outcome::Unsent | Outcome::Unanswered { .. });
-                    prop_assert!(was_read && answer, "{id} was told {late:?} late");
+                    let response = !matches!(late, Outcome::Unsent | Outcome::Unanswered { .. });
+                    prop_assert!(was_read && response, "{id} got late outcome {late:?}");
                 }
-                [answer] => prop_assert!(was_read, "{id} has {answer:?} out of nothing"),
-                more => prop_assert!(false, "{id} was told {more:?}"),
+                [response] => prop_assert!(was_read, "{id} has {response:?} but was never sent"),
+                more => prop_assert!(false, "{id} has outcomes {more:?}"),
             }
         }
-        prop_assert!(fates.is_empty());
+        prop_assert!(by_request.is_empty());
         let state = &rig.session.state;
-        prop_assert_eq!((state.owed, state.timers.len(), state.requests.indices().len()), (0, 0, 0));
+        prop_assert_eq!((state.outstanding, state.timers.len(), state.requests.indices().len()), (0, 0, 0));
     }
 }

@@ -1,9 +1,9 @@
-//! What binds an answer to a request, and what ends a session.
+//! Response matching and fatal frames.
 
 use super::*;
 
 #[test]
-fn an_answer_that_is_bound_to_nothing_is_fatal() {
+fn unmatched_response_is_fatal() {
     let other = Key::new("seat:13").unwrap();
     let wrong: [ServerFrame<'_>; 10] = [
         granted_until(2, 7, 1),
@@ -22,23 +22,23 @@ fn an_answer_that_is_bound_to_nothing_is_fatal() {
         rig.acquire(1, 30);
         rig.release(4, 44);
         rig.write_all();
-        assert!(matches!(rig.hear(frame), Err(ConnectionError::Unsolicited(_))), "{frame:?}");
+        assert!(matches!(rig.receive(frame), Err(ConnectionError::Unsolicited(_))), "{frame:?}");
         rig.end();
-        assert_eq!(rig.told(), ["1 lost sent 0", "4 lost sent 0"], "{frame:?}");
+        assert_eq!(rig.outcomes(), ["1 lost sent 0", "4 lost sent 0"], "{frame:?}");
     }
 }
 
 #[test]
-fn an_answer_to_what_was_not_sent_is_fatal() {
+fn response_to_an_unsent_request_is_fatal() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
-    assert!(matches!(rig.hear(granted_until(1, 7, 1)), Err(ConnectionError::Unsolicited(_))));
+    assert!(matches!(rig.receive(granted_until(1, 7, 1)), Err(ConnectionError::Unsolicited(_))));
     rig.end();
-    assert_eq!(rig.told(), ["1 unsent"]);
+    assert_eq!(rig.outcomes(), ["1 unsent"]);
 }
 
 #[test]
-fn frames_before_a_fatal_one_count_and_frames_behind_it_do_not() {
+fn frames_after_a_fatal_frame_are_ignored() {
     let fatal: [&[u8]; 7] = [
         b"Eoverloaded\n",
         b"Esomething_new\n",
@@ -60,42 +60,42 @@ fn frames_before_a_fatal_one_count_and_frames_behind_it_do_not() {
         let outcome = rig.session.read(rig.now, &bytes);
         assert!(outcome.is_err(), "{}", String::from_utf8_lossy(frame));
         rig.end();
-        assert_eq!(rig.told(), ["1 granted 7 ends 995", "2 lost sent 0"]);
+        assert_eq!(rig.outcomes(), ["1 granted 7 ends 995", "2 lost sent 0"]);
     }
 }
 
 #[test]
-fn the_reason_of_an_error_frame_is_kept() {
+fn error_frame_reason_is_preserved() {
     let mut rig = Rig::new(true);
-    let outcome = rig.hear(ServerFrame::Error { reason: "shutting_down" });
+    let outcome = rig.receive(ServerFrame::Error { reason: "shutting_down" });
     assert!(matches!(outcome, Err(ConnectionError::Refused(reason)) if &*reason == "shutting_down"));
-    let outcome = Rig::new(true).hear(ServerFrame::Error { reason: "auth_failed" });
+    let outcome = Rig::new(true).receive(ServerFrame::Error { reason: "auth_failed" });
     assert!(matches!(outcome, Err(ConnectionError::AuthFailed(_))));
 }
 
 #[test]
-fn without_the_extension_its_frames_are_unknown() {
+fn extension_frames_are_malformed_without_the_extension() {
     for frame in [granted_until(1, 7, 1), ServerFrame::Place { owner: 1, place: 1, waiters: 1, key: key() }] {
         let mut rig = Rig::new(false);
         rig.acquire(1, 30);
         rig.write_all();
-        assert!(matches!(rig.hear(frame), Err(ConnectionError::Malformed(_))));
+        assert!(matches!(rig.receive(frame), Err(ConnectionError::Malformed(_))));
     }
 }
 
 #[test]
-fn releases_of_one_lock_are_answered_in_their_order() {
+fn releases_of_one_lock_complete_in_order() {
     let mut rig = Rig::new(true);
     for id in 1..=4 {
         rig.release(id, 9);
     }
     rig.write_all();
-    rig.hear(released(9)).unwrap();
+    rig.receive(released(9)).unwrap();
     for _ in 0..3 {
-        rig.hear(not_held(9)).unwrap();
+        rig.receive(not_held(9)).unwrap();
     }
-    assert_eq!(rig.told(), ["1 released", "2 not held", "3 not held", "4 not held"]);
-    assert!(matches!(rig.hear(not_held(9)), Err(ConnectionError::Unsolicited(_))));
+    assert_eq!(rig.outcomes(), ["1 released", "2 not held", "3 not held", "4 not held"]);
+    assert!(matches!(rig.receive(not_held(9)), Err(ConnectionError::Unsolicited(_))));
 }
 
 #[test]
@@ -105,41 +105,41 @@ fn one_token_with_two_keys_is_two_requests() {
     let request = Request { key: "other".into(), kind: Kind::Release { token: 9 }, until: START + 5 * SEC };
     rig.session.submit(rig.now, request, rig.recorder(2));
     rig.write_all();
-    rig.hear(ServerFrame::NotHeld { token: 9, key: Key::new("other").unwrap() }).unwrap();
-    rig.hear(released(9)).unwrap();
-    assert_eq!(rig.told(), ["2 not held", "1 released"]);
+    rig.receive(ServerFrame::NotHeld { token: 9, key: Key::new("other").unwrap() }).unwrap();
+    rig.receive(released(9)).unwrap();
+    assert_eq!(rig.outcomes(), ["2 not held", "1 released"]);
 }
 
 #[test]
-fn a_node_that_does_not_lead_sends_releases_elsewhere() {
+fn non_leader_redirects_releases() {
     let mut rig = Rig::new(true);
     rig.release(1, 9);
     rig.verify(2, 77, START);
     rig.acquire(3, 30);
     rig.write_all();
-    // Behind a B it concerns that acquire only.
-    rig.hear(busy(3)).unwrap();
-    rig.hear(ServerFrame::Moved { address: "b:1" }).unwrap();
-    assert_eq!(rig.told(), ["3 busy"]);
+    // An M that follows a B applies only to that acquire.
+    rig.receive(busy(3)).unwrap();
+    rig.receive(ServerFrame::Moved { address: "b:1" }).unwrap();
+    assert_eq!(rig.outcomes(), ["3 busy"]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Moved("b:1".into())));
-    rig.hear(ServerFrame::Moved { address: "c:1" }).unwrap();
-    assert_eq!(rig.told(), ["1 moved sent 0", "2 moved sent 0"]);
+    rig.receive(ServerFrame::Moved { address: "c:1" }).unwrap();
+    assert_eq!(rig.outcomes(), ["1 moved sent 0", "2 moved sent 0"]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Moved("c:1".into())));
     assert_eq!(rig.session.take_notice(), None);
-    // Asked again here, the answer goes to whoever still waits for one.
+    // After a retry on this session, the response goes to the caller that is still waiting.
     rig.release(4, 9);
     rig.write_all();
-    rig.hear(released(9)).unwrap();
-    assert_eq!(rig.told(), ["4 released"]);
-    // And the record of the first one keeps its answer bound.
-    rig.hear(not_held(9)).unwrap();
-    assert_eq!(rig.told(), ["1 not held"]);
+    rig.receive(released(9)).unwrap();
+    assert_eq!(rig.outcomes(), ["4 released"]);
+    // The tombstone of the first attempt matches the second response.
+    rig.receive(not_held(9)).unwrap();
+    assert_eq!(rig.outcomes(), ["1 not held"]);
 }
 
-/// A node that drains says `B` to its waiters while it leads still, and an `M` to the
-/// releases that come when it does not any more.
+/// A draining node sends `B` to its waiters while it is still the leader, and `M` for releases that
+/// arrive after it has stepped down.
 #[test]
-fn a_release_behind_the_busy_of_a_waiter_is_sent_elsewhere() {
+fn release_is_redirected_after_a_waiters_busy() {
     for in_one_read in [false, true] {
         let mut rig = Rig::new(true);
         rig.acquire(1, 30);
@@ -154,106 +154,106 @@ fn a_release_behind_the_busy_of_a_waiter_is_sent_elsewhere() {
         rig.session.read(rig.now, &bytes).unwrap();
         rig.session.read(rig.now, &moved).unwrap();
         if in_one_read {
-            // It may be the acquire's: then the release has an answer of its own.
-            assert_eq!(rig.told(), ["1 busy"]);
+            // The M may belong to the acquire, in which case the release gets its own response.
+            assert_eq!(rig.outcomes(), ["1 busy"]);
             assert!(rig.session.next_deadline() <= rig.now + 100 * MILLISECOND);
-            rig.pass(100 * MILLISECOND).unwrap();
-            assert_eq!(rig.told(), ["2 moved sent 0"]);
+            rig.advance(100 * MILLISECOND).unwrap();
+            assert_eq!(rig.outcomes(), ["2 moved sent 0"]);
         } else {
-            assert_eq!(rig.told(), ["1 busy", "2 moved sent 0"]);
+            assert_eq!(rig.outcomes(), ["1 busy", "2 moved sent 0"]);
         }
     }
 }
 
 #[test]
-fn a_release_that_came_in_time_has_its_own_answer() {
+fn release_that_arrived_in_time_gets_its_own_response() {
     let moved = ServerFrame::Moved { address: "b:1" };
     let mut rig = Rig::new(true);
     for id in 1..=3 {
         rig.release(id, id * 11);
     }
     rig.write_all();
-    rig.hear(moved).unwrap();
-    rig.hear(moved).unwrap();
-    assert_eq!(rig.told(), [""; 0], "one of three is not turned away, and nobody knows which");
-    rig.pass(50 * MILLISECOND).unwrap();
-    rig.hear(released(22)).unwrap();
-    assert_eq!(rig.told(), ["2 released", "1 moved sent 0", "3 moved sent 0"]);
+    rig.receive(moved).unwrap();
+    rig.receive(moved).unwrap();
+    assert_eq!(rig.outcomes(), [""; 0], "two redirects for three releases are ambiguous");
+    rig.advance(50 * MILLISECOND).unwrap();
+    rig.receive(released(22)).unwrap();
+    assert_eq!(rig.outcomes(), ["2 released", "1 moved sent 0", "3 moved sent 0"]);
 }
 
 #[test]
-fn a_notice_about_the_leader_touches_no_request() {
+fn leader_notice_does_not_affect_requests() {
     let mut rig = Rig::new(true);
     rig.release(1, 9);
     rig.acquire(2, 30);
     rig.write_all();
-    rig.hear(ServerFrame::Leader { address: "b:1" }).unwrap();
-    assert_eq!(rig.told(), [""; 0]);
+    rig.receive(ServerFrame::Leader { address: "b:1" }).unwrap();
+    assert_eq!(rig.outcomes(), [""; 0]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Leader("b:1".into())));
 }
 
 #[test]
-fn what_is_not_sent_is_given_back_and_what_is_stays() {
+fn leader_change_returns_only_unsent_requests() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.write(5);
     rig.acquire(2, 30);
     rig.release(3, 9);
-    rig.session.learn(rig.now, Leadership::Elsewhere);
-    assert_eq!(rig.told(), ["2 unsent", "3 unsent"]);
+    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+    assert_eq!(rig.outcomes(), ["2 unsent", "3 unsent"]);
     assert_eq!(rig.write_all(), ["A 1 wait 30 lease 10"]);
-    rig.hear(granted_until(1, 7, 1000)).unwrap();
-    assert_eq!(rig.told(), ["1 granted 7 ends 995"]);
-    // While another node leads, nothing is taken.
+    rig.receive(granted_until(1, 7, 1000)).unwrap();
+    assert_eq!(rig.outcomes(), ["1 granted 7 ends 995"]);
+    // While another node is the leader, new requests are rejected.
     rig.release(4, 9);
-    assert_eq!(rig.told(), ["4 unsent"]);
-    rig.session.learn(rig.now, Leadership::Disputed);
+    assert_eq!(rig.outcomes(), ["4 unsent"]);
+    rig.session.set_leadership(rig.now, Leadership::Disputed);
     rig.release(5, 9);
     assert_eq!(rig.write_all(), ["R 9"]);
 }
 
 #[test]
-fn a_verify_ends_by_the_lease_of_its_acquire() {
+fn verified_expiry_is_measured_from_the_acquire() {
     let mut rig = Rig::new(true);
     rig.now += 5 * SEC;
     rig.verify(1, 77, START + SEC);
     rig.verify(2, 78, START + SEC);
     assert_eq!(rig.write_all(), ["V 77", "V 78"]);
-    rig.hear(granted_until(77, 7, 0)).unwrap();
-    rig.hear(busy(78)).unwrap();
-    assert_eq!(rig.told(), ["1 granted 7 ends 10950", "2 busy"]);
+    rig.receive(granted_until(77, 7, 0)).unwrap();
+    rig.receive(busy(78)).unwrap();
+    assert_eq!(rig.outcomes(), ["1 granted 7 ends 10950", "2 busy"]);
 }
 
 #[test]
-fn a_verify_is_not_answered_by_a_wait_that_ran_out() {
+fn timeout_response_does_not_match_a_verify() {
     let mut rig = Rig::new(true);
     rig.verify(1, 77, START);
     rig.write_all();
-    assert!(matches!(rig.hear(timed_out(77)), Err(ConnectionError::Unsolicited(_))));
+    assert!(matches!(rig.receive(timed_out(77)), Err(ConnectionError::Unsolicited(_))));
 }
 
 #[test]
-fn a_verify_never_meets_its_acquire() {
+fn verify_conflicts_with_its_pending_acquire() {
     let mut rig = Rig::new(true);
     rig.acquire(77, 1);
     rig.write_all();
     rig.verify(1, 77, START);
-    assert_eq!(rig.told(), ["1 unsent"]);
-    // Nor the record of it.
-    rig.pass(6 * SEC).unwrap();
-    assert_eq!(rig.told(), ["77 overdue sent 0"]);
+    assert_eq!(rig.outcomes(), ["1 unsent"]);
+    // The acquire's tombstone conflicts too.
+    rig.advance(6 * SEC).unwrap();
+    assert_eq!(rig.outcomes(), ["77 overdue sent 0"]);
     rig.verify(2, 77, START);
-    assert_eq!(rig.told(), ["2 unsent"]);
-    rig.hear(timed_out(77)).unwrap();
+    assert_eq!(rig.outcomes(), ["2 unsent"]);
+    rig.receive(timed_out(77)).unwrap();
     rig.verify(3, 77, START);
-    assert_eq!(rig.told(), ["77 timed out"]);
+    assert_eq!(rig.outcomes(), ["77 timed out"]);
     assert!(rig.write_all().contains(&"V 77".to_owned()));
 }
 
 #[test]
-fn a_request_that_is_late_already_is_not_taken() {
+fn expired_request_is_rejected_on_submit() {
     let mut rig = Rig::new(true);
     rig.submit(1, Kind::Release { token: 9 }, rig.now);
-    assert_eq!(rig.told(), ["1 unsent"]);
+    assert_eq!(rig.outcomes(), ["1 unsent"]);
     assert_eq!(rig.write_all(), [""; 0]);
 }
