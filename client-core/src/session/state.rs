@@ -59,7 +59,7 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
     let Ok(key) = Key::new(&slot.request.key) else { return };
     match (entry, slot.request.correlation_key()) {
         (Entry::Cancel { .. }, CorrelationKey::Owner(owner)) => {
-            ClientFrame::Cancel { owner, key }.encode(out)
+            ClientFrame::Cancel { owner, key }.encode(out);
         }
         (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack, _) => {}
         (Entry::Request { .. }, _) => slot.request.message(key, now).encode(out),
