@@ -1,4 +1,4 @@
-//! The broker, from Python's side.
+//! The client, as exposed to Python.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,33 +17,33 @@ use crate::process::{Inside, Own, SharedBroker};
 use crate::refusal::Refusal;
 use crate::seconds::{self, Seconds};
 
-/// The core's broker, with the thread on which its connections live.
+/// The core client and the thread that runs its connections.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Broker(SharedBroker);
 
-/// Address, open, domain, node, leads, extension, last error.
+/// Address, open, domain, node ID, is leader, extension, last error.
 type Status = (String, bool, Option<String>, Option<u64>, Option<bool>, bool, Option<String>);
 
-/// What becomes of a start.
+/// The result of starting a client.
 #[derive(IntoPyObject)]
 pub(crate) enum Started {
     Broker(Broker),
     Failure(Failure),
 }
 
-/// What is known of the connections.
+/// The connection status.
 #[derive(IntoPyObject)]
 pub(crate) enum Connections {
     Known(Vec<Status>),
     Failure(Failure),
 }
 
-/// How TLS is spoken: a CA file, CA certificates, a server name, and whether any certificate will do.
+/// TLS options: CA file, CA certificates, server name, and whether to skip certificate verification.
 type Tls = (Option<PathBuf>, Option<PyBackedBytes>, Option<String>, bool);
 
 #[pymethods]
 impl Broker {
-    /// Starts a broker, which connects in the background.
+    /// Starts a client, which connects in the background.
     #[staticmethod]
     #[allow(
         clippy::too_many_arguments,
@@ -107,7 +107,7 @@ impl Broker {
         Ok(Call::start(&self.0, queue.map(Bound::get), number, request).with_placement(placement))
     }
 
-    /// Acquires several locks, or none.
+    /// Acquires several locks, all or none.
     #[allow(
         clippy::too_many_arguments,
         clippy::needless_pass_by_value,
@@ -131,7 +131,7 @@ impl Broker {
         Ok(Call::start(&self.0, queue.map(Bound::get), number, request))
     }
 
-    /// Releases by key and token.
+    /// Releases a lock by key and token.
     fn release(
         &self,
         queue: Option<&Bound<'_, CompletionQueue>>,
@@ -166,7 +166,7 @@ impl Broker {
         Ok(Call::start(&self.0, queue.map(Bound::get), number, request))
     }
 
-    /// Ends the broker in order; its thread ends right after.
+    /// Closes the client gracefully; its thread then exits.
     fn close(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Call {
         let request = self.broker().map(|broker| async move {
             broker.close().await;
@@ -175,7 +175,7 @@ impl Broker {
         Call::start(&self.0, queue.map(Bound::get), number, request)
     }
 
-    /// Waits for the end of the thread of a broker that was closed.
+    /// Waits for the thread of a closed client to exit.
     fn join(&self, py: Python<'_>) {
         if let Some(embedded) = self.0.get() {
             let _inside = Inside::enter();
@@ -183,12 +183,12 @@ impl Broker {
         }
     }
 
-    /// Whether it was made in this process.
+    /// Whether the client was created in this process.
     fn is_here(&self) -> bool {
         self.0.get().is_some()
     }
 
-    /// How the connections stand.
+    /// Returns the status of each connection.
     fn connections(&self) -> Connections {
         match self.0.get() {
             Some(embedded) => {
@@ -205,7 +205,7 @@ impl Broker {
     }
 }
 
-/// What an acquire wants.
+/// Builds the options of an acquire.
 fn options(
     wait: Seconds<'_, '_>,
     lease: Seconds<'_, '_>,
@@ -219,7 +219,7 @@ fn options(
     Ok(options())
 }
 
-/// The settings that can be wrong before the core sees them.
+/// Validates the settings that can be invalid before they reach the core.
 fn builder(
     addresses: &[Bound<'_, PyString>],
     expect_domain: Option<&Bound<'_, PyString>>,
@@ -262,7 +262,7 @@ fn status(status: ConnectionStatus) -> Status {
     (address, open, domain.map(|domain| domain.to_string()), node, leads, extension, last_error)
 }
 
-/// To Python a `bool` is an `int`; here it is a mistake.
+/// Rejects a `bool`, which Python treats as an `int`.
 fn no_bool(name: &str, value: &Bound<'_, PyInt>) -> PyResult<()> {
     if value.is_instance_of::<PyBool>() {
         return Err(PyTypeError::new_err(format!("{name} must be an int, not bool")));
@@ -270,7 +270,7 @@ fn no_bool(name: &str, value: &Bound<'_, PyInt>) -> PyResult<()> {
     Ok(())
 }
 
-/// The UTF-8 of a string; one with half a surrogate pair has none.
+/// Returns the string as UTF-8. Fails if it contains a lone surrogate.
 fn text<'a>(what: &str, string: &'a Bound<'_, PyString>) -> Result<&'a str, Refusal> {
     string
         .to_str()

@@ -1,4 +1,4 @@
-//! A request under way, from Python's side.
+//! An in-flight request, as exposed to Python.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use crate::completion_queue::CompletionQueue;
 use crate::process::{Inside, Own, SharedBroker};
 use crate::refusal::Refusal;
 
-/// How often a thread that waits looks whether a signal came.
+/// How often a blocked thread checks for signals.
 const SIGNALS_EVERY: Duration = Duration::from_millis(50);
 
-/// A request under way.
+/// An in-flight request.
 ///
-/// With a queue, the outcome goes there; without one, `wait` has it. It is
-/// `None`, a `Held`, a `Failure`, a place and the number of waiters, whether a lock that
-/// is kept was lost, or `...` if it was cancelled.
+/// The outcome is delivered to the queue if there is one, and returned by `wait` otherwise. It is
+/// `None`, a `Held`, a `Failure`, a queue position with the number of waiters, whether an auto-renewed
+/// lock was lost, or `...` if the request was cancelled.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Call {
     slot: Arc<Slot>,
@@ -30,7 +30,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Starts a request. What is refused ends like any other: as an outcome.
+    /// Starts a request. A rejection is delivered like any other outcome.
     pub(crate) fn start<F>(
         broker: &SharedBroker,
         queue: Option<&CompletionQueue>,
@@ -69,7 +69,7 @@ impl Call {
         Self { slot, submission: Own::new(submission), placement: None }
     }
 
-    /// Says where its place in the queue can be asked for.
+    /// Attaches the handle for querying the queue position.
     pub(crate) fn with_placement(self, placement: Option<Placement>) -> Self {
         Self { placement: placement.map(Own::new), ..self }
     }
@@ -77,15 +77,15 @@ impl Call {
 
 #[pymethods]
 impl Call {
-    /// Blocks until there is an outcome. Signals are seen to if this is the
-    /// thread that they go to; what their handlers raise ends the call. It is
-    /// abandoned, and so cancelled, when it is not over after `timeout_secs`.
+    /// Blocks until there is an outcome. On the thread that receives signals, their handlers run, and an
+    /// exception from a handler aborts the call. The call is abandoned, and therefore cancelled, if it
+    /// has not completed after `timeout_secs`.
     #[pyo3(signature = (sees_signals, timeout_secs=None))]
     fn wait(&self, py: Python<'_>, sees_signals: bool, timeout_secs: Option<f64>) -> PyResult<Told> {
         let timeout = timeout_secs.map(|secs| Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX));
         let start = Instant::now();
         loop {
-            // A handler may have forked, and here is the child.
+            // A signal handler may have forked, in which case this is the child.
             if self.submission.get().is_none() {
                 return Ok(self.slot.tell(Outcome::Refused(Refusal::Forked)));
             }
@@ -108,7 +108,7 @@ impl Call {
         }
     }
 
-    /// Ends it, from any thread; whoever waits for the outcome is told so.
+    /// Cancels the request from any thread and notifies its waiter.
     fn cancel(&self) {
         if let Some(Some(submission)) = self.submission.get() {
             self.slot.cancelled.store(true, Ordering::Release);
@@ -116,8 +116,8 @@ impl Call {
         }
     }
 
-    /// Ends it and forgets it: nobody waits for the outcome any more. A ticket
-    /// that has come, or comes yet, is given back.
+    /// Cancels the request and discards its outcome. A lock that was already granted, or is granted
+    /// later, is released.
     fn abandon(&self) {
         if let Some(submission) = self.submission.get() {
             self.slot.abandon();
@@ -127,7 +127,7 @@ impl Call {
         }
     }
 
-    /// Asks for the place of an acquire in its queue.
+    /// Queries the queue position of an acquire.
     fn place(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Self {
         let placement = self.placement.as_ref().and_then(Own::get).cloned();
         let question = placement.map(|placement| async move { placement.place().await });

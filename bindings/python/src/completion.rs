@@ -1,9 +1,8 @@
-//! What requests came to, on its way to the thread or the event loop that waits for it.
+//! Delivery of outcomes to the waiting thread or event loop.
 //!
-//! A loop sleeps in its selector, where only a file descriptor wakes it. A wake
-//! costs a system call, so one is paid for each batch and not for each outcome:
-//! only what comes into an empty queue rings. Neither side waits for the other,
-//! and the broker's thread never needs the interpreter's lock.
+//! An event loop sleeps in its selector, where only a file descriptor can wake it. A wake-up costs a
+//! system call, so it is paid once per batch: only a push to an empty queue writes to the pipe. Neither
+//! side blocks on the other, and the client thread never needs the GIL.
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::mem;
@@ -18,13 +17,13 @@ use ticketing::{Place, Ticket, TicketError, Tickets, Verdict};
 use crate::process::{Own, SharedBroker};
 use crate::refusal::Refusal;
 
-/// What a request came to. Tickets and errors lead to connections, so a fork
-/// must not drop them.
+/// The outcome of a request. Tickets and errors reference connections, so a forked child must not drop
+/// them.
 pub(crate) enum Outcome {
     Done,
     Held(Own<Locks>),
     Place(Place),
-    /// Of a lock that is kept: whether it is lost, or was given back.
+    /// For an auto-renewed lock: `true` if it was lost, `false` if it was released.
     Lost(bool),
     Failed(Own<TicketError>),
     Refused(Refusal),
@@ -81,11 +80,11 @@ impl Outcome {
     }
 }
 
-/// Where an outcome lies until somebody takes it.
+/// Holds an outcome until it is taken.
 pub(crate) struct Slot {
     state: Mutex<State>,
     ended: Condvar,
-    /// Whose loop is told, under which number. `None`: a thread waits.
+    /// The queue to notify and the call number; `None` for a blocking call.
     queue: Option<(Arc<Queue>, u64)>,
     pub(crate) cancelled: AtomicBool,
     pub(crate) broker: SharedBroker,
@@ -94,7 +93,7 @@ pub(crate) struct Slot {
 enum State {
     Pending,
     Ended(Outcome),
-    /// It was taken, or nobody wants it any more.
+    /// The outcome was taken or abandoned.
     Over,
 }
 
@@ -109,9 +108,8 @@ impl Slot {
         })
     }
 
-    /// Puts the outcome in and tells whoever waits for it. What nobody wants is
-    /// dropped, and a ticket is given back by that; a loop is told all the same,
-    /// since it remembers the call until then.
+    /// Stores the outcome and notifies the waiter. An abandoned outcome is dropped, which releases its
+    /// ticket. An event loop is notified even then, because it tracks the call until it completes.
     pub(crate) fn put(self: &Arc<Self>, outcome: Outcome) {
         let unwanted = {
             let mut state = self.state();
@@ -134,7 +132,7 @@ impl Slot {
         }
     }
 
-    /// The outcome, for the one who asks first; for the others it is cancelled.
+    /// Takes the outcome. Only the first caller receives it; later callers see a cancellation.
     pub(crate) fn take(&self) -> Option<Told> {
         let mut state = self.state();
         match mem::replace(&mut *state, State::Over) {
@@ -151,14 +149,14 @@ impl Slot {
         Told { outcome, broker: Arc::clone(&self.broker) }
     }
 
-    /// Nobody wants the outcome, whether it is there already or still comes.
+    /// Discards the outcome, whether or not it has arrived.
     pub(crate) fn abandon(&self) {
         let left = mem::replace(&mut *self.state(), State::Over);
-        // Not under the lock: a ticket in it is given back here.
+        // Dropped outside the mutex, because dropping a ticket releases it.
         drop(left);
     }
 
-    /// Sleeps until there is an outcome, or for so long.
+    /// Blocks until there is an outcome or `at_most` elapses.
     pub(crate) fn sleep(&self, at_most: Option<Duration>) {
         let state = self.state();
         let pending = |state: &mut State| matches!(state, State::Pending);
@@ -173,18 +171,18 @@ impl Slot {
     }
 }
 
-/// An outcome on its way to Python.
+/// An outcome awaiting conversion to a Python value.
 pub(crate) struct Told {
     pub(crate) outcome: Outcome,
     pub(crate) broker: SharedBroker,
 }
 
-/// The numbers of calls that have ended, and where their outcomes are.
+/// The numbers of completed calls, with the slots that hold their outcomes.
 type Completions = Vec<(u64, Arc<Slot>)>;
 
 /// The completion queue of one event loop.
 pub(crate) struct Queue {
-    /// `None`: nobody will look any more.
+    /// `None` once the queue is closed.
     ended: Mutex<Option<Completions>>,
     bell: PipeWriter,
     ear: PipeReader,
@@ -198,12 +196,12 @@ impl Queue {
         Ok(Self { ended: Mutex::new(Some(Vec::new())), bell, ear })
     }
 
-    /// What becomes readable when there is something to take.
+    /// The file descriptor that becomes readable when outcomes are available.
     pub(crate) fn descriptor(&self) -> RawFd {
         self.ear.as_raw_fd()
     }
 
-    /// Brings a call that has ended. Gives it back if nobody will look.
+    /// Enqueues a completed call. Returns it if the queue is closed.
     fn push(self: &Arc<Self>, number: u64, slot: Arc<Slot>) -> Result<(), Arc<Slot>> {
         let was_empty = match &mut *self.ended() {
             None => return Err(slot),
@@ -214,21 +212,21 @@ impl Queue {
         };
         if was_empty {
             let queue = Arc::clone(self);
-            // The one way to fail is a pipe that is full, and then it has rung.
+            // The write fails only if the pipe is full, and then a wake-up is already pending.
             after_batch(move || drop((&queue.bell).write(&[1])));
         }
         Ok(())
     }
 
     pub(crate) fn take(&self) -> Completions {
-        // Silenced first: what comes after that rings again.
+        // Drain the pipe first, so that a later push triggers a new wake-up.
         let mut rings = [0; 16];
         while (&self.ear).read(&mut rings).is_ok_and(|count| count == rings.len()) {}
         self.ended().as_mut().map(mem::take).unwrap_or_default()
     }
 
     pub(crate) fn close(&self) {
-        // Not under the lock: what is dropped here gives locks back.
+        // Dropped outside the mutex, because dropping tickets releases them.
         let left = self.ended().take();
         for (_, slot) in left.unwrap_or_default() {
             slot.abandon();

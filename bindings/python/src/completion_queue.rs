@@ -1,4 +1,4 @@
-//! The completion queue of an event loop, from Python's side.
+//! The completion queue of an event loop, as exposed to Python.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -9,13 +9,13 @@ use pyo3::prelude::*;
 use crate::completion::{Queue, Told};
 use crate::process::{Own, SharedBroker};
 
-/// The queue of one event loop. In a fork it is of no use, for its pipe leads to
-/// the parent's loop, too.
+/// The completion queue of one event loop. Unusable in a forked child, which shares its pipe with the
+/// parent's loop.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct CompletionQueue {
     queue: Arc<Queue>,
     here: Own<()>,
-    /// While requests are gathered: the brokers that have some of them.
+    /// While batching: the clients that have deferred requests.
     gathered: Mutex<Option<Vec<SharedBroker>>>,
 }
 
@@ -24,7 +24,7 @@ impl CompletionQueue {
         self.here.get().map(|()| &self.queue)
     }
 
-    /// Whether a request of this broker may wait for `send_gathered`.
+    /// Whether a request of this client may be deferred until `send_gathered`.
     pub(crate) fn gathers(&self, broker: &SharedBroker) -> bool {
         let mut gathered = self.gathered();
         let Some(brokers) = &mut *gathered else { return false };
@@ -46,23 +46,23 @@ impl CompletionQueue {
         Ok(Self { queue: Arc::new(Queue::new()?), here: Own::new(()), gathered: Mutex::new(None) })
     }
 
-    /// Whether it was made in this process.
+    /// Whether the queue was created in this process.
     fn is_here(&self) -> bool {
         self.here.get().is_some()
     }
 
-    /// What becomes readable when there is something to take.
+    /// The file descriptor that becomes readable when outcomes are available.
     fn fileno(&self) -> RawFd {
         self.queue.descriptor()
     }
 
-    /// Requests that are begun from now on may wait a moment for others: reaching a broker's thread costs a
-    /// system call.
+    /// Starts a batch. Subsequent requests may be deferred briefly, because waking a client thread costs
+    /// a system call.
     fn gather(&self) {
         self.gathered().get_or_insert_default();
     }
 
-    /// Sends what was gathered.
+    /// Sends the batched requests.
     fn send_gathered(&self) {
         let brokers = self.gathered().take();
         for broker in brokers.iter().flatten().filter_map(|broker| broker.get()) {
@@ -70,14 +70,13 @@ impl CompletionQueue {
         }
     }
 
-    /// Takes what has come: pairs of a call's number and its outcome.
+    /// Takes the completed calls, as pairs of call number and outcome.
     fn take(&self) -> Vec<(u64, Told)> {
         let ended = self.queue().map(|queue| queue.take()).unwrap_or_default();
         ended.into_iter().filter_map(|(number, slot)| Some((number, slot.take()?))).collect()
     }
 
-    /// Says that nobody will look any more: tickets that have come, or still
-    /// come, are given back.
+    /// Closes the queue. Undelivered tickets, including those that arrive later, are released.
     fn close(&self) {
         if let Some(queue) = self.queue() {
             queue.close();

@@ -1,4 +1,4 @@
-//! What went wrong, on its way to an exception.
+//! Error data from which Python builds an exception.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::seconds::{self, Seconds};
 /// Class, message, key, owner and token.
 type Other = (&'static str, String, Option<String>, Option<u64>, Option<u64>);
 
-/// What went wrong: the data of an exception.
+/// The data of an exception.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Failure {
     #[pyo3(get)]
@@ -28,15 +28,15 @@ pub(crate) struct Failure {
     owner: Option<u64>,
     #[pyo3(get)]
     token: Option<u64>,
-    /// What went wrong with other locks in the same call.
+    /// Errors for other locks in the same call.
     #[pyo3(get)]
     others: Vec<Other>,
-    /// What can be asked how it stands, if it is uncertain.
+    /// The client and error needed to verify an indeterminate acquire.
     uncertain: Option<(SharedBroker, Own<Arc<TicketError>>)>,
 }
 
 impl Failure {
-    /// An error of the core, with all its causes in one line.
+    /// Converts a core error, formatting all its causes on one line.
     pub(crate) fn told(broker: &SharedBroker, error: TicketError) -> Self {
         let mut failure = Self::plain(&error);
         if error.is_indeterminate() {
@@ -45,7 +45,7 @@ impl Failure {
         failure
     }
 
-    /// An error of which nothing more can be asked.
+    /// Converts an error that cannot be verified.
     pub(crate) fn plain(error: &TicketError) -> Self {
         let (class_name, message, key, owner, token) = data(error);
         let others = error.others().iter().map(data).collect();
@@ -70,8 +70,8 @@ impl From<Refusal> for Failure {
 
 #[pymethods]
 impl Failure {
-    /// Clears an uncertain acquire up: a `Held`, or `None` if it never will be
-    /// one. `None` in place of the call: there is nothing uncertain.
+    /// Resolves an indeterminate acquire. The outcome is a `Held`, or `None` if the lock will never be
+    /// granted. Returns `None` instead of a call if there is nothing to verify.
     fn verify(
         &self,
         queue: Option<&Bound<'_, CompletionQueue>>,

@@ -1,9 +1,9 @@
-//! Hears of each fork, also of those that a program makes in C, and keeps our one thread of Python away from the
-//! interpreter's lock meanwhile.
+//! Detects every fork, including those made from C, and keeps the binding's Python thread from taking
+//! the GIL during one.
 //!
-//! uwsgi frees that lock before it forks its workers. If another thread takes it just then, it is
-//! held for ever in the worker, which has no such thread, and the worker never starts. Programs that
-//! fork in Python hold the lock themselves.
+//! uwsgi releases the GIL before it forks its workers. If another thread takes it at that moment, it
+//! stays locked in the worker, where that thread does not exist, and the worker never starts. Programs
+//! that fork from Python hold the GIL themselves.
 
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
@@ -16,49 +16,50 @@ use pyo3::prelude::*;
 
 use crate::process;
 
-/// How long a fork waits for the thread, which may be in a slow handler of the program.
+/// How long a fork waits for the thread, which may be running a slow application handler.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// How often it looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_micros(100);
 
-/// Whether the thread holds the interpreter's lock, or is about to ask for it.
+/// Whether the thread holds the GIL or is about to request it.
 static IN_PYTHON: AtomicBool = AtomicBool::new(false);
 
-/// Whether a fork is under way for which the thread has to wait.
+/// Whether a fork is in progress that the thread must wait for.
 static FORKING: AtomicBool = AtomicBool::new(false);
 
-/// Whether the fork that comes is made by Python, which holds the lock.
+/// Whether the next fork is made by Python, which holds the GIL.
 static BY_PYTHON: AtomicBool = AtomicBool::new(false);
 
-/// Has the functions below called around each fork from now on. Called once, before anything else is made.
+/// Registers the fork handlers. Called once, before anything else is created.
 #[pyfunction]
 pub(crate) fn watch_forks() -> io::Result<()> {
     static HANDLERS: Once = Once::new();
     let mut failure = 0;
     HANDLERS.call_once(|| {
-        // SAFETY: The three functions touch atomics and sleep, which every thread may do around a fork. The module
-        // is never unloaded.
+        // SAFETY: The three handlers only access atomics and sleep, which any thread may do around a
+        // fork. The module is never unloaded.
         failure = unsafe { libc::pthread_atfork(Some(prepare), Some(resume), Some(begin_anew)) };
     });
     if failure == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(failure)) }
 }
 
-/// Before the thread is started: from now on a fork waits until it reads.
+/// Called before the thread starts. A fork then waits until the thread is reading.
 pub(super) fn expect_reader() {
     IN_PYTHON.store(true, Ordering::SeqCst);
 }
 
-/// Called around a fork that Python makes.
+/// Called before and after a fork made by Python.
 #[pyfunction]
 pub(crate) fn python_forks(begins: bool) {
     BY_PYTHON.store(begins, Ordering::SeqCst);
 }
 
-/// What comes next out of a pipe, once there is something; nothing at its end.
+/// Blocks until the pipe has data and returns it. The result is empty at EOF.
 #[pyfunction]
 pub(crate) fn read_log(py: Python<'_>, pipe: RawFd) -> io::Result<Vec<u8>> {
-    // SAFETY: The caller got it from `open_log`, and closes it only where this thread does not run.
+    // SAFETY: The caller obtained the descriptor from `open_log`, and closes it only where this thread
+    // is not running.
     let pipe = unsafe { BorrowedFd::borrow_raw(pipe) };
     py.detach(|| {
         let mut chunk = vec![0; 65_536];
@@ -70,7 +71,7 @@ pub(crate) fn read_log(py: Python<'_>, pipe: RawFd) -> io::Result<Vec<u8>> {
     })
 }
 
-/// Lets a fork that waits for the thread go first, between two lines of the log.
+/// Yields to a waiting fork, between two log lines.
 #[pyfunction]
 pub(crate) fn yield_to_forks(py: Python<'_>) {
     py.detach(|| {
@@ -79,7 +80,7 @@ pub(crate) fn yield_to_forks(py: Python<'_>) {
     });
 }
 
-/// Comes back when no fork is under way, and none begins from there on.
+/// Returns once no fork is in progress, and holds back subsequent forks.
 fn enter_python() {
     loop {
         IN_PYTHON.store(true, Ordering::SeqCst);

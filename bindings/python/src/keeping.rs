@@ -1,4 +1,4 @@
-//! What tells of a lock whose lease is renewed.
+//! Loss notification for auto-renewed locks.
 
 use pyo3::prelude::*;
 use ticketing::Kept;
@@ -10,7 +10,7 @@ use crate::process::{Own, SharedBroker};
 use crate::refusal::Refusal;
 use crate::seconds::{self, Seconds};
 
-/// The renewals of a lock that is kept. They end with its ticket, not with this.
+/// The auto-renewal of a lock. Renewal stops with the ticket, not with this object.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Keeping {
     kept: Own<Kept>,
@@ -25,26 +25,26 @@ impl Keeping {
 
 #[pymethods]
 impl Keeping {
-    /// Whether the lock is lost. In a fork it is: the parent has it.
+    /// Whether the lock is lost. Always true in a forked child, because the parent holds the lock.
     fn is_lost(&self) -> bool {
         self.kept.get().is_none_or(Kept::is_lost)
     }
 
-    /// Waits until the lock is over: `True` if it is lost, `False` if it was given back.
+    /// Waits until the lock is no longer held: `True` if it was lost, `False` if it was released.
     fn lost(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Call {
         let end = self.kept.get().cloned().map(|kept| async move { kept.lost().await });
         Call::start(&self.broker, queue.map(Bound::get), number, end.ok_or(Refusal::Forked))
     }
 }
 
-/// What becomes of an argument that should be a duration.
+/// The result of parsing a duration argument.
 #[derive(IntoPyObject)]
 pub(crate) enum Secs {
     Secs(f64),
     Failure(Failure),
 }
 
-/// Reads a duration that is needed before, or beside, the core: as seconds.
+/// Parses a duration that the Python layer needs itself, and returns it in seconds.
 #[pyfunction]
 pub(crate) fn read_secs(name: &str, value: Seconds<'_, '_>) -> PyResult<Secs> {
     let duration = seconds::read(name, value)?;

@@ -1,14 +1,12 @@
-//! The Ticketing client for Python, up to where Python takes over.
+//! The native layer of the Ticketing client for Python.
 //!
-//! Everything that a client does is done by the crate `ticketing`, on a thread
-//! of its own. Here its requests become `Call`s, their outcomes
-//! come back through a `CompletionQueue` for each event loop, or to a
-//! thread that waits without the interpreter's lock, and errors become data
-//! (`Failure`). Exceptions, event loops, `with` and
-//! decorators are Python's own business, in `python/ticketing`.
+//! All client logic is in the `ticketing` crate and runs on a dedicated thread. This crate wraps
+//! requests as `Call`s and errors as data (`Failure`). Outcomes are delivered through a
+//! `CompletionQueue` per event loop, or to a thread that blocks without holding the GIL. Exceptions,
+//! event loops, `with` and decorators are implemented in `python/ticketing`.
 //!
-//! Nothing here calls code of Python, so a thread that the interpreter ends has
-//! no frame of Rust on its stack.
+//! This crate never calls Python code, so a thread that the interpreter terminates has no Rust frames on
+//! its stack.
 
 #![cfg(unix)]
 #![allow(unsafe_code, reason = "the macros of PyO3 expand to it; only `forks_in_c` has some of its own")]
@@ -30,12 +28,12 @@ mod ticket;
 
 use pyo3::prelude::*;
 
-/// The extension module: the core's broker, and how outcomes come back.
+/// The extension module: the core client and the delivery of outcomes.
 ///
-/// Each method that begins a request takes a `CompletionQueue` and a number, under which the
-/// outcome comes there; without a queue, `Call.wait` blocks for it.
+/// Each method that starts a request takes a `CompletionQueue` and a call number, under which the
+/// outcome is delivered. Without a queue, `Call.wait` blocks for the outcome.
 ///
-/// Its stub, `_ticketing.pyi`, is made from the code in Rust by `cargo xtask docs`.
+/// `cargo xtask docs` generates the stub, `_ticketing.pyi`, from the Rust source.
 #[pymodule(name = "_ticketing")]
 mod module {
     #[pymodule_export]

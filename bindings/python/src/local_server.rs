@@ -1,4 +1,4 @@
-//! A server on a thread of this process, for unit tests.
+//! An in-process server for unit tests.
 
 use std::io;
 use std::sync::Mutex;
@@ -10,10 +10,10 @@ use ticketing_server::InProcess;
 
 use crate::process::{Inside, Own};
 
-/// It serves until it is stopped.
+/// An in-process server that runs until it is stopped.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct LocalServer {
-    /// Where, as `host:port`.
+    /// The listen address, as `host:port`.
     #[pyo3(get)]
     address: String,
     server: Mutex<Option<Own<InProcess>>>,
@@ -21,7 +21,7 @@ pub(crate) struct LocalServer {
 
 #[pymethods]
 impl LocalServer {
-    /// Starts one.
+    /// Starts a server.
     #[staticmethod]
     fn start(py: Python<'_>) -> io::Result<Self> {
         let inside = Inside::enter();
@@ -31,7 +31,8 @@ impl LocalServer {
         Ok(Self { address: server.address().to_string(), server: Mutex::new(Some(Own::new(server))) })
     }
 
-    /// Ends it and all its connections. In a fork it does nothing: the server is the parent's.
+    /// Stops the server and closes its connections. Does nothing in a forked child, because the server
+    /// belongs to the parent.
     fn stop(&self, py: Python<'_>) {
         let inside = Inside::enter();
         py.detach(|| drop(self.server.lock().unwrap_or_else(PoisonError::into_inner).take()));

@@ -1,8 +1,8 @@
-//! What the core has to tell, on its way to Python's `logging`.
+//! Forwards the core's log events to Python's `logging`.
 //!
-//! It goes into a pipe that a thread of Python reads. The broker's thread never
-//! asks for the interpreter's lock and never waits: what does not fit in the
-//! pipe is counted, and the number is told later. A fork gets a pipe of its own.
+//! Events are written to a pipe that a Python thread reads. The client thread never takes the GIL and
+//! never blocks: lines that do not fit in the pipe are dropped, and their count is reported later. A
+//! forked child gets its own pipe.
 
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
@@ -19,8 +19,8 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use crate::forks_in_c::expect_reader;
 use crate::process::Own;
 
-/// So long that every sentence of the core fits, and so short that a line of
-/// it, each byte escaped, is written whole or not at all.
+/// Large enough for every core message, and small enough that a line is written atomically even if every
+/// byte is escaped.
 const MAX_MESSAGE_BYTES: usize = 600;
 
 static PIPE: ArcSwapOption<Pipe> = ArcSwapOption::const_empty();
@@ -30,12 +30,11 @@ struct Pipe {
     here: Own<()>,
 }
 
-/// Lines that found no room.
+/// The number of lines dropped because the pipe was full.
 static LOST: AtomicU64 = AtomicU64::new(0);
 
-/// Opens the pipe of this process: the file descriptor from which lines come,
-/// each a JSON list of the level as `logging` counts it, and a message. A thread that reads it
-/// does so with `read_log`.
+/// Opens this process's log pipe and returns the file descriptor to read with `read_log`. Each line is a
+/// JSON list of the `logging` level and the message.
 #[pyfunction]
 pub(crate) fn open_log(is_threaded: bool) -> io::Result<RawFd> {
     if is_threaded {
@@ -44,19 +43,18 @@ pub(crate) fn open_log(is_threaded: bool) -> io::Result<RawFd> {
     let (reader, writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&writer, true)?;
     PIPE.store(Some(Arc::new(Pipe { writer, here: Own::new(()) })));
-    // It is set for good; a second interpreter of this process shares it.
+    // The subscriber is permanent; a second interpreter in this process shares it.
     let _ = tracing::subscriber::set_global_default(Forward);
     Ok(reader.into_raw_fd())
 }
 
-/// Closes the pipe: its reader comes to an end, and what there is to tell is lost.
+/// Closes the pipe. Its reader sees EOF, and further events are dropped.
 #[pyfunction]
 pub(crate) fn close_log() {
     PIPE.store(None);
 }
 
-/// Takes the events of the core, and leaves out its spans, which would cost
-/// something with each request.
+/// Forwards the core's events. Spans are disabled, because they would add overhead to every request.
 struct Forward;
 
 impl Subscriber for Forward {
@@ -65,7 +63,7 @@ impl Subscriber for Forward {
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
-        // No span is enabled, so nobody asks.
+        // Never called, because no span is enabled.
         Id::from_u64(1)
     }
 
@@ -93,7 +91,7 @@ impl Subscriber for Forward {
     fn exit(&self, _: &Id) {}
 }
 
-/// Writes a line, and says whether there was room for it.
+/// Writes a line and returns whether it fit in the pipe.
 fn write(level: u8, message: &str) -> bool {
     let pipe = PIPE.load();
     let Some(pipe) = pipe.as_ref().filter(|pipe| pipe.here.get().is_some()) else { return false };
@@ -101,7 +99,7 @@ fn write(level: u8, message: &str) -> bool {
     (&pipe.writer).write(line.as_bytes()).is_ok()
 }
 
-/// The number that `logging` has for a level.
+/// Maps a level to its `logging` number.
 fn level(level: Level) -> u8 {
     match level {
         Level::ERROR => 40,
@@ -111,7 +109,7 @@ fn level(level: Level) -> u8 {
     }
 }
 
-/// An event as a sentence, with its fields behind it.
+/// An event formatted as its message followed by its fields.
 #[derive(Default)]
 struct Text {
     message: String,
@@ -120,7 +118,7 @@ struct Text {
 
 impl Visit for Text {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // Writing to a string does not fail.
+        // Writing to a string cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.fields, " {name}={value:?}"),

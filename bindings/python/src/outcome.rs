@@ -1,4 +1,4 @@
-//! What a request came to, as a value of Python.
+//! Conversion of outcomes to Python values.
 
 use pyo3::inspect::PyStaticExpr;
 use pyo3::prelude::*;

@@ -1,9 +1,8 @@
-//! Forks, and threads that are inside while the interpreter ends.
+//! Fork safety, and tracking of threads in native code during interpreter shutdown.
 //!
-//! A fork copies the memory and one thread. The thread that does the work of a
-//! broker is not there, and a lock that it held stays locked for ever. So
-//! nothing of another process is used, and nothing of it is dropped either:
-//! that, too, would take locks, and give back what the parent holds.
+//! A fork copies the memory but only one thread. The client thread does not exist in the child, and any
+//! mutex it held stays locked. Inherited values are therefore neither used nor dropped: dropping them
+//! would also take mutexes, and would release the parent's locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,34 +12,34 @@ use std::time::{Duration, Instant};
 use pyo3::prelude::*;
 use ticketing::embed::Embedded;
 
-/// How many forks lie between this process and the one that loaded the module. So it tells processes apart that
-/// can have got a value from each other, and costs no system call.
+/// The number of forks between the process that loaded the module and this one. It distinguishes
+/// processes that can inherit values from each other, without a system call.
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
-/// How many threads of this process are in here without the interpreter's lock.
+/// The number of threads running in this module without the GIL.
 static INSIDE: AtomicUsize = AtomicUsize::new(0);
 
-/// Called in the child of a fork, before anything else. Touches atomics only.
+/// Called first in a forked child. Accesses only atomics.
 pub(crate) fn begin_anew() {
     FORKS.fetch_add(1, Ordering::AcqRel);
     INSIDE.store(0, Ordering::Release);
 }
 
-/// How many forks lie between this process and the one that loaded the module.
+/// The number of forks between the process that loaded the module and this one.
 #[pyfunction]
 pub(crate) fn forks() -> u64 {
     FORKS.load(Ordering::Acquire)
 }
 
-/// The broker that everything comes of; out of reach in a fork.
+/// The shared client; inaccessible in a forked child.
 pub(crate) type SharedBroker = Arc<Own<Embedded>>;
 
-/// A value of the process that made it. In a fork it is out of reach, and is
-/// forgotten in place of being dropped.
+/// A value owned by the process that created it. In a forked child it is inaccessible, and is leaked
+/// instead of dropped.
 #[derive(Debug)]
 pub(crate) struct Own<T> {
     value: Option<T>,
-    /// Of the process that made it.
+    /// The fork count of the creating process.
     forks: u64,
 }
 
@@ -53,12 +52,12 @@ impl<T> Own<T> {
         forks() == self.forks
     }
 
-    /// The value, unless this is a fork.
+    /// Returns the value, or `None` in a forked child.
     pub(crate) fn get(&self) -> Option<&T> {
         if self.is_here() { self.value.as_ref() } else { None }
     }
 
-    /// Takes the value, unless this is a fork.
+    /// Takes the value, or returns `None` in a forked child.
     pub(crate) fn into_inner(mut self) -> Option<T> {
         if self.is_here() { self.value.take() } else { None }
     }
@@ -72,7 +71,7 @@ impl<T> Drop for Own<T> {
     }
 }
 
-/// Held by a thread while it is in here without the interpreter's lock.
+/// A guard that a thread holds while it runs in this module without the GIL.
 pub(crate) struct Inside(Own<()>);
 
 impl Inside {
@@ -84,17 +83,17 @@ impl Inside {
 
 impl Drop for Inside {
     fn drop(&mut self) {
-        // A fork has begun to count anew.
+        // A fork resets the counter.
         if self.0.get().is_some() {
             INSIDE.fetch_sub(1, Ordering::AcqRel);
         }
     }
 }
 
-/// Waits until no thread is inside, and says whether it came to that.
+/// Waits until no thread is running in this module, and returns whether that happened in time.
 ///
-/// An interpreter that ends kills each thread that asks for its lock, and a
-/// thread must not be killed with frames of Rust on its stack.
+/// During shutdown, the interpreter kills every thread that requests the GIL, and a thread must not be
+/// killed with Rust frames on its stack.
 #[pyfunction]
 pub(crate) fn settle(py: Python<'_>, timeout_secs: f64) -> bool {
     let patience = Duration::try_from_secs_f64(timeout_secs).unwrap_or_default();

@@ -1,23 +1,23 @@
-//! What the binding refuses by itself, and the names of the exceptions.
+//! Errors raised by the binding itself, and the names of the exception classes.
 //!
-//! The exceptions are classes of Python. Here they have only their names, so
-//! that a kind without a class does not compile.
+//! The classes are defined in Python. Their names are listed here so that an error kind without a class
+//! fails to compile.
 
 use pyo3::prelude::*;
 use ticketing::ErrorKind;
 
-/// What the binding refuses by itself, since it never gets as far as the core.
+/// A request that the binding rejects before it reaches the core.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// A value that the types of the core cannot hold.
+    /// A value that the core's types cannot represent.
     Invalid(String),
-    /// The broker belongs to another process.
+    /// The client belongs to another process.
     Forked,
-    /// The broker was closed under the request.
+    /// The client was closed while the request was in flight.
     Closed,
-    /// The ticket was released or detached before.
+    /// The ticket was already released or detached.
     Gone { key: String, token: u64 },
-    /// There is no acquire under way whose place could be asked for.
+    /// There is no pending acquire whose queue position could be queried.
     NotWaiting,
 }
 
@@ -46,7 +46,7 @@ impl Refusal {
     }
 }
 
-/// The name of the exception class of each kind.
+/// Returns the name of the exception class for an error kind.
 pub(crate) const fn class(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Timeout => "TicketTimeout",
@@ -66,7 +66,7 @@ pub(crate) const fn class(kind: ErrorKind) -> &'static str {
     }
 }
 
-/// Each kind by its shared name, and the name of its exception class.
+/// Returns the language-independent name of each error kind, with the name of its exception class.
 #[pyfunction]
 pub(crate) fn kinds() -> Vec<(&'static str, &'static str)> {
     ErrorKind::ALL.iter().map(|kind| (kind.as_str(), class(*kind))).collect()

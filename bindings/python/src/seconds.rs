@@ -1,4 +1,4 @@
-//! Durations as Python has them: seconds as `int` or `float`, or a `timedelta`.
+//! Python durations: seconds as `int` or `float`, or a `timedelta`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(crate) fn defaults() -> (u64, u64) {
     (wait.as_secs(), lease.as_secs())
 }
 
-/// An argument that should be a duration.
+/// An unvalidated duration argument.
 #[derive(Clone, Copy)]
 pub(crate) struct Seconds<'a, 'py>(Borrowed<'a, 'py, PyAny>);
 
@@ -36,12 +36,12 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Seconds<'a, 'py> {
     }
 }
 
-/// Reads the argument `name`.
+/// Parses the argument `name`.
 ///
 /// # Errors
-/// `TypeError` for what is no duration at all. A [`Refusal`] within for what
-/// the core has no value for: negative, infinite, not a number. What is too long to
-/// count is the longest there is, which the core refuses where it matters.
+/// `TypeError` if the value is not a duration. An inner [`Refusal`] if the core cannot represent it:
+/// negative, infinite or NaN. A value that overflows saturates to the maximum, which the core rejects
+/// where it matters.
 pub(crate) fn read(name: &str, Seconds(value): Seconds<'_, '_>) -> PyResult<Result<Duration, Refusal>> {
     let duration = if let Ok(number) = value.cast::<PyFloat>() {
         of_float(number.value()).ok_or_else(|| shown::<PyFloat>(&value))
@@ -60,10 +60,11 @@ pub(crate) fn read(name: &str, Seconds(value): Seconds<'_, '_>) -> PyResult<Resu
     }))
 }
 
-/// What a refusal says of a value. Its type `T` is asked, since a class made of that may do anything.
+/// Formats a value for an error message. Uses the base type `T`, because a subclass may run arbitrary
+/// code.
 pub(crate) fn shown<T: PyTypeInfo>(value: &Bound<'_, PyAny>) -> String {
     let text = value.py().get_type::<T>().call_method1("__repr__", (value,));
-    // Python writes no number of thousands of digits.
+    // Python refuses to format integers with thousands of digits.
     text.map_or_else(|_| "<too long to display>".to_owned(), |text| text.to_string())
 }
 
@@ -86,7 +87,7 @@ fn of_float(secs: f64) -> Option<Duration> {
 }
 
 fn of_delta(delta: &Bound<'_, PyDelta>) -> Option<Duration> {
-    // Days alone have the sign.
+    // Only the days carry the sign.
     let days = u64::try_from(delta.get_days()).ok()?;
     let secs = u64::try_from(delta.get_seconds()).ok()?;
     let micros = u64::try_from(delta.get_microseconds()).ok()?;

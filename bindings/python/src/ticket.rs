@@ -1,4 +1,4 @@
-//! A lock that is held, or several that were acquired together.
+//! A held lock, or several that were acquired together.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -14,19 +14,19 @@ use crate::process::{Own, SharedBroker};
 use crate::refusal::Refusal;
 use crate::seconds::{self, Seconds};
 
-/// The core's ticket. Collected before it was released, it is given back; in a
-/// fork it is forgotten, for it is the parent's.
+/// The core's ticket. The lock is released if the ticket is garbage-collected, except in a forked child,
+/// where it belongs to the parent.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Held {
-    /// That of the first lock, where there are several.
+    /// For a multi-lock ticket, the value of the first lock.
     #[pyo3(get)]
     key: String,
     #[pyo3(get)]
     token: u64,
-    /// 0 where there are several: each has its own.
+    /// 0 for a multi-lock ticket, where each lock has its own.
     #[pyo3(get)]
     owner: u64,
-    /// Name and fencing token of each, where there are several.
+    /// For a multi-lock ticket, the key and fencing token of each lock.
     #[pyo3(get)]
     tokens: Vec<(String, u64)>,
     domain: Option<Domain>,
@@ -34,10 +34,10 @@ pub(crate) struct Held {
     broker: SharedBroker,
 }
 
-/// Name, fencing token, owner, domain, and what is left of the lease in seconds.
+/// Key, fencing token, owner, domain, and remaining lease in seconds.
 type Detached = (String, u64, u64, Option<String>, f64);
 
-/// What becomes of the wish to keep a lock.
+/// The result of starting auto-renewal.
 #[derive(IntoPyObject)]
 pub(crate) enum Kept {
     Keeping(Keeping),
@@ -65,7 +65,7 @@ impl Held {
         Some(self.locks.get()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Uses what is held here.
+    /// Calls `use_them` with the held locks.
     fn with_locks<T>(&self, use_them: impl FnOnce(&Locks) -> T) -> Result<T, Refusal> {
         let locks = self.locks().ok_or(Refusal::Forked)?;
         locks.as_ref().map(use_them).ok_or_else(|| self.gone())
@@ -86,25 +86,25 @@ impl Held {
         self.domain.map(|domain| domain.to_string())
     }
 
-    /// Whether it is still to be released, here.
+    /// Whether this process is still responsible for releasing the lock.
     fn is_here(&self) -> bool {
         self.locks().is_some_and(|locks| locks.is_some())
     }
 
-    /// Why it is no longer here.
+    /// Returns the error that explains why the ticket is no longer usable.
     fn why_gone(&self) -> Failure {
         self.gone().into()
     }
 
-    /// Seconds that are surely left of the lease; 0 if nothing is, or if this
-    /// is no longer the one to release it.
+    /// A lower bound on the remaining lease, in seconds. 0 if the lease has expired or this ticket is no
+    /// longer responsible for the release.
     fn remaining(&self) -> f64 {
         self.locks().and_then(|locks| Some(locks.as_ref()?.remaining().as_secs_f64())).unwrap_or(0.0)
     }
 
-    /// Looks whether as much of the lease is left as was asked for, at the moment at which
-    /// the caller gets the ticket: its event loop, or other threads, may have kept it
-    /// waiting since the grant. If not, the lock is given back, and this is the error.
+    /// Rechecks the required minimum remaining lease when the caller receives the ticket, because its
+    /// event loop or other threads may have delayed it since the grant. If too little remains, releases
+    /// the lock and returns the error.
     fn check_lease(&self) -> Option<Failure> {
         let mut locks = self.locks()?;
         let failure = Failure::plain(&locks.as_ref()?.check_lease().err()?);
@@ -114,14 +114,14 @@ impl Held {
         Some(failure)
     }
 
-    /// Gives the lock back.
+    /// Releases the lock.
     fn release(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Call {
         let locks = self.locks().and_then(|mut locks| locks.take());
         let release = locks.map(Locks::release);
         Call::start(&self.broker, queue.map(Bound::get), number, release.ok_or_else(|| self.gone()))
     }
 
-    /// Asks for a longer lease.
+    /// Renews the lease.
     fn renew(
         &self,
         queue: Option<&Bound<'_, CompletionQueue>>,
@@ -133,7 +133,7 @@ impl Held {
         Ok(Call::start(&self.broker, queue.map(Bound::get), number, renewal))
     }
 
-    /// Has the lease renewed until the lock is over, for at most `up_to`.
+    /// Auto-renews the lease until the lock is released or lost, for at most `up_to`.
     fn keep(&self, up_to: Seconds<'_, '_>) -> PyResult<Kept> {
         let up_to = seconds::read("up_to", up_to)?;
         let kept = up_to.and_then(|up_to| self.with_locks(|locks| locks.keep(up_to)));
@@ -144,13 +144,14 @@ impl Held {
         })
     }
 
-    /// Gives the lock back in the background, as collecting it does, but at once.
+    /// Releases the lock in the background, without waiting for garbage collection.
     fn let_go(&self) {
         let locks = self.locks().and_then(|mut locks| locks.take());
         drop(locks);
     }
 
-    /// Leaves each lock to whoever has its key and token. `None`: it is no longer here.
+    /// Detaches each lock, so that it can be released by key and token. Returns `None` if the ticket is
+    /// no longer usable.
     fn detach(&self) -> Option<Vec<Detached>> {
         let locks = self.locks().and_then(|mut locks| locks.take())?;
         let detached = |Grant { key, token, owner, domain, remaining }| {
