@@ -66,12 +66,12 @@ struct BrokerThread {
     id: ThreadId,
     thread: Mutex<Option<JoinHandle<()>>>,
     process: u32,
-    /// How many submissions are under way.
+    /// The number of in-flight submissions.
     under_way: Arc<AtomicUsize>,
     intake: Arc<Intake<Job>>,
 }
 
-/// What is to be run on the broker's thread.
+/// A job to run on the client thread.
 type Job = Box<dyn FnOnce(&Here) + Send>;
 
 /// The context passed to a [job](Embedded::run) that runs on the client thread.
@@ -88,11 +88,11 @@ pub struct Begun(AbortHandle);
 #[derive(Clone, Debug)]
 pub struct Submission {
     thread: Arc<BrokerThread>,
-    /// Set when it has begun.
+    /// Set once the task has started.
     task: Arc<OnceLock<AbortHandle>>,
 }
 
-/// What the thread tells when it has started.
+/// The startup result that the thread reports.
 type Started = Result<TicketBroker, TicketError>;
 
 impl Embedded {
@@ -108,7 +108,7 @@ impl Embedded {
         let life = move || run(builder, &answer, &Here { under_way: submissions }, &jobs);
         let thread = thread::Builder::new().name("ticketing".to_owned());
         let thread = without_signals(|| thread.spawn(life)).map_err(Invalid::NoThread)?;
-        // The thread answers first of all.
+        // The thread reports its startup result before doing anything else.
         let gone = |_| Invalid::NoThread(std::io::ErrorKind::BrokenPipe.into());
         let broker = started.recv().map_err(gone)??;
         let id = thread.thread().id();
@@ -241,11 +241,11 @@ impl Embedded {
             return;
         }
         self.broker.shared().directory.advance(Phase::Draining);
-        // Whoever comes second waits for the lock, and so for the end of the thread, too. No future is
-        // waited for here: this must also do when the calling thread is at its end.
+        // A second caller blocks on the mutex, and so also waits for the thread to exit. No future is
+        // awaited, because this must also work while the calling thread is exiting.
         let mut thread = self.thread.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thread) = thread.take() {
-            // If it panicked, that was its last act.
+            // If the thread panicked, it has still exited.
             let _ = thread.join();
         }
     }
@@ -258,7 +258,7 @@ impl BrokerThread {
 }
 
 impl Here {
-    /// A job that panics is lost by itself: the thread goes on, and what it has not begun is dropped.
+    /// A panic affects only that job: the thread continues, and the job's unstarted work is dropped.
     fn run(&self, job: Job) {
         let _ = panic::catch_unwind(AssertUnwindSafe(|| job(self)));
     }
@@ -285,7 +285,7 @@ where
     F: Future<Output: Send> + Send + 'static,
     D: FnOnce(Option<F::Output>) + Send + 'static,
 {
-    // An async block would have room for the future twice, and all of it is copied several times.
+    // An async block would store the future twice, and the whole task is copied several times.
     tokio::spawn(future.map(move |outcome| told.tell(Some(outcome)))).abort_handle()
 }
 
@@ -300,7 +300,7 @@ impl Submission {
             return;
         }
         let task = Arc::clone(&self.task);
-        // On the broker's thread, where it has begun by then.
+        // Runs on the client thread, where the task has started by then.
         let abort = move |_: &Here| {
             if let Some(task) = task.get() {
                 task.abort();
@@ -344,11 +344,11 @@ pub fn message(error: &TicketError) -> String {
     chain(error)
 }
 
-/// How often what is under way is polled once the broker is done. All of it is
-/// awake by then and ends at its first poll, unless it is not the broker's.
+/// How often in-flight futures are polled after the client has closed. All have been woken by then and
+/// complete on the first poll, unless they do not belong to the client.
 const LAST_POLLS: usize = 64;
 
-/// The whole life of a broker's thread.
+/// The main function of the client thread.
 fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &Intake<Job>) {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -360,7 +360,7 @@ fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &I
     runtime.block_on(async {
         let built = builder.build();
         let shared: Option<Arc<Shared>> = built.as_ref().ok().map(TicketBroker::shared);
-        // Whoever asked may have gone: then the broker ends by being dropped.
+        // If the caller is gone, the client is dropped, which shuts it down.
         let _ = answer.send(built);
         if let Some(shared) = shared {
             tokio::select! {
@@ -376,19 +376,19 @@ fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &I
             tokio::task::yield_now().await;
         }
     });
-    // A name that is still being resolved must not hold the thread.
+    // A pending DNS lookup must not keep the thread alive.
     runtime.shutdown_background();
 }
 
-/// Calls back once, whatever becomes of its task.
+/// Invokes the callback exactly once, whether the task completes or is dropped.
 struct Told<T, D: FnOnce(Option<T>)> {
     done: Option<D>,
     outcome: PhantomData<fn(T)>,
-    /// Ends after the call.
+    /// Dropped after the callback.
     _under_way: UnderWay,
 }
 
-/// Counts a submission as long as it lives.
+/// Counts a submission as in flight until dropped.
 struct UnderWay(Arc<AtomicUsize>);
 
 impl UnderWay {

@@ -1,8 +1,8 @@
 'use strict';
 
-// Where the calls and the tickets of one broker are. Each call has a number, under which the addon
-// also keeps the ticket that it brings. Outcomes come back in batches, and each settles the call of
-// its number. What is called in one turn begins together.
+// Tracks the calls and tickets of one client. Each call has a number, under which the addon also
+// stores the ticket it acquires. Outcomes arrive in batches, and each settles the call with its
+// number. Calls made in the same tick are submitted together.
 
 /**
  * @import { AcquireParams } from './broker.js'
@@ -22,21 +22,22 @@ const native = require('./native.js');
 const { Held, read } = require('./outcomes.js');
 const { warn } = require('./warnings.js');
 
-// A broker with calls under way must not be collected, though only its own
-// outcomes refer to it.
+// Keeps clients with in-flight calls from being garbage-collected when only their own outcomes
+// reference them.
 const busy = new Set();
 
 // Not queueMicrotask, which tests with fake timers replace.
 const endOfTurn = Promise.resolve();
 
-// So many begin at once, though the turn goes on: broker and server work on them meanwhile.
+// A batch of this size is submitted mid-tick, so that the client thread and server work in
+// parallel.
 const BURST = 32;
 
-// src/submissions.rs says what these are.
+// The encoding is defined in src/submissions.rs.
 const SUBMISSION = 6;
 const [ACQUIRE, RELEASE, CANCEL] = [0, 1, 2];
 
-// Why most kept locks are lost that are.
+// The most common reason for losing an auto-renewed lock.
 const OVER = 'the lease has expired or is about to expire, and auto-renewal has stopped';
 
 class Bridge {
@@ -56,7 +57,7 @@ class Bridge {
   #isClosing = false;
   #isClosed = false;
   /**
-   * The locks whose leases are renewed, by their tokens.
+   * The auto-renewed locks, by token.
    *
    * @type {Map<bigint, Kept>}
    */
@@ -66,8 +67,8 @@ class Bridge {
 
   /** @param {Settings} settings */
   constructor(settings) {
-    // The addon holds the function: through a strong reference, no broker that
-    // was forgotten could ever be collected.
+    // The addon retains the callback, so a strong reference would keep an unused client from ever
+    // being garbage-collected.
     const here = new WeakRef(this);
     const started = native.start(settings, () => {
       const bridge = here.deref();
@@ -86,7 +87,7 @@ class Bridge {
   }
 
   /**
-   * Begins an acquire; `call.end` will be given its failure or its ticket.
+   * Starts an acquire; `call.end` receives its failure or ticket.
    *
    * @type {(call: Waiting, wishes: AcquireParams) => number}
    */
@@ -95,7 +96,7 @@ class Bridge {
       return this.#begin(call, (core, number) => core.acquireAll(number, keys, wait, lease, minRemaining));
     }
     this.#mustBeOpen();
-    // First, since keys can be too long together: then nothing has begun.
+    // Done first: if the concatenated keys are too long, this throws before anything has started.
     this.#keys += keys;
     const number = this.#number();
     this.#enter(number, call);
@@ -109,8 +110,8 @@ class Bridge {
   }
 
   /**
-   * Starts a call that is made more seldom: `start` is given the core and the number of the call.
-   * `read` makes a result of its value, and `explain` rejects with the error of its failure.
+   * Starts an infrequent, unbatched call. `start` receives the core and the call number, `read`
+   * converts the value to the result, and `explain` rejects with the error for a failure.
    *
    * @type {<T = void>(
    *   start: (core: Core, number: number) => void, read?: (value: any) => T, explain?: Explain,
@@ -123,8 +124,8 @@ class Bridge {
   }
 
   /**
-   * Ends the broker. Nothing that is open stays, and no thread: the rest is memory, which is the
-   * collector's.
+   * Closes the client, including its handles and thread. Only memory remains, which is left to the
+   * garbage collector.
    */
   async close() {
     const closed = this.ask((core, number) => core.close(number));
@@ -132,14 +133,14 @@ class Bridge {
     for (const kept of this.#kept.values()) kept.lose('the client was closed', TicketClosed);
     this.#kept.clear();
     await closed;
-    // The core still answers what was asked meanwhile.
+    // The core still responds to requests made in the meantime.
     this.#flush();
     this.#isClosed = true;
     this.#rest();
   }
 
   /**
-   * From now on a ticket is given back when it is collected.
+   * Registers a ticket to be released when it is garbage-collected.
    *
    * @type {(ticket: Holding, keys: string | readonly string[], held: Held) => void}
    */
@@ -148,7 +149,7 @@ class Bridge {
   }
 
   /**
-   * Has the lease of a ticket renewed until that is given back.
+   * Auto-renews a ticket's lease until the ticket is released.
    *
    * @type {(held: Held, upTo: number, name: string, about: TicketErrorAbout) => Kept}
    */
@@ -180,7 +181,7 @@ class Bridge {
   }
 
   /**
-   * Whether there is a ticket yet or not.
+   * Releases the lock, whether or not its ticket has been created.
    *
    * @type {(held: Held, ticket?: Holding) => void}
    */
@@ -190,14 +191,14 @@ class Bridge {
   }
 
   /**
-   * Gives the ticket back that was collected.
+   * Releases the lock of a garbage-collected ticket.
    *
    * @type {(keys: string | readonly string[], held: Held) => void}
    */
   lose(keys, held) {
     this.#unkeep(held.token)?.lose('released because the ticket was garbage-collected');
     const wasHeld = this.#giveBack(held.number);
-    // Over before, by its lease or with the broker.
+    // The lease had already expired, or the client was closed.
     if (!wasHeld) return;
     const message =
       `${nameOf(keys)} was released before its lease expired because the ticket was garbage-collected. ` +
@@ -206,11 +207,10 @@ class Bridge {
     warn('TICKETING_TICKET_DROPPED', message);
   }
 
-  // This thread may have been busy with anything since the grant came. So a ticket is looked at
-  // again when nothing is left to do but to go on with whoever waits for it, who does so before the
-  // next ticket is looked at.
+  // This thread may have been busy since the grant arrived. Each lease is therefore rechecked
+  // immediately before its caller resumes, and that caller runs before the next ticket is checked.
   async #deliver() {
-    // What they ask for begins together.
+    // Batch the requests that the resumed callers make.
     this.#flushing = true;
     for (const { number, failure, value, lost } of read(this.#core.take())) {
       if (lost !== undefined) {
@@ -240,13 +240,13 @@ class Bridge {
     this.#rest();
   }
 
-  // Its holder gives the ticket back, or hands its lock on.
+  // Called when the holder releases or detaches the ticket.
   /** @type {(ticket: Holding, held: Held) => void} */
   #letGo(ticket, held) {
     this.#forgotten.unwatch(ticket, held);
     if (this.#kept.size === 0) return;
     const kept = this.#unkeep(held.token);
-    // This thread may have been too busy to hear of it.
+    // This thread may have been too busy to receive the loss notification.
     if (kept && this.#core.isLost(held.number)) kept.lose(OVER);
     else kept?.giveBack();
   }
@@ -267,7 +267,7 @@ class Bridge {
   /** @type {(call: Waiting, start: (core: Core, number: number) => void) => number} */
   #begin(call, start) {
     this.#mustBeOpen();
-    // After all that was asked for before.
+    // Preserve ordering with earlier submissions.
     this.#flush();
     const number = this.#number();
     start(this.#core, number);
@@ -279,7 +279,7 @@ class Bridge {
     if (this.#isClosed) throw new TicketClosed('client is closed');
   }
 
-  // One that neither a call nor a ticket has.
+  // Returns a number that no call or ticket is using.
   #number() {
     return this.#free.pop() ?? this.#numbers++;
   }
@@ -332,7 +332,7 @@ class Bridge {
     this.#core.end();
   }
 
-  // While somebody waits, neither the broker nor the process may go.
+  // Keeps the client and the process alive while calls are pending.
   /** @param {boolean} alive */
   #stay(alive) {
     if (alive === this.#isAlive) return;

@@ -1,22 +1,22 @@
 'use strict';
 
-// How the addon tells what calls came to: src/completions.rs writes what is read here.
+// Decodes the batches of outcomes that src/completions.rs writes.
 //
-// Behind the records of a batch lies whatever is more than numbers. A record is six words of 64 bits: the
-// number of a call and its kind, both as floating-point numbers, then the token, the owner and the two
-// halves of the domain of a ticket. They are read when somebody asks for them.
+// A batch holds the records, followed by any non-numeric data. A record is six 64-bit words: the
+// call number and outcome kind as floats, then a ticket's token, owner and the two halves of its
+// domain. Ticket fields are decoded lazily.
 
 const RECORD = 6;
 const [HELD, HELD_IN_A_DOMAIN, MORE, LOST] = [1, 2, 3, 4];
 
 /**
- * What a call came to, or that a lock is lost that was kept.
+ * The outcome of a call, or the loss of an auto-renewed lock.
  *
  * @typedef {object} Outcome
- * @property {number} number That of the call.
+ * @property {number} number The call number.
  * @property {import('./native.js').Failure} [failure]
  * @property {any} [value]
- * @property {bigint} [lost] The token of that lock.
+ * @property {bigint} [lost] The token of the lost lock.
  */
 
 /** @type {(batch: [BigUint64Array, ...any[]]) => Outcome[]} */
@@ -26,7 +26,7 @@ function read(batch) {
   const outcomes = [];
   let next = 1;
   for (let at = 0; at < numbers.length; at += RECORD) {
-    // As an integer it is a quicker index.
+    // An integer is a faster index.
     const number = /** @type {number} */ (numbers[at]) >>> 0;
     switch (numbers[at + 1]) {
       case HELD:
@@ -47,11 +47,11 @@ function read(batch) {
   return outcomes;
 }
 
-/** A ticket that the addon keeps under a number, and what it says of itself, also when it is over. */
+/** A ticket stored in the addon. Its properties stay readable after release or expiry. */
 class Held {
   /**
    * @param {number} number
-   * @param {any} records A `BigUint64Array` in which these places are.
+   * @param {any} records The `BigUint64Array` that contains the record.
    * @param {number} at
    */
   constructor(number, records, at) {

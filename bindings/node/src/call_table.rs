@@ -1,4 +1,4 @@
-//! What is under way and what is held, by the numbers that JavaScript gave.
+//! In-flight calls and held tickets, indexed by the call numbers that JavaScript assigns.
 
 use std::future::Future;
 use std::mem;
@@ -11,10 +11,10 @@ use ticketing::{Kept, Placement, Ticket, TicketError};
 use crate::completions::Completions;
 use crate::outcome::{Facts, Outcome};
 
-/// Shared by the broker's thread, on which calls begin and end, and that of JavaScript, which
-/// asks about its tickets.
+/// Shared by the client thread, which starts and completes calls, and the JavaScript thread, which
+/// queries tickets.
 pub(crate) struct CallTable {
-    /// Numbers are used again, so there is room for all of them.
+    /// Call numbers are reused, so a vector can hold all of them.
     entries: Mutex<Vec<Entry>>,
     pub(crate) completions: Completions,
 }
@@ -23,9 +23,9 @@ pub(crate) struct CallTable {
 enum Entry {
     #[default]
     Nothing,
-    /// An acquire under way. One of several locks has no place to tell.
+    /// A pending acquire. A multi-lock acquire has no queue position.
     Acquire(Begun, Option<Placement>),
-    /// With what tells whether they are lost, if their leases are renewed.
+    /// Held locks, with their loss notification if they are auto-renewed.
     Held(Locks, Option<Kept>),
 }
 
@@ -34,7 +34,7 @@ impl CallTable {
         Self { entries: Mutex::default(), completions }
     }
 
-    /// Begins an acquire, on the broker's thread.
+    /// Starts an acquire. Runs on the client thread.
     pub(crate) fn acquire<F>(
         self: &Arc<Self>,
         here: &Here,
@@ -46,11 +46,11 @@ impl CallTable {
     {
         let calls = Arc::clone(self);
         let task = here.begin(acquire, move |outcome| calls.end(number, outcome));
-        // It has not run yet: that happens on this thread, too.
+        // The task cannot have run yet, because it runs on this same thread.
         self.put(number, Entry::Acquire(task, placement));
     }
 
-    /// Keeps the locks that a call brought, if it did, and tells JavaScript.
+    /// Stores any locks that the call acquired, and notifies JavaScript.
     pub(crate) fn end(&self, number: u32, outcome: Option<impl Into<Outcome>>) {
         let (told, locks) = outcome.map_or_else(Outcome::of_nothing, Into::into).split();
         self.put(number, locks.map_or(Entry::Nothing, |locks| Entry::Held(locks, None)));
@@ -63,7 +63,7 @@ impl CallTable {
         }
     }
 
-    /// Where an acquire that is under way stands.
+    /// Returns the queue position handle of a pending acquire.
     pub(crate) fn placement(&self, number: u32) -> Option<Placement> {
         match self.entries().get(number as usize) {
             Some(Entry::Acquire(_, placement)) => placement.clone(),
@@ -71,7 +71,7 @@ impl CallTable {
         }
     }
 
-    /// Whether as much is left of a ticket's lease as its acquire asked for.
+    /// Checks that a ticket's lease has the minimum remaining time that its acquire required.
     pub(crate) fn check_lease(&self, number: u32) -> Result<(), TicketError> {
         match self.entries().get(number as usize) {
             Some(Entry::Held(locks, _)) => locks.check_lease(),
@@ -79,7 +79,7 @@ impl CallTable {
         }
     }
 
-    /// What is left of a ticket's lease; nothing if there is none.
+    /// Returns a ticket's remaining lease; zero if there is no ticket.
     pub(crate) fn remaining(&self, number: u32) -> Duration {
         match self.entries().get(number as usize) {
             Some(Entry::Held(locks, _)) => locks.remaining(),
@@ -87,7 +87,7 @@ impl CallTable {
         }
     }
 
-    /// Name, fencing token and owner of each lock of a ticket; nothing if there is none.
+    /// Returns the key, fencing token and owner of each lock; empty if there is no ticket.
     pub(crate) fn locks(&self, number: u32) -> Vec<(String, u64, u64)> {
         let told = |ticket: &Ticket| (ticket.key().to_owned(), ticket.token(), ticket.owner());
         match self.entries().get(number as usize) {
@@ -96,7 +96,7 @@ impl CallTable {
         }
     }
 
-    /// What asks for a longer lease of a ticket, if there is one.
+    /// Returns a future that renews the ticket's lease, if there is a ticket.
     pub(crate) fn renew(
         &self,
         number: u32,
@@ -108,7 +108,7 @@ impl CallTable {
         }
     }
 
-    /// Has the lease of a ticket renewed, if there is one: its token, and what tells of its loss.
+    /// Starts auto-renewal, if there is a ticket. Returns its token and loss notification.
     pub(crate) fn keep(&self, number: u32, up_to: Duration) -> Result<Option<(u64, Kept)>, TicketError> {
         match self.entries().get_mut(number as usize) {
             Some(Entry::Held(locks, kept)) => {
@@ -120,7 +120,7 @@ impl CallTable {
         }
     }
 
-    /// Whether a ticket whose lease is renewed has lost its lock in spite of that.
+    /// Whether an auto-renewed ticket has lost its lock.
     pub(crate) fn is_lost(&self, number: u32) -> bool {
         match self.entries().get(number as usize) {
             Some(Entry::Held(_, Some(kept))) => kept.is_lost(),
@@ -128,7 +128,7 @@ impl CallTable {
         }
     }
 
-    /// Takes a ticket away.
+    /// Removes and returns a ticket.
     pub(crate) fn take(&self, number: u32) -> Option<Locks> {
         let mut entries = self.entries();
         let entry = entries.get_mut(number as usize)?;
@@ -141,8 +141,8 @@ impl CallTable {
         }
     }
 
-    /// Nobody will ask for anything any more: acquires are cancelled, tickets given back, and
-    /// releases go on.
+    /// Clears the table at shutdown: acquires are cancelled, tickets are released, and releases
+    /// continue.
     pub(crate) fn clear(&self) {
         let entries = mem::take(&mut *self.entries());
         for entry in entries {
@@ -159,7 +159,7 @@ impl CallTable {
             entries.resize_with(number + 1, Entry::default);
         }
         let before = mem::replace(&mut entries[number], entry);
-        // Giving a ticket back is nothing to do under a lock.
+        // Tickets must not be released while the mutex is held.
         drop(entries);
         drop(before);
     }

@@ -1,8 +1,7 @@
-//! What has ended, on its way to the thread of JavaScript.
+//! Delivery of outcomes to the JavaScript thread.
 //!
-//! To wake that thread costs a system call, so one is paid for each batch and
-//! not for each outcome: only what comes into an empty list rings. Neither side
-//! waits for the other.
+//! Waking that thread costs a system call, so it is paid once per batch: only a push to an empty queue
+//! wakes it. Neither side blocks on the other.
 
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,19 +14,19 @@ use ticketing::embed::after_batch;
 
 use crate::outcome::{Facts, Outcome};
 
-/// Calls a function of JavaScript, from any thread. One call may wait: another
-/// one would find nothing that the first does not.
+/// Calls a JavaScript function from any thread. At most one call is queued, because the first one drains
+/// all outcomes.
 type Bell = ThreadsafeFunction<(), (), (), Status, false, true, 1>;
 
-/// What JavaScript has not been told yet.
+/// Outcomes not yet delivered to JavaScript.
 pub(crate) struct Completions {
     queue: Mutex<Queue>,
-    /// Until nobody is to be told anything any more: it is a handle that Node counts as open.
+    /// Cleared at shutdown, because Node counts it as an open handle.
     bell: Arc<Mutex<Option<Bell>>>,
 }
 
-/// Outcomes as JavaScript reads them, without a call for each: a record of numbers, and for the
-/// few that say more, what that is.
+/// Outcomes in a form that JavaScript reads without a call for each: numeric records, plus extra data
+/// for the few that need it.
 #[derive(Default)]
 struct Queue {
     records: Vec<u64>,
@@ -37,12 +36,12 @@ struct Queue {
 const DONE: f64 = 0.0;
 const HELD: f64 = 1.0;
 const HELD_IN_A_DOMAIN: f64 = 2.0;
-/// Its failure and its value are the next two things behind the records.
+/// The failure and the value are the next two elements after the records.
 const MORE: f64 = 3.0;
 const LOST: f64 = 4.0;
 
-/// What `lib/outcomes.js` reads: the number of the call and the kind of its outcome, both as
-/// floating-point numbers; then token, owner and the two halves of the domain of a ticket.
+/// The record that `lib/outcomes.js` reads: the call number and outcome kind as floats, then a ticket's
+/// token, owner and the two halves of its domain.
 fn record(number: u32, outcome: &Outcome<Facts>) -> [u64; 6] {
     let (kind, [token, owner, high, low]) = match *outcome {
         Outcome::Done => (DONE, [0; 4]),
@@ -58,15 +57,15 @@ fn record(number: u32, outcome: &Outcome<Facts>) -> [u64; 6] {
 }
 
 impl Completions {
-    /// `deliver` is called when there is something to take. It does not keep the
-    /// process alive, unless that is [asked for](Completions::keep_alive).
+    /// `deliver` is called when outcomes are available. It does not keep the process alive unless
+    /// [requested](Completions::keep_alive).
     pub(crate) fn new(deliver: &Function<'_, (), ()>) -> napi::Result<Self> {
         let bell = deliver.build_threadsafe_function::<()>();
         let bell = bell.callee_handled::<false>().weak::<true>().max_queue_size::<1>().build()?;
         Ok(Self { queue: Mutex::default(), bell: Arc::new(Mutex::new(Some(bell))) })
     }
 
-    /// Brings what a call came to.
+    /// Enqueues the outcome of a call.
     pub(crate) fn push(&self, number: u32, outcome: Outcome<Facts>) {
         let was_empty = {
             let mut queue = lock(&self.queue);
@@ -81,18 +80,18 @@ impl Completions {
             let bell = Arc::clone(&self.bell);
             after_batch(move || {
                 if let Some(bell) = &*lock(&bell) {
-                    // It fails if it has been rung already, or if nobody is there any more.
+                    // Fails if a wake-up is already pending or the environment has exited.
                     bell.call((), ThreadsafeFunctionCallMode::NonBlocking);
                 }
             });
         }
     }
 
-    /// What there is to tell: the records, then whatever else they say.
+    /// Takes the pending outcomes: the records, then their extra data.
     pub(crate) fn take<'env>(&self, env: &'env Env) -> napi::Result<Array<'env>> {
         let Queue { records, more } = {
             let mut queue = lock(&self.queue);
-            // The next batch will probably be as long.
+            // The next batch is likely to be the same size.
             let next = Queue { records: Vec::with_capacity(queue.records.len()), more: Vec::new() };
             mem::replace(&mut *queue, next)
         };
@@ -104,8 +103,7 @@ impl Completions {
         Ok(batch)
     }
 
-    /// Whether the process must go on for what is still to come. On the thread of
-    /// JavaScript only.
+    /// Sets whether pending outcomes keep the process alive. Call only on the JavaScript thread.
     pub(crate) fn keep_alive(&self, env: &Env, alive: bool) -> napi::Result<()> {
         let bell = lock(&self.bell);
         let Some(bell) = &*bell else { return Ok(()) };
@@ -114,8 +112,8 @@ impl Completions {
                 return Ok(());
             }
             let bell = bell.raw();
-            // SAFETY: it was not aborted, and cannot be while the lock is held; the
-            // environment is the one in which it was made, and this is its thread.
+            // SAFETY: the function was not aborted, and cannot be while the mutex is held. The
+            // environment is the one that created it, and this is that environment's thread.
             check_status!(unsafe {
                 if alive {
                     sys::napi_ref_threadsafe_function(env.raw(), bell)
@@ -126,13 +124,13 @@ impl Completions {
         })
     }
 
-    /// Closes the way to JavaScript.
+    /// Closes the channel to JavaScript.
     pub(crate) fn hang_up(&self) {
         drop(lock(&self.bell).take());
     }
 }
 
-/// Nothing here is left half done by a panic.
+/// Ignores poisoning: a panic cannot leave this state inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

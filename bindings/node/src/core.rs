@@ -1,4 +1,4 @@
-//! The broker, as JavaScript has it.
+//! The client, as exposed to JavaScript.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -15,20 +15,20 @@ use crate::outcome::Outcome;
 use crate::settings::{Settings, duration};
 use crate::submissions::{Submissions, options};
 
-/// A broker with the thread on which its connections live.
+/// A client and the thread that runs its connections.
 ///
-/// JavaScript gives each call a number, under which its outcome will be among those that
-/// [`take`](Core::take) returns. A ticket is held under the number of the call that brought it.
+/// JavaScript assigns each call a number, under which [`take`](Core::take) returns its outcome. A ticket
+/// is stored under the number of the call that acquired it.
 #[napi]
 pub struct Core {
-    /// Until the [end](Core::end).
+    /// `None` after [`end`](Core::end).
     embedded: Option<Embedded>,
     calls: Arc<CallTable>,
 }
 
 impl Drop for Core {
-    /// With calls under way this happens only together with the environment. Nobody
-    /// waits for a lock any more, and what is held is given back; a release goes on.
+    /// With calls in flight, this runs only when the environment exits. Acquires are cancelled, held
+    /// locks are released, and releases continue.
     fn drop(&mut self) {
         if let Some(embedded) = &self.embedded {
             let calls = Arc::clone(&self.calls);
@@ -37,8 +37,7 @@ impl Drop for Core {
     }
 }
 
-/// Starts a broker, which connects in the background. `deliver` is called when
-/// there is something to take.
+/// Starts a client, which connects in the background. `deliver` is called when outcomes are available.
 #[napi(catch_unwind)]
 pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<Either<Core, Failure>> {
     let builder = match settings.into_builder() {
@@ -54,13 +53,13 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
 
 #[napi]
 impl Core {
-    /// Begins the first `count` of these [submissions](Submissions), in which `keys` are named.
+    /// Starts the first `count` [submissions](Submissions), whose keys are concatenated in `keys`.
     #[napi(catch_unwind)]
     pub fn begin(&self, submissions: Float64ArraySlice<'_>, count: u32, keys: String) -> napi::Result<()> {
         self.submit(Submissions::new(&submissions, count as usize, keys, Arc::clone(&self.calls)))
     }
 
-    /// Begins an acquire of several locks. Times are in seconds; a negative `min_remaining` is none.
+    /// Starts a multi-lock acquire. Times are in seconds; a negative `min_remaining` means unset.
     #[napi(catch_unwind)]
     pub fn acquire_all(
         &self,
@@ -74,28 +73,29 @@ impl Core {
         self.submit(Submissions::of_several(number, keys, options, Arc::clone(&self.calls)))
     }
 
-    /// Asks for the place of an acquire in its queue; of none, if there is no number
-    /// or that call is over.
+    /// Queries the queue position of an acquire. Reports it as not queued if there is no number or the
+    /// call has completed.
     #[napi(catch_unwind)]
     pub fn place(&self, number: u32, key: String, of: Option<u32>) -> napi::Result<()> {
         let embedded = self.embedded()?;
         let (broker, calls) = (embedded.broker().clone(), Arc::clone(&self.calls));
         let found = Arc::new(OnceLock::new());
         let waiting = Arc::clone(&found);
-        // In its turn among the submissions: when the call is polled, that number may be another one's.
+        // Look it up in submission order: by the time the call is polled, the number may have been
+        // reused.
         embedded.run(move |_| {
             let _ = found.set(of.and_then(|of| calls.placement(of)));
         });
         self.call(number, async move {
             let placement = waiting.get().cloned().flatten().unwrap_or_else(|| {
-                // One that never begins: it is not in the queue either.
+                // An acquire that is never started, and therefore not queued.
                 broker.acquire_with(&key, AcquireOptions::default()).placement()
             });
             placement.place().await
         })
     }
 
-    /// Releases by key and token.
+    /// Releases a lock by key and token.
     #[napi(catch_unwind)]
     pub fn release_token(&self, number: u32, key: String, token: BigInt) -> napi::Result<()> {
         let (false, token, true) = token.get_u64() else {
@@ -105,7 +105,7 @@ impl Core {
         self.call(number, async move { broker.release(&key, token).await })
     }
 
-    /// Clears an uncertain acquire up: a ticket, or nothing.
+    /// Resolves an indeterminate acquire to a ticket or to nothing.
     #[napi(catch_unwind)]
     pub fn verify(&self, number: u32, uncertain: &External<Uncertain>, timeout: f64) -> napi::Result<()> {
         let (error, timeout) = (Arc::clone(uncertain), duration(timeout));
@@ -119,19 +119,19 @@ impl Core {
         self.call(number, async move { broker.wait_ready(timeout).await })
     }
 
-    /// Ends the broker in order. [`end`](Core::end) is to follow.
+    /// Closes the client gracefully. Call [`end`](Core::end) afterwards.
     #[napi(catch_unwind)]
     pub fn close(&self, number: u32) -> napi::Result<()> {
         let embedded = self.embedded()?;
         let (broker, calls) = (embedded.broker().clone(), Arc::clone(&self.calls));
-        // If its thread ends before it can say so, it is closed as well.
+        // If the client thread exits before reporting, the client is closed too.
         let closed = move |_| calls.end(number, Some(Outcome::Done));
         embedded.submit(async move { broker.close().await }, closed);
         Ok(())
     }
 
-    /// Lets go of all that the process still keeps open for a broker that was closed: descriptors,
-    /// its thread, which has nothing left to do, and the way to JavaScript.
+    /// Frees the resources of a closed client: its descriptors, its idle thread, and the channel to
+    /// JavaScript.
     #[napi(catch_unwind)]
     pub fn end(&mut self) {
         if let Some(embedded) = self.embedded.take() {
@@ -141,21 +141,21 @@ impl Core {
         self.calls.completions.hang_up();
     }
 
-    /// Why a ticket must not be handed out any more: less is left of its lease than was asked for.
+    /// Returns an error if the ticket has less lease remaining than its acquire required.
     #[napi(catch_unwind)]
     #[must_use]
     pub fn check_lease(&self, number: u32) -> Option<Failure> {
         self.calls.check_lease(number).err().map(Failure::from)
     }
 
-    /// Seconds that are surely left of the lease of a ticket.
+    /// A lower bound on a ticket's remaining lease, in seconds.
     #[napi(catch_unwind)]
     #[must_use]
     pub fn remaining(&self, number: u32) -> f64 {
         self.calls.remaining(number).as_secs_f64()
     }
 
-    /// Asks for a longer lease of a ticket.
+    /// Renews a ticket's lease.
     #[napi(catch_unwind)]
     pub fn renew(&self, number: u32, ticket: u32, lease: f64) -> napi::Result<()> {
         let renewal = self.calls.renew(ticket, duration(lease));
@@ -167,8 +167,8 @@ impl Core {
         })
     }
 
-    /// Has the lease of a ticket renewed, or says why not. If its lock is lost all the same, that will be
-    /// among the outcomes, though it is none of a call.
+    /// Starts auto-renewal of a ticket, or returns the error. Loss of the lock is delivered as an
+    /// outcome that belongs to no call.
     #[napi(catch_unwind)]
     pub fn keep(&self, ticket: u32, up_to: f64) -> napi::Result<Option<Failure>> {
         let embedded = self.embedded()?;
@@ -179,7 +179,7 @@ impl Core {
         };
         let calls = Arc::clone(&self.calls);
         embedded.submit(async move { kept.lost().await }, move |is_lost| {
-            // If its thread ends before it can say so, it is lost as well.
+            // If the client thread exits before reporting, the lock is lost too.
             if is_lost.unwrap_or(true) {
                 calls.completions.push(ticket, Outcome::Lost(token));
             }
@@ -187,22 +187,22 @@ impl Core {
         Ok(None)
     }
 
-    /// Whether the lock of a ticket that is kept is lost, also if nobody has taken that outcome yet.
+    /// Whether an auto-renewed ticket has lost its lock, even if that outcome is still undelivered.
     #[napi(catch_unwind)]
     #[must_use]
     pub fn is_lost(&self, ticket: u32) -> bool {
         self.calls.is_lost(ticket)
     }
 
-    /// Name, fencing token and owner of each lock of a ticket, in the order in which they were taken.
+    /// Returns the key, fencing token and owner of each lock of a ticket, in acquisition order.
     #[napi(catch_unwind)]
     #[must_use]
     pub fn locks(&self, number: u32) -> Vec<(String, u64, u64)> {
         self.calls.locks(number)
     }
 
-    /// Takes the duty to release a ticket away; what is left of the lease of each of its locks, in
-    /// seconds. There is none after the [end](Core::end).
+    /// Detaches a ticket and returns the remaining lease of each lock, in seconds. No tickets remain
+    /// after [`end`](Core::end).
     #[napi(catch_unwind)]
     #[must_use]
     pub fn detach(&self, number: u32) -> Vec<f64> {
@@ -214,25 +214,25 @@ impl Core {
             .collect()
     }
 
-    /// Gives a ticket back in the background; whether its lock was still held.
+    /// Releases a ticket in the background. Returns whether its lock was still held.
     #[napi(catch_unwind)]
     pub fn give_back(&self, number: u32) -> bool {
         self.calls.take(number).is_some_and(|locks| !locks.remaining().is_zero())
     }
 
-    /// How the connections stand.
+    /// Returns the status of each connection.
     #[napi(catch_unwind)]
     pub fn connections(&self) -> napi::Result<Vec<Connection>> {
         Ok(self.embedded()?.broker().connections().into_iter().map(Connection::from).collect())
     }
 
-    /// Whether the process must go on for what is still to come.
+    /// Sets whether pending outcomes keep the process alive.
     #[napi(catch_unwind)]
     pub fn keep_alive(&self, env: &Env, alive: bool) -> napi::Result<()> {
         self.calls.completions.keep_alive(env, alive)
     }
 
-    /// What has ended since the last time.
+    /// Takes the outcomes that have arrived since the last call.
     #[napi(catch_unwind)]
     pub fn take<'env>(&self, env: &'env Env) -> napi::Result<Array<'env>> {
         self.calls.completions.take(env)
@@ -240,7 +240,7 @@ impl Core {
 }
 
 impl Core {
-    /// JavaScript asks for nothing after the end.
+    /// JavaScript makes no requests after `end`.
     fn embedded(&self) -> napi::Result<&Embedded> {
         self.embedded.as_ref().ok_or_else(|| napi::Error::from_reason("client is closed"))
     }
@@ -262,7 +262,7 @@ impl Core {
     }
 }
 
-/// How one connection stands.
+/// The status of one connection.
 #[napi(object, object_from_js = false)]
 pub struct Connection {
     /// The configured address.
@@ -273,9 +273,9 @@ pub struct Connection {
     pub domain: Option<String>,
     /// The server's node id.
     pub node: Option<u64>,
-    /// Whether that node leads.
+    /// Whether that node is the leader.
     pub leads: Option<bool>,
-    /// Whether protocol extension 1 is spoken.
+    /// Whether protocol extension 1 is in use.
     pub extension: bool,
     /// Why there is no session.
     pub last_error: Option<String>,

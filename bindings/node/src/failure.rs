@@ -1,4 +1,4 @@
-//! What went wrong, as the data of an error of JavaScript.
+//! Error data from which JavaScript builds an error.
 
 use std::sync::Arc;
 
@@ -7,22 +7,22 @@ use napi_derive::napi;
 use ticketing::embed::message;
 use ticketing::{ErrorKind, TicketError};
 
-/// What JavaScript makes an error of.
+/// The data of a JavaScript error.
 #[napi(object, object_from_js = false)]
 pub struct Failure {
-    /// The shared name of the kind; `panic` for what is none.
+    /// The language-independent name of the error kind, or `panic`.
     pub code: &'static str,
-    /// The text and that of each cause, in one line.
+    /// The message and all its causes, on one line.
     pub message: String,
-    /// The lock that was asked for.
+    /// The requested key.
     pub key: Option<String>,
-    /// The owner number of the acquire.
+    /// The acquire's owner ID.
     pub owner: Option<u64>,
-    /// The fencing token that a renewal or a release named.
+    /// The fencing token of the failed renewal or release.
     pub token: Option<u64>,
-    /// What went wrong with other locks in the same call, if anything did.
+    /// Errors for other locks in the same call, if any.
     pub others: Option<Vec<Failure>>,
-    /// What can be asked how it stands, where that is uncertain.
+    /// The handle for verifying an indeterminate acquire.
     pub uncertain: Option<External<Uncertain>>,
 }
 
@@ -47,7 +47,7 @@ impl Failure {
     }
 }
 
-/// One of which nothing more can be asked.
+/// Converts an error that cannot be verified.
 impl From<&TicketError> for Failure {
     fn from(error: &TicketError) -> Self {
         let others = error.others();

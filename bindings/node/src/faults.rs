@@ -1,4 +1,4 @@
-//! Mistakes that the tests put in, to see what becomes of them.
+//! Fault injection for tests.
 
 #![allow(clippy::panic, reason = "that is the mistake")]
 
@@ -9,13 +9,13 @@ use crate::core::Core;
 
 #[napi]
 impl Core {
-    /// A panic in a call of JavaScript.
+    /// Panics in a call from JavaScript.
     #[napi(catch_unwind)]
     pub fn panic_here(&self) {
         panic!("injected panic on the JavaScript thread");
     }
 
-    /// A panic on the broker's thread, in the middle of a call.
+    /// Panics on the client thread during a call.
     #[napi(catch_unwind)]
     pub fn panic_there(&self, number: u32) -> napi::Result<()> {
         self.call(number, panics())

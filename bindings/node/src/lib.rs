@@ -1,15 +1,13 @@
-//! The Ticketing client for Node.js, up to where JavaScript takes over.
+//! The native layer of the Ticketing client for Node.js.
 //!
-//! Everything that a client does is done by the crate `ticketing`, on a thread
-//! of its own. Requests have numbers; they come in batches (`Submissions`), what is
-//! under way and held is kept here (`CallTable`), and `Outcome`s go back to the thread
-//! of JavaScript in batches, too (`Completions`).
-//! Promises, signals, error classes and disposal are JavaScript's own business,
-//! in `lib/`.
+//! All client logic is in the `ticketing` crate and runs on a dedicated thread. Numbered requests arrive
+//! in batches (`Submissions`), in-flight calls and held tickets are tracked here (`CallTable`), and
+//! `Outcome`s return to the JavaScript thread in batches (`Completions`). Promises, signals, error
+//! classes and disposal are implemented in `lib/`.
 //!
-//! Each environment of Node (the main thread, each worker) has its own objects.
-//! When one ends, Node finalizes them, and that is all the cleaning up there is:
-//! requests are cancelled, tickets given back, the broker ends.
+//! Each Node environment (the main thread and each worker) has its own objects. When one exits, Node
+//! finalizes them, which is the only cleanup needed: requests are cancelled, tickets are released, and
+//! the client closes.
 
 #![allow(unsafe_code, reason = "the macros of napi expand to it; what is written here says why")]
 #![allow(clippy::needless_pass_by_value, reason = "arguments of JavaScript come as values")]
@@ -30,7 +28,7 @@ use napi_derive::napi;
 use ticketing::embed::MULTI_LOCK_KEYS;
 use ticketing::{AcquireOptions, ErrorKind};
 
-/// What JavaScript must know as the core does.
+/// Constants that JavaScript shares with the core.
 #[napi(object, object_from_js = false)]
 pub struct Constants {
     /// The version of this addon.
@@ -39,13 +37,13 @@ pub struct Constants {
     pub wait: f64,
     /// The default of `lease`, in seconds.
     pub lease: f64,
-    /// The most locks that can be acquired together.
+    /// The maximum number of locks in a multi-lock acquire.
     pub together: u32,
-    /// Every kind of error, by its shared name.
+    /// The language-independent name of every error kind.
     pub kinds: Vec<&'static str>,
 }
 
-/// What JavaScript must know as the core does.
+/// Returns the constants that JavaScript shares with the core.
 #[napi(catch_unwind)]
 #[must_use]
 pub fn constants() -> Constants {

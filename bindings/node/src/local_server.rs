@@ -1,18 +1,18 @@
-//! A server on a thread of this process, for unit tests.
+//! An in-process server for unit tests.
 
 use napi_derive::napi;
 use ticketing::embed::without_signals;
 use ticketing_server::InProcess;
 
-/// It serves until it is stopped, or nobody knows of it any more.
+/// An in-process server that runs until it is stopped or garbage-collected.
 #[napi]
 pub struct LocalServer {
     address: String,
-    /// Until the [stop](Self::stop).
+    /// `None` after [`stop`](Self::stop).
     server: Option<InProcess>,
 }
 
-/// Starts one. It serves when this returns.
+/// Starts a server, which is ready when this returns.
 #[napi(catch_unwind)]
 pub fn start_local_server() -> napi::Result<LocalServer> {
     let server = without_signals(InProcess::start)?;
@@ -21,13 +21,13 @@ pub fn start_local_server() -> napi::Result<LocalServer> {
 
 #[napi]
 impl LocalServer {
-    /// Where it serves, as `host:port`.
+    /// The listen address, as `host:port`.
     #[napi(getter)]
     pub fn address(&self) -> String {
         self.address.clone()
     }
 
-    /// Ends it and all its connections.
+    /// Stops the server and closes its connections.
     #[napi(catch_unwind)]
     pub fn stop(&mut self) {
         self.server = None;

@@ -1,4 +1,4 @@
-//! What a call came to.
+//! The outcome of a call.
 
 use std::thread;
 
@@ -8,21 +8,21 @@ use ticketing::{Domain, Place, Ticket, TicketError, Tickets, Verdict};
 
 use crate::failure::Failure;
 
-/// What a call came to, with the locks `T` that it brought or with what is told of them.
+/// The outcome of a call. `T` is the acquired locks, or their description for JavaScript.
 pub(crate) enum Outcome<T = Locks> {
     Done,
     Held(T),
     Place(Place),
     Failed(TicketError),
-    /// Of no call: a lock that was kept is lost. Its token.
+    /// An auto-renewed lock with this token was lost. Belongs to no call.
     Lost(u64),
-    /// The call was cancelled, or began when the broker was closed.
+    /// The call was cancelled, or started after the client was closed.
     Dropped,
-    /// A panic ended the call: a mistake in this library.
+    /// The call panicked, which is a bug in this library.
     Panicked,
 }
 
-/// What a ticket says of itself, also when it is over.
+/// The properties of a ticket that stay readable after its release or expiry.
 #[derive(Clone, Copy)]
 pub(crate) struct Facts {
     pub(crate) token: u64,
@@ -31,7 +31,7 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Of several locks, what the first one says: no other ticket has its token.
+    /// A multi-lock ticket uses those of its first lock, whose token is unique among tickets.
     pub(crate) fn of(locks: &Locks) -> Self {
         let (token, owner) = locks.tickets().first().map_or((0, 0), |first| (first.token(), first.owner()));
         Self { token, owner, domain: locks.domain() }
@@ -39,12 +39,12 @@ impl Facts {
 }
 
 impl Outcome {
-    /// Of a call that told nothing by itself.
+    /// The outcome of a call that produced no result.
     pub(crate) fn of_nothing() -> Self {
         if thread::panicking() { Self::Panicked } else { Self::Dropped }
     }
 
-    /// What JavaScript is told, and the locks that stay here.
+    /// Splits into the outcome for JavaScript and the locks that stay in the addon.
     pub(crate) fn split(self) -> (Outcome<Facts>, Option<Locks>) {
         let told = match self {
             Self::Held(locks) => return (Outcome::Held(Facts::of(&locks)), Some(locks)),
@@ -60,7 +60,7 @@ impl Outcome {
 }
 
 impl Outcome<Facts> {
-    /// Appends what is more than numbers to a batch of JavaScript: the failure, then the value.
+    /// Appends the non-numeric data to a JavaScript batch: the failure, then the value.
     pub(crate) fn write(self, env: &Env, batch: &mut Array<'_>) -> napi::Result<()> {
         match self {
             Self::Done | Self::Held(_) | Self::Lost(_) => Ok(()),

@@ -1,4 +1,4 @@
-//! What a broker is told, and durations, as JavaScript has them.
+//! Client options and durations, as passed from JavaScript.
 
 use std::time::Duration;
 
@@ -8,37 +8,37 @@ use ticketing::{Builder, Domain, ErrorKind, TlsOptions};
 
 use crate::failure::Failure;
 
-/// The options of a broker. Their types were checked by JavaScript.
+/// The client options. JavaScript has already checked their types.
 #[napi(object, object_to_js = false)]
 pub struct Settings {
-    /// Where the servers are.
+    /// The server addresses.
     pub addresses: Vec<String>,
-    /// The secret shared with them.
+    /// The client secret.
     pub secret: Option<Buffer>,
-    /// The secret under its older name.
+    /// The older name of `secret`.
     pub token: Option<Buffer>,
-    /// TLS, if it is to be spoken.
+    /// The TLS options, if TLS is enabled.
     pub tls: Option<Tls>,
-    /// The one fencing domain to talk to.
+    /// The only fencing domain to accept.
     pub expect_domain: Option<String>,
-    /// How many acquires, and how many releases, may be pending.
+    /// The limit on pending acquires, and separately on pending releases.
     pub max_pending: Option<u32>,
-    /// Whether no other address may be dialled.
+    /// Whether to connect only to the configured addresses.
     pub only_configured: Option<bool>,
-    /// How the client calls itself to operators.
+    /// The client name shown to operators.
     pub client_name: Option<String>,
 }
 
-/// How a certificate is verified.
+/// Certificate verification options.
 #[napi(object, object_to_js = false)]
 pub struct Tls {
     /// A PEM file of the certificates to trust.
     pub ca_file: Option<String>,
-    /// The same as bytes.
+    /// The certificates to trust, as PEM bytes.
     pub ca_pem: Option<Buffer>,
     /// The name that the certificate must have.
     pub server_name: Option<String>,
-    /// Whether any certificate will do.
+    /// Whether to skip certificate verification.
     pub dangerously_accept_any_certificate: bool,
 }
 
@@ -86,10 +86,9 @@ impl From<Tls> for TlsOptions {
     }
 }
 
-/// Seconds as a duration, rounded up to a nanosecond, so that the core can round
-/// up to a second. What is no length of time, which JavaScript has refused, or
-/// too long to count, is the longest there is, which the core refuses where it
-/// matters.
+/// Converts seconds to a duration, rounding up to a nanosecond so that the core can round up to a
+/// second. Invalid values (which JavaScript already rejects) and overflows saturate to the maximum,
+/// which the core rejects where it matters.
 pub(crate) fn duration(secs: f64) -> Duration {
     let nearest = Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX);
     if nearest.as_secs_f64() < secs { nearest.saturating_add(Duration::from_nanos(1)) } else { nearest }

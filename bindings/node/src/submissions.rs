@@ -1,8 +1,8 @@
-//! What JavaScript asks for most, many at a time.
+//! Batched submission of the most frequent requests.
 //!
-//! A call from JavaScript costs more than the acquire that it begins, and so does memory that
-//! wanders between two threads. So they come as plain numbers (`lib/bridge.js` writes
-//! them), and whatever they need is made and freed on the broker's thread.
+//! A call from JavaScript costs more than the acquire it starts, as does passing allocations between
+//! threads. Requests therefore arrive as plain numbers (written by `lib/bridge.js`), and their memory is
+//! allocated and freed on the client thread.
 
 use std::sync::Arc;
 use std::vec;
@@ -14,23 +14,23 @@ use crate::call_table::CallTable;
 use crate::outcome::Outcome;
 use crate::settings::duration;
 
-/// Submissions, and the keys that they name, one behind the other. Those that never begin,
-/// because the broker's thread has ended, are told so.
+/// A batch of submissions and their concatenated keys. Submissions that never start because the client
+/// thread has exited still receive an outcome.
 pub(crate) struct Submissions {
     submissions: vec::IntoIter<Submission>,
     keys: String,
     calls: Arc<CallTable>,
 }
 
-/// What is to be done with a call of this number.
+/// An operation on the call with the given number.
 enum Submission {
-    /// The length of the key is that in UTF-16.
+    /// The key length is in UTF-16 code units.
     Acquire { number: u32, key_length: u32, options: AcquireOptions },
-    /// Of several locks. Asked for more seldom, they do not come as numbers.
+    /// A multi-lock acquire. These are rare, so they are not encoded as numbers.
     AcquireAll { number: u32, keys: Vec<String>, options: AcquireOptions },
-    /// The ticket that is held under it, which is that of the release from then on.
+    /// Releases the ticket stored under this number, which then identifies the release.
     Release { number: u32 },
-    /// Its outcome comes all the same.
+    /// The cancelled call still receives an outcome.
     Cancel { number: u32 },
 }
 
@@ -38,9 +38,8 @@ const ACQUIRE: u32 = 0;
 const RELEASE: u32 = 1;
 
 impl Submission {
-    /// The number of what is to be done, then that of the call; and for an acquire the length of
-    /// its key, its wait, its lease and the least that is to remain of it, in seconds (negative:
-    /// nothing).
+    /// Decodes the operation code and call number, and for an acquire the key length, then the wait,
+    /// lease and minimum remaining lease in seconds (negative means unset).
     fn read(&[what, number, key_length, wait, lease, min_remaining]: &[f64; 6]) -> Self {
         #[allow(
             clippy::cast_possible_truncation,
@@ -63,7 +62,7 @@ impl Submissions {
         Self { submissions: submissions.into_iter(), keys, calls }
     }
 
-    /// An acquire of several locks, alone.
+    /// A batch with a single multi-lock acquire.
     pub(crate) fn of_several(
         number: u32,
         keys: Vec<String>,
@@ -74,7 +73,7 @@ impl Submissions {
         Self { submissions: submissions.into_iter(), keys: String::new(), calls }
     }
 
-    /// On the broker's thread.
+    /// Starts the submissions. Runs on the client thread.
     pub(crate) fn begin(mut self, here: &Here, broker: &TicketBroker) {
         let keys = std::mem::take(&mut self.keys);
         let mut keys = keys.as_str();
@@ -95,7 +94,7 @@ impl Submissions {
                     Some(locks) => {
                         here.begin(locks.release(), move |outcome| calls.end(number, outcome));
                     }
-                    // Whoever waits is told in any case.
+                    // The caller must always receive an outcome.
                     None => calls.end(number, None::<Outcome>),
                 },
                 Submission::Cancel { number } => calls.cancel(number),
@@ -111,7 +110,7 @@ impl Drop for Submissions {
                 Submission::Acquire { number, .. }
                 | Submission::AcquireAll { number, .. }
                 | Submission::Release { number } => {
-                    // Its ticket, if it has one, is given back by that.
+                    // This also releases its ticket, if any.
                     self.calls.end(number, None::<Outcome>);
                 }
                 Submission::Cancel { .. } => {}
@@ -120,13 +119,13 @@ impl Drop for Submissions {
     }
 }
 
-/// In seconds; a negative `min_remaining` is none.
+/// Times are in seconds; a negative `min_remaining` means unset.
 pub(crate) fn options(wait: f64, lease: f64, min_remaining: f64) -> AcquireOptions {
     let min_remaining = (min_remaining >= 0.0).then(|| duration(min_remaining));
     AcquireOptions { wait: duration(wait), lease: duration(lease), min_remaining }
 }
 
-/// How many bytes of a text are so many units of UTF-16.
+/// Returns the byte length of the first `units` UTF-16 code units of `text`.
 fn bytes(text: &str, units: usize) -> usize {
     // Nearly all keys are ASCII.
     if text.as_bytes().get(..units).is_some_and(<[u8]>::is_ascii) {

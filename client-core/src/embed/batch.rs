@@ -1,4 +1,4 @@
-//! Wakes an event loop once for all that one read has answered.
+//! Wakes an event loop once for all the responses in one read.
 
 use tokio::runtime::Handle;
 
@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 pub fn after_batch(wake: impl FnOnce() + Send + 'static) {
     let wake = OnDrop(Some(wake));
     if let Ok(runtime) = Handle::try_current() {
-        // Behind all tasks that are ready.
+        // Runs after all tasks that are ready.
         runtime.spawn(async move { drop(wake) });
     }
 }

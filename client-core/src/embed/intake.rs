@@ -1,4 +1,4 @@
-//! What waits to be run on another thread, which hears of it at once or soon.
+//! The job queue of the client thread, with immediate or deferred wake-ups.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,32 +7,32 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// After so long the thread looks by itself for what is to be begun soon.
+/// The interval at which the thread polls for deferred jobs.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
-/// So many jobs are worth a system call.
+/// The number of jobs that justifies a system call.
 const MANY: usize = 32;
 
-/// When the thread hears of a job.
+/// When the thread is woken for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WakePolicy {
     Now,
-    /// Once somebody [wakes](Intake::wake) it, there are [`MANY`], or it looks by itself.
+    /// On an explicit [wake](Intake::wake), once [`MANY`] jobs are queued, or at the next poll.
     Soon,
 }
 
 /// The jobs for one thread.
 pub(super) struct Intake<J> {
-    /// `None`: the thread has ended.
+    /// `None` once the thread has exited.
     jobs: Mutex<Option<Jobs<J>>>,
     bell: Notify,
 }
 
 struct Jobs<J> {
     list: Vec<J>,
-    /// Whether any has come for soon since the thread looked.
+    /// Whether a deferred job has arrived since the last poll.
     has_soon: bool,
-    /// Whether the thread looks after [`LOOK_AGAIN`] though nobody rings.
+    /// Whether the thread will poll after [`LOOK_AGAIN`] without being woken.
     is_watched: bool,
 }
 
@@ -42,7 +42,7 @@ impl<J> Intake<J> {
         Self { jobs: Mutex::new(Some(jobs)), bell: Notify::new() }
     }
 
-    /// Drops the job if the thread has ended.
+    /// Drops the job if the thread has exited.
     pub(super) fn push(&self, job: J, ring: WakePolicy) {
         let (late, is_quiet) = match &mut *self.lock() {
             Some(jobs) => {
@@ -55,7 +55,7 @@ impl<J> Intake<J> {
         if !is_quiet {
             self.bell.notify_one();
         }
-        // Not under the lock: whoever is called back by this may push again.
+        // Dropped outside the mutex, because this may invoke a callback that pushes again.
         drop(late);
     }
 
@@ -65,7 +65,7 @@ impl<J> Intake<J> {
         }
     }
 
-    /// Runs what comes, for ever.
+    /// Runs jobs as they arrive. Never returns.
     pub(super) async fn serve(&self, run: impl Fn(J)) {
         let mut is_watched = false;
         loop {
@@ -75,7 +75,7 @@ impl<J> Intake<J> {
                 self.bell.notified().await;
             }
             let jobs = self.lock().as_mut().map(|jobs| {
-                // Whoever has left something for soon will do so again.
+                // A caller that deferred a job is likely to defer another.
                 is_watched = std::mem::take(&mut jobs.has_soon);
                 jobs.is_watched = is_watched;
                 std::mem::take(&mut jobs.list)
@@ -84,8 +84,8 @@ impl<J> Intake<J> {
         }
     }
 
-    /// Takes nothing any more. What has come is run all the same: what it begins comes to an
-    /// end of its own.
+    /// Stops accepting jobs. Queued jobs still run, so that the work they start completes with its own
+    /// outcome.
     pub(super) fn close(&self, run: impl Fn(J)) {
         let last = self.lock().take();
         last.into_iter().flat_map(|jobs| jobs.list).for_each(run);

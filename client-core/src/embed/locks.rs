@@ -114,7 +114,7 @@ impl Locks {
     pub fn release(self) -> impl Future<Output = Result<(), TicketError>> + Send {
         match self.0 {
             Held::One(ticket) => Either::Left(ticket.release()),
-            // In a box, or the release of one lock would be as large.
+            // Boxed so that the single-lock future stays small.
             Held::All(tickets) => Either::Right(Box::pin(tickets.release())),
         }
     }
