@@ -1,99 +1,101 @@
-//! An acquire under way.
+//! A pending single-lock acquire.
 //!
-//! Its end is waited for with one method and its ticket is taken with another. Were it one
-//! async method, a ticket could be lost between this library and a task that was just
-//! cancelled: whoever drops such a future drops a number, not a ticket.
+//! Waiting (`join`) and taking the ticket (`ticket`) are separate methods. With a single async method, a
+//! ticket could leak on its way to a task that was just cancelled: dropping the foreign future discards a
+//! raw handle without dropping the ticket behind it.
 
 use std::sync::Arc;
 
 use ticketing::Placement;
 use ticketing::embed::Embedded;
 
-use crate::begun::Begun;
+use crate::acquire_task::AcquireTask;
 use crate::error::TicketError;
-use crate::process::Own;
+use crate::process::ForkGuard;
 use crate::ticket::Ticket;
 
-/// An acquire under way: join it, then take its ticket.
+/// A pending acquire. Call `join` to wait for it, then `ticket` to get the result.
 ///
-/// One that is let go by everybody leaves the queue, and a grant that comes all the same is
-/// given back. To stop waiting for it is not enough: it has its place until it is cancelled,
-/// let go, or over.
+/// Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
+/// not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
 #[derive(Debug, uniffi::Object)]
 pub struct Acquire {
-    begun: Own<Begun>,
-    placement: Own<Placement>,
+    task: ForkGuard<AcquireTask>,
+    placement: ForkGuard<Placement>,
 }
 
-/// Where an acquire stands in the queue of its key.
+/// The position of an acquire in its key's queue.
 #[derive(Clone, Copy, Debug, uniffi::Record)]
 pub struct Place {
-    /// 1 is the head of the queue. 0: not in the queue, because the acquire was not sent yet, or
-    /// is over.
+    /// The queue position; 1 is the head. 0 means not queued: the acquire has not been sent yet or has
+    /// completed.
     pub place: u32,
-    /// How many wait for the key.
+    /// The number of waiters for the key.
     pub waiters: u32,
 }
 
 #[uniffi::export]
 impl Acquire {
-    /// Waits until the acquire is over, however it ended. To stop waiting does not end it.
+    /// Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
     pub async fn join(&self) -> Result<(), TicketError> {
-        self.begun()?.course.join().await;
+        self.task()?.state.join().await;
         Ok(())
     }
 
-    /// Takes the ticket of an acquire that is over, once.
+    /// Takes the ticket from a completed acquire. The ticket can be taken only once.
     ///
-    /// Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`,
-    /// `WrongDomain`, `InvalidInput`, `ClientCapacity` or `Closed` if it was certainly not
-    /// acquired; with `Cancelled`; and with `Indeterminate` if it was sent and no answer came:
-    /// it is never sent again by itself, the critical section is off limits, and `verify` clears
-    /// it up. With `InvalidInput`, too, if it is not over, or the ticket was taken before.
+    /// Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`, `WrongDomain`,
+    /// `InvalidInput`, `ClientCapacity` or `Closed` if the lock was definitely not acquired, and with
+    /// `Cancelled` if the acquire was cancelled. Also fails with `InvalidInput` if the acquire is still
+    /// pending or the ticket was already taken.
     ///
-    /// A ticket that is taken so late that nothing is left of its lease, or less than was asked
-    /// for, is given back: that is `InsufficientLease`, too.
+    /// Fails with `Indeterminate` if the request was sent but no response arrived. The request is never
+    /// retried automatically. Do not enter the critical section; call `verify` to resolve the outcome.
+    ///
+    /// If the lease has expired or has less than `min_remaining` left by the time of this call, the lock
+    /// is released and the call fails with `InsufficientLease`.
     pub fn ticket(&self) -> Result<Arc<Ticket>, TicketError> {
-        Ok(Arc::new(Ticket(self.begun()?.take()?)))
+        Ok(Arc::new(Ticket(self.task()?.take()?)))
     }
 
-    /// Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; a ticket that was
-    /// not taken, or that comes all the same, is given back. Otherwise it does nothing.
+    /// Leaves the queue. A pending acquire completes as `Cancelled`, and an untaken ticket or a late
+    /// grant is released. Otherwise this has no effect.
     pub fn cancel(&self) -> Result<(), TicketError> {
-        self.begun()?.cancel();
+        self.task()?.cancel();
         Ok(())
     }
 
-    /// Asks the server where the acquire stands now.
+    /// Queries the server for the current queue position.
     ///
-    /// Fails with `Unsupported` without protocol extension 1, with `NotConnected` when no answer
-    /// came within 5 s, with `ClientCapacity`, `Closed`, and the errors of configuration.
+    /// Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
+    /// within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
     pub async fn place(&self) -> Result<Place, TicketError> {
         let ticketing::Place { place, waiters } = self.placement.get()?.place().await?;
         Ok(Place { place, waiters })
     }
 
-    /// Clears an acquire up that ended as `Indeterminate`, for up to `timeout` seconds; protocol
-    /// extension 1. True: the lock is held after all; take its `ticket`, which ends by the lease
-    /// of the acquire. False: it was not acquired, and never will be.
+    /// Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
     ///
-    /// Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-    /// `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-    /// there is nothing to clear up.
+    /// Requires protocol extension 1. Returns true if the lock is held: call `ticket` to take it, with
+    /// the lease of the original acquire. Returns false if the lock was not acquired and never will be.
+    ///
+    /// Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+    /// `InsufficientLease`, `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there
+    /// is nothing to resolve.
     #[uniffi::method(default(timeout = 10.0))]
     pub async fn verify(&self, timeout: f64) -> Result<bool, TicketError> {
-        self.begun()?.course.verify(timeout).await
+        self.task()?.state.verify(timeout).await
     }
 }
 
 impl Acquire {
     pub(crate) fn begin(embedded: &Embedded, acquire: ticketing::Acquire) -> Arc<Self> {
-        let placement = Own::new(acquire.placement());
-        Arc::new(Self { begun: Own::new(Begun::new(embedded, acquire)), placement })
+        let placement = ForkGuard::new(acquire.placement());
+        Arc::new(Self { task: ForkGuard::new(AcquireTask::new(embedded, acquire)), placement })
     }
 
-    pub(crate) fn begun(&self) -> Result<&Begun, TicketError> {
-        self.begun.get()
+    pub(crate) fn task(&self) -> Result<&AcquireTask, TicketError> {
+        self.task.get()
     }
 }
 
@@ -112,7 +114,7 @@ pub(crate) mod tests {
     use crate::broker::TicketBroker;
     use crate::settings::BrokerSettings;
 
-    /// What a language that awaits does. Ruby's own tests do not come here.
+    /// Starts a server and connects to it. These tests cover the async API, which the Ruby tests do not.
     pub(crate) fn connect() -> (Server, TicketBroker) {
         let server = Server::start(&[]);
         let addresses = vec![server.addr().to_string()];
@@ -142,7 +144,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn joined_then_taken_once() {
+    fn ticket_can_be_taken_once_after_join() {
         let (_server, broker) = connect();
         let first = joined(&broker);
         let ticket = first.ticket().unwrap();
@@ -150,7 +152,7 @@ pub(crate) mod tests {
         assert!(ticket.remaining() > 0.0);
 
         let second = acquire(&broker);
-        assert!(matches!(second.ticket(), Err(TicketError::InvalidInput { .. })), "it is not over");
+        assert!(matches!(second.ticket(), Err(TicketError::InvalidInput { .. })), "still pending");
         block_on(ticket.release()).unwrap();
         assert!(matches!(block_on(ticket.release()), Err(TicketError::NotHeld { .. })));
         block_on(second.join()).unwrap();
@@ -160,10 +162,10 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_ticket_that_is_taken_too_late_is_given_back() {
+    fn ticket_taken_too_late_is_released() {
         let (_server, broker) = connect();
-        for (lease, least) in [(1.0, None), (60.0, Some(59.0))] {
-            let late = broker.acquire("k".to_owned(), Some(60.0), Some(lease), least).unwrap();
+        for (lease, min_remaining) in [(1.0, None), (60.0, Some(59.0))] {
+            let late = broker.acquire("k".to_owned(), Some(60.0), Some(lease), min_remaining).unwrap();
             block_on(late.join()).unwrap();
             std::thread::sleep(std::time::Duration::from_secs(1));
             for _ in 0..2 {
@@ -175,7 +177,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn whoever_stops_waiting_keeps_the_place_and_whoever_cancels_leaves_it() {
+    fn abandoned_join_stays_queued_and_cancel_leaves_the_queue() {
         let (_server, broker) = connect();
         let held = joined(&broker).ticket().unwrap();
 
@@ -190,13 +192,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_ticket_that_nobody_took_is_given_back() {
+    fn untaken_ticket_is_released() {
         let (_server, broker) = connect();
         let cancelled = joined(&broker);
         cancelled.cancel().unwrap();
         assert!(matches!(cancelled.ticket(), Err(TicketError::Cancelled { .. })));
         drop(joined(&broker));
-        // This one was still waiting.
+        // Dropped while still pending.
         drop(acquire(&broker));
 
         block_on(joined(&broker).ticket().unwrap().release()).unwrap();

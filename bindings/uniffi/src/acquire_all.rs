@@ -1,63 +1,63 @@
-//! An acquire of several locks under way.
+//! A pending multi-lock acquire.
 
 use std::sync::Arc;
 
 use ticketing::embed::Embedded;
 
-use crate::begun::Begun;
+use crate::acquire_task::AcquireTask;
 use crate::error::TicketError;
-use crate::process::Own;
+use crate::process::ForkGuard;
 use crate::tickets::Tickets;
 
-/// An acquire of several locks under way: join it, then take its tickets.
+/// A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
 ///
-/// One that is let go by everybody gives back what it has taken so far. To stop waiting for it is
-/// not enough: it goes on until it is cancelled, let go, or over.
+/// Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
+/// acquire continues until it is cancelled, is dropped or completes.
 #[derive(Debug, uniffi::Object)]
-pub struct AcquireAll(Own<Begun>);
+pub struct AcquireAll(ForkGuard<AcquireTask>);
 
 #[uniffi::export]
 impl AcquireAll {
-    /// Waits until the acquire is over, however it ended. To stop waiting does not end it.
+    /// Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
     pub async fn join(&self) -> Result<(), TicketError> {
-        self.begun()?.course.join().await;
+        self.task()?.state.join().await;
         Ok(())
     }
 
-    /// Takes the tickets of an acquire that is over, once.
+    /// Takes the tickets from a completed acquire. They can be taken only once.
     ///
-    /// Fails as the `ticket` of an acquire of one lock does, and none is held then. The error names
-    /// the lock that was not to be had. After `Indeterminate` that one may be held for a while: the
-    /// client finds out by itself, and gives it back.
+    /// Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
+    /// key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
+    /// until the client resolves the outcome in the background and releases it.
     pub fn tickets(&self) -> Result<Arc<Tickets>, TicketError> {
-        Ok(Tickets::new(self.begun()?.take()?))
+        Ok(Tickets::new(self.task()?.take()?))
     }
 
-    /// Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; what it has taken so
-    /// far, and tickets that were not taken, are given back. Otherwise it does nothing.
+    /// Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
+    /// tickets are released. Otherwise this has no effect.
     pub fn cancel(&self) -> Result<(), TicketError> {
-        self.begun()?.cancel();
+        self.task()?.cancel();
         Ok(())
     }
 
-    /// Waits until it is certain that none of the locks is held, after an acquire that ended as
-    /// `Indeterminate`, for up to `timeout` seconds; protocol extension 1.
+    /// After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
+    /// locks is held. Requires protocol extension 1.
     ///
-    /// Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-    /// `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where there is nothing to clear
-    /// up.
+    /// Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+    /// `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there is nothing to
+    /// resolve.
     #[uniffi::method(default(timeout = 10.0))]
     pub async fn verify(&self, timeout: f64) -> Result<(), TicketError> {
-        self.begun()?.course.verify(timeout).await.map(drop)
+        self.task()?.state.verify(timeout).await.map(drop)
     }
 }
 
 impl AcquireAll {
     pub(crate) fn begin(embedded: &Embedded, acquire: ticketing::AcquireAll) -> Arc<Self> {
-        Arc::new(Self(Own::new(Begun::new(embedded, acquire))))
+        Arc::new(Self(ForkGuard::new(AcquireTask::new(embedded, acquire))))
     }
 
-    pub(crate) fn begun(&self) -> Result<&Begun, TicketError> {
+    pub(crate) fn task(&self) -> Result<&AcquireTask, TicketError> {
         self.0.get()
     }
 }

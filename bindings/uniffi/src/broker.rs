@@ -1,4 +1,4 @@
-//! The broker: where locks come from.
+//! The client: the entry point for acquiring locks.
 
 use std::sync::Arc;
 
@@ -8,37 +8,37 @@ use ticketing::{AcquireOptions, ConnectionStatus};
 use crate::acquire::Acquire;
 use crate::acquire_all::AcquireAll;
 use crate::error::TicketError;
-use crate::process::Own;
+use crate::process::ForkGuard;
 use crate::settings::{BrokerSettings, duration};
 
-/// Keeps connections to all servers in the background and heals them by itself. Make one for
-/// the whole program; any number of threads may use it.
+/// A Ticketing client. It maintains connections to all servers in the background and reconnects
+/// automatically. It is thread-safe; create one per process.
 #[derive(Debug, uniffi::Object)]
-pub struct TicketBroker(Own<Embedded>);
+pub struct TicketBroker(ForkGuard<Embedded>);
 
 #[uniffi::export]
 impl TicketBroker {
-    /// Starts a broker. Returns at once and connects in the background; a server that is not
-    /// there yet is found when it comes.
+    /// Creates a client. Returns immediately and connects in the background, retrying servers that are
+    /// not yet reachable.
     ///
-    /// Fails with `InvalidInput` for settings that make no sense, with `Tls` for certificates
-    /// or names that cannot be used.
+    /// Fails with `InvalidInput` for invalid settings, or with `Tls` for unusable certificates or server
+    /// names.
     #[uniffi::constructor]
     pub fn new(settings: BrokerSettings) -> Result<Self, TicketError> {
         let embedded = Embedded::start(settings.into_builder()?)?;
-        Ok(Self(Own::new(embedded)))
+        Ok(Self(ForkGuard::new(embedded)))
     }
 
-    /// Begins to wait in the queue of a key. Acquires of one key queue in the order in which
-    /// they are begun here.
+    /// Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
     ///
-    /// Times are seconds; fractions are rounded up. `wait` is how long to wait: 0 (one immediate
-    /// try) to 255, by default 30. `lease` is after how long the server takes the lock back by
-    /// itself: 1 to 250, by default 60. `min_remaining` is the least time that must be left of
-    /// the lease when the lock is granted; with less it is given back, as `InsufficientLease`.
+    /// Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
+    /// single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+    /// the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
+    /// remain when the lock is granted; with less, the lock is released and the acquire fails with
+    /// `InsufficientLease`.
     ///
-    /// The lock is not re-entrant: its holder queues like anybody else. Fails at once for what
-    /// is no length of time; everything else is told by the acquire.
+    /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+    /// immediately; all other errors are reported by the returned acquire.
     #[uniffi::method(default(wait = None, lease = None, min_remaining = None))]
     pub fn acquire(
         &self,
@@ -52,14 +52,16 @@ impl TicketBroker {
         Ok(Acquire::begin(embedded, embedded.broker().acquire_with(&key, options)))
     }
 
-    /// Begins to acquire 2 to 32 locks: all of them, or none. They are taken one after the other, and by
-    /// everybody in the same order, so calls that name the same keys in another order do not block each
-    /// other for ever.
+    /// Starts acquiring 2 to 32 locks, all or nothing.
     ///
-    /// The options are those of `acquire`; the wait is one for all. What is taken is renewed until the
-    /// last one comes. `min_remaining` is the least time that must be left of every lease then.
+    /// All clients acquire the locks sequentially in the same order, so calls that list the same keys in
+    /// different orders cannot deadlock.
     ///
-    /// Fails at once for what is no length of time; everything else is told by the acquire.
+    /// The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
+    /// acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
+    /// point.
+    ///
+    /// An invalid duration fails immediately; all other errors are reported by the returned acquire.
     #[uniffi::method(default(wait = None, lease = None, min_remaining = None))]
     pub fn acquire_all(
         &self,
@@ -73,8 +75,8 @@ impl TicketBroker {
         Ok(AcquireAll::begin(embedded, embedded.broker().acquire_all_with(keys, options)))
     }
 
-    /// One immediate try that never enters the queue: `Timeout` if the lock is held. The lease is
-    /// that of `acquire`.
+    /// Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
+    /// held. `lease` is the same as for `acquire`.
     #[uniffi::method(default(lease = None))]
     pub fn try_acquire(&self, key: String, lease: Option<f64>) -> Result<Arc<Acquire>, TicketError> {
         let embedded = self.embedded()?;
@@ -85,34 +87,36 @@ impl TicketBroker {
         Ok(Acquire::begin(embedded, embedded.broker().try_acquire(&key, lease)))
     }
 
-    /// Gives back the lock that was granted under exactly this token.
+    /// Releases the lock that was granted with exactly this fencing token.
     ///
-    /// Fails as the release of a ticket does.
+    /// Fails with the same errors as `Ticket.release`.
     pub async fn release(&self, key: String, token: u64) -> Result<(), TicketError> {
         Ok(self.embedded()?.broker().release(&key, token).await?)
     }
 
-    /// Waits until a session is open that can be asked for locks, for up to `timeout` seconds.
+    /// Waits up to `timeout` seconds for an open session that can serve acquires.
     ///
-    /// Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that
-    /// reason, with `NotConnected` when the time is over, with `Closed`.
+    /// Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that reason, with
+    /// `NotConnected` on timeout, or with `Closed`.
     #[uniffi::method(default(timeout = 10.0))]
     pub async fn wait_ready(&self, timeout: f64) -> Result<(), TicketError> {
         let timeout = duration("timeout", timeout)?;
         Ok(self.embedded()?.broker().wait_ready(timeout).await?)
     }
 
-    /// How the connections stand, in the order of the addresses.
+    /// Returns the status of each connection, in address order.
     pub fn connections(&self) -> Result<Vec<Connection>, TicketError> {
         Ok(self.embedded()?.broker().connections().into_iter().map(Connection::from).collect())
     }
 
-    /// Ends the broker in order: no acquire begins any more, those that wait end (`Closed`, or
-    /// `Indeterminate` where that cannot be known), and every lock that a ticket still holds is
-    /// given back: what shall outlive the broker is detached before. Takes up to 5 s, and up to
-    /// 2 s where no server answers. Doing it twice does no harm.
+    /// Shuts the client down gracefully.
     ///
-    /// A broker that is let go without it ends, too, when its last ticket is gone.
+    /// New acquires are rejected, and pending ones fail with `Closed`, or with `Indeterminate` if their
+    /// outcome is unknown. Every lock still held by a ticket is released, so first detach any ticket
+    /// whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
+    /// Idempotent.
+    ///
+    /// A client that is dropped without this call shuts down once its last ticket is gone.
     pub async fn shutdown(&self) -> Result<(), TicketError> {
         self.embedded()?.broker().close().await;
         Ok(())
@@ -143,7 +147,7 @@ fn options(
     Ok(options)
 }
 
-/// How one connection stands.
+/// The status of one connection.
 #[derive(uniffi::Record)]
 pub struct Connection {
     /// The configured address.
@@ -152,13 +156,13 @@ pub struct Connection {
     pub open: bool,
     /// The server's fencing domain: 32 hexadecimal digits.
     pub domain: Option<String>,
-    /// The server's node id.
+    /// The server's node ID.
     pub node: Option<u64>,
-    /// Whether that node leads.
+    /// Whether the node is the leader.
     pub leads: Option<bool>,
-    /// Whether protocol extension 1 is spoken.
+    /// Whether protocol extension 1 is in use.
     pub extension: bool,
-    /// Why there is no session.
+    /// The reason no session is open.
     pub last_error: Option<String>,
 }
 

@@ -1,28 +1,28 @@
-//! Why a request did not end as asked.
+//! The exported error type.
 
 use ticketing::ErrorKind;
 use ticketing::embed::message;
 
-/// Declares the error. The kinds are those of the client core: the compiler compares them both ways.
+/// Declares the error enum. The compiler checks that `kinds` matches the core's `ErrorKind` exactly.
 macro_rules! ticket_error {
     (
         kinds: { $($(#[doc = $about:tt])* $kind:ident,)* }
-        besides: { $($(#[doc = $other_about:tt])* $other:ident,)* }
+        binding_only: { $($(#[doc = $other_about:tt])* $other:ident,)* }
     ) => {
-        /// Why a request did not end as asked: one case for each next step that a caller may take.
+        /// A failed request. Each variant calls for a different reaction from the caller.
         #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, uniffi::Error)]
         pub enum TicketError {
             $(
                 $(#[doc = $about])*
                 #[error("{reason}")]
                 $kind {
-                    /// What happened where, with each cause.
+                    /// The error message, including its context and causes.
                     reason: String,
-                    /// The key that was asked for, if it was a legal one.
+                    /// The requested key, if it was valid.
                     key: Option<String>,
-                    /// The owner number of the acquire, as the server knows it.
+                    /// The owner ID of the acquire, as known to the server.
                     owner: Option<u64>,
-                    /// The fencing token that a renewal or a release named.
+                    /// The fencing token passed to the renewal or release.
                     token: Option<u64>,
                 },
             )*
@@ -30,13 +30,13 @@ macro_rules! ticket_error {
                 $(#[doc = $other_about])*
                 #[error("{reason}")]
                 $other {
-                    /// What happened where.
+                    /// The error message, including its context.
                     reason: String,
-                    /// The key that was asked for, where that is known.
+                    /// The requested key, if known.
                     key: Option<String>,
-                    /// The owner number of the acquire, where that is known.
+                    /// The owner ID of the acquire, if known.
                     owner: Option<u64>,
-                    /// The fencing token, where there is one.
+                    /// The fencing token, if any.
                     token: Option<u64>,
                 },
             )*
@@ -56,42 +56,46 @@ macro_rules! ticket_error {
 
 ticket_error! {
     kinds: {
-        /// The wait ran out in the queue. Not acquired.
+        /// The wait timed out in the queue. The lock was not acquired.
         Timeout,
-        /// The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+        /// The server rejected the request because it reached a limit or is not the leader. The lock was
+        /// not acquired, or not renewed.
         Busy,
-        /// No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+        /// No connection became usable in time. An acquire was not sent, so the lock was not acquired; a
+        /// renewal is unconfirmed.
         NotConnected,
-        /// The acquire was sent and its outcome is unknown. Do not enter the critical section;
-        /// verifying the acquire can clear it up.
+        /// The acquire was sent, but its outcome is unknown. Do not enter the critical section; call
+        /// `verify` to resolve the outcome.
         Indeterminate,
-        /// The lock came with too little of its lease left, and was released.
+        /// The lock was granted with too little lease time remaining and was released.
         InsufficientLease,
-        /// Not held under that token: the lease ran out, or it was released before.
+        /// The lock is not held with this token: the lease expired or the lock was already released.
         NotHeld,
-        /// The release was not confirmed in time. The lease will end the lock.
+        /// The release was not confirmed in time. The lock is released at the latest when its lease
+        /// expires.
         ReleaseUnconfirmed,
-        /// The server refused the client secret.
+        /// The server rejected the client secret.
         Auth,
-        /// TLS could not be set up, or the certificate is not trusted.
+        /// TLS setup failed or the certificate is not trusted.
         Tls,
-        /// The server belongs to another fencing domain than the expected one.
+        /// The server does not belong to the expected fencing domain.
         WrongDomain,
-        /// An argument breaks a rule; nothing was sent.
+        /// An argument is invalid; nothing was sent.
         InvalidInput,
-        /// Too many requests are pending in this client; nothing was sent.
+        /// This client has too many pending requests; nothing was sent.
         ClientCapacity,
-        /// The broker is closed.
+        /// The client is closed.
         Closed,
-        /// The server does not speak the protocol extension that this needs.
+        /// The server does not support the required protocol extension.
         Unsupported,
     }
-    besides: {
+    binding_only: {
         /// The acquire was cancelled.
         Cancelled,
-        /// It belongs to the process of which this one is a fork. Make a broker in each child.
+        /// The object was inherited from the parent process across a fork. Create a new client in each
+        /// child.
         Forked,
-        /// This library panicked, which is a mistake in it. The outcome of the request is unknown.
+        /// This library panicked, which is a bug. The outcome of the request is unknown.
         Internal,
     }
 }
@@ -102,11 +106,11 @@ impl From<ticketing::TicketError> for TicketError {
     }
 }
 
-/// Why a renewal or a release of one lock, or of several, did not end as asked.
+/// A failed renewal or release of one or more locks.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) first: TicketError,
-    /// What went wrong with other locks in the same call.
+    /// Errors for other locks in the same call.
     pub(crate) others: Vec<TicketError>,
 }
 
@@ -124,13 +128,13 @@ impl From<ticketing::TicketError> for Failure {
 }
 
 impl From<Failure> for TicketError {
-    /// For one lock alone: there are no others.
+    /// For single-lock calls, where `others` is empty.
     fn from(failure: Failure) -> Self {
         failure.first
     }
 }
 
-/// Makes an error that is about no lock in particular.
+/// Builds an error without a key, owner or token.
 macro_rules! plain {
     ($kind:ident, $reason:expr) => {
         Self::$kind { reason: $reason.into(), key: None, owner: None, token: None }
@@ -154,8 +158,8 @@ impl TicketError {
         )
     }
 
-    /// Of a request that told nothing by itself.
-    pub(crate) fn of_nothing() -> Self {
+    /// The error for a request that was dropped without a result, by a panic or a shutdown.
+    pub(crate) fn no_result() -> Self {
         if std::thread::panicking() {
             plain!(
                 Internal,

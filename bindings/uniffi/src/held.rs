@@ -1,4 +1,4 @@
-//! What is held, be it one lock or several: how it is renewed, kept and given back.
+//! Renewal, auto-renewal and release of one or more held locks.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -7,27 +7,27 @@ use ticketing::{Grant, Ticket};
 
 use crate::error::{Failure, TicketError};
 use crate::kept::Kept;
-use crate::process::Own;
+use crate::process::ForkGuard;
 use crate::settings::duration;
 
-/// What a `Ticket` and `Tickets` have in common.
+/// The implementation shared by `Ticket` and `Tickets`.
 #[derive(Debug)]
 pub(crate) struct Held {
-    /// That of the first lock, where there are several.
+    /// The key of the first lock, if there are several.
     pub(crate) key: String,
     pub(crate) token: u64,
-    /// None where there are several: each has its own.
+    /// `None` for multiple locks, because each has its own owner ID.
     pub(crate) owner: Option<u64>,
-    /// Name and fencing token of each.
+    /// The key and fencing token of each lock.
     pub(crate) tokens: Vec<(String, u64)>,
     pub(crate) domain: Option<String>,
-    here: Own<Here>,
+    local: ForkGuard<ProcessLocal>,
 }
 
-/// What a fork does not have.
+/// State that is inaccessible in a forked child.
 #[derive(Debug)]
-struct Here {
-    /// Until somebody takes them.
+struct ProcessLocal {
+    /// `None` once released or detached.
     locks: Mutex<Option<Locks>>,
     embedded: Embedded,
 }
@@ -39,29 +39,30 @@ impl Held {
         let (key, token) = tokens.first().cloned().unwrap_or_default();
         let owner = locks.one().map(Ticket::owner);
         let domain = locks.domain().map(|domain| domain.to_string());
-        let here = Own::new(Here { locks: Mutex::new(Some(locks)), embedded: embedded.clone() });
-        Arc::new(Self { key, token, owner, tokens, domain, here })
+        let local =
+            ForkGuard::new(ProcessLocal { locks: Mutex::new(Some(locks)), embedded: embedded.clone() });
+        Arc::new(Self { key, token, owner, tokens, domain, local })
     }
 
     pub(crate) fn embedded(&self) -> Result<&Embedded, TicketError> {
-        Ok(&self.here.get()?.embedded)
+        Ok(&self.local.get()?.embedded)
     }
 
-    /// In seconds.
+    /// The remaining lease time, in seconds.
     pub(crate) fn remaining(&self) -> f64 {
-        self.look(|locks| locks.remaining().as_secs_f64()).unwrap_or(0.0)
+        self.with_locks(|locks| locks.remaining().as_secs_f64()).unwrap_or(0.0)
     }
 
     pub(crate) async fn renew(&self, lease: f64) -> Result<(), Failure> {
         let lease = duration("lease", lease)?;
-        // Whoever releases them meanwhile does not wait for this.
-        let renewal = self.look(|locks| locks.renew(lease))?;
+        // Await outside the mutex, so that a concurrent release does not wait for the renewal.
+        let renewal = self.with_locks(|locks| locks.renew(lease))?;
         Ok(renewal.await?)
     }
 
     pub(crate) fn keep(&self, up_to: f64) -> Result<Arc<Kept>, TicketError> {
         let up_to = duration("up_to", up_to)?;
-        let kept = self.look(|locks| locks.keep(up_to))?;
+        let kept = self.with_locks(|locks| locks.keep(up_to))?;
         Ok(Kept::new(kept?, self.embedded()?))
     }
 
@@ -77,8 +78,8 @@ impl Held {
         drop(self.take());
     }
 
-    /// That it was released or detached before.
-    pub(crate) fn is_over(&self) -> TicketError {
+    /// The error for a ticket that was already released or detached.
+    pub(crate) fn not_held_error(&self) -> TicketError {
         let names: Vec<_> = self.tokens.iter().map(|(key, _)| format!("{key:?}")).collect();
         TicketError::NotHeld {
             reason: format!("lock {}: this ticket was already released or detached", names.join(", ")),
@@ -89,16 +90,16 @@ impl Held {
     }
 
     fn take(&self) -> Result<Locks, TicketError> {
-        self.here.get()?.locks().take().ok_or_else(|| self.is_over())
+        self.local.get()?.locks().take().ok_or_else(|| self.not_held_error())
     }
 
-    fn look<R>(&self, at: impl FnOnce(&Locks) -> R) -> Result<R, TicketError> {
-        self.here.get()?.locks().as_ref().map(at).ok_or_else(|| self.is_over())
+    fn with_locks<R>(&self, f: impl FnOnce(&Locks) -> R) -> Result<R, TicketError> {
+        self.local.get()?.locks().as_ref().map(f).ok_or_else(|| self.not_held_error())
     }
 }
 
-impl Here {
-    /// Nothing here is left half done by a panic.
+impl ProcessLocal {
+    /// Ignores poisoning: a panic cannot leave this state inconsistent.
     fn locks(&self) -> MutexGuard<'_, Option<Locks>> {
         self.locks.lock().unwrap_or_else(PoisonError::into_inner)
     }

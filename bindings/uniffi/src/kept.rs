@@ -1,16 +1,16 @@
-//! A lock whose lease is renewed.
+//! Monitoring of an auto-renewed lock.
 
 use std::sync::Arc;
 
 use ticketing::embed::Embedded;
 
 use crate::error::TicketError;
-use crate::process::Own;
+use crate::process::ForkGuard;
 
-/// A lock whose lease is renewed, as its ticket's `keep` returns it. It holds nothing by itself: the
-/// lock is the ticket's.
+/// A handle for monitoring an auto-renewed lock, returned by `keep`. It does not own the lock; the ticket
+/// does.
 #[derive(Debug, uniffi::Object)]
-pub struct Kept(Own<Watched>);
+pub struct Kept(ForkGuard<Watched>);
 
 #[derive(Debug)]
 pub(crate) struct Watched {
@@ -20,17 +20,17 @@ pub(crate) struct Watched {
 
 #[uniffi::export]
 impl Kept {
-    /// Waits until the lock ends: true if it is lost, false if it was given back in order.
+    /// Waits until the lock is lost (true) or released normally (false).
     ///
-    /// It is lost when somebody else may have it soon: its lease could not be renewed and is about
-    /// to end, it has been held for as long as was asked for or the server allows, or the broker was
-    /// closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what the
-    /// lock protects.
+    /// A lock counts as lost when another client may soon acquire it: renewal failed and the lease is
+    /// about to expire, the requested or server-imposed maximum hold time was reached, or the client was
+    /// closed. This returns ahead of lease expiry, by a fifth of the lease or 2 s. Stop the protected
+    /// work when it does.
     pub async fn lost(&self) -> Result<bool, TicketError> {
         Ok(self.watched()?.kept.lost().await)
     }
 
-    /// Whether the lock is lost. A fork does not have it.
+    /// Whether the lock is lost. Always true in a forked child.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.watched().map_or(true, |watched| watched.kept.is_lost())
@@ -39,7 +39,7 @@ impl Kept {
 
 impl Kept {
     pub(crate) fn new(kept: ticketing::Kept, embedded: &Embedded) -> Arc<Self> {
-        Arc::new(Self(Own::new(Watched { kept, embedded: embedded.clone() })))
+        Arc::new(Self(ForkGuard::new(Watched { kept, embedded: embedded.clone() })))
     }
 
     pub(crate) fn watched(&self) -> Result<&Watched, TicketError> {
@@ -57,7 +57,7 @@ mod tests {
     use crate::error::TicketError;
 
     #[test]
-    fn a_lock_is_renewed_and_kept_until_it_is_over() {
+    fn auto_renewal_runs_until_release_or_shutdown() {
         let (_server, broker) = connect();
         let ticket = joined(&broker).ticket().unwrap();
         block_on(ticket.renew(200.0)).unwrap();
@@ -76,14 +76,14 @@ mod tests {
         assert!(block_on(kept.lost()).unwrap() && kept.is_lost());
     }
 
-    /// Whoever asks every second for hours must not leave a task behind each time.
+    /// A caller that polls every second for hours must not leak a task per call.
     #[cfg(unix)]
     #[test]
-    fn whoever_stops_waiting_leaves_nothing_behind() {
+    fn closing_a_wait_cancels_its_task() {
         let (_server, broker) = connect();
         let ticket = joined(&broker).ticket().unwrap();
         let waiting = ticket.keep(3600.0).unwrap().begin_lost().unwrap();
-        assert!(waiting.answer().is_err(), "it is under way");
+        assert!(waiting.answer().is_err(), "still pending");
         waiting.close().unwrap();
         while waiting.answer().is_err() {
             std::thread::yield_now();

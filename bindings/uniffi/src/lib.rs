@@ -1,26 +1,24 @@
 //! The Ticketing client for Kotlin, Swift and Ruby.
 //!
-//! This crate maps names, errors and objects, and holds no protocol, retry or timer of its
-//! own: all that is in the crate `ticketing`. The sources of the languages, in `generated/`,
-//! are made of what is exported here, its documentation included.
+//! This crate only maps names, errors and objects. Protocol handling, retries and timers are in the
+//! `ticketing` crate. The sources in `generated/`, including their documentation, are generated from
+//! the items exported here.
 //!
-//! * An acquire is an object, not a future: what becomes of a future that is dropped differs
-//!   from language to language, so that nothing may depend on it. See `acquire`.
-//! * Languages with futures await the async methods. Ruby, whose lock no thread of this
-//!   library may ever wait for, waits for a file descriptor. See `pending`.
-//! * What was inherited by a fork is out of reach, and is never dropped. See `process`.
+//! * An acquire is an object rather than a future, because languages differ in what happens to a
+//!   dropped future. See `acquire`.
+//! * Languages with futures await the async methods. Ruby waits on a file descriptor instead, because
+//!   this library's threads must never block on its global VM lock. See `pending`.
+//! * Values inherited across a fork are inaccessible and never dropped. See `process`.
 
-#![allow(unsafe_code, reason = "the macros of uniffi expand to it; there is none besides")]
-#![allow(unreachable_pub, reason = "the macros of uniffi want it on what they export")]
-#![allow(clippy::needless_pass_by_value, reason = "arguments of other languages come as values")]
+#![allow(unsafe_code, reason = "only in UniFFI macro expansions")]
+#![allow(unreachable_pub, reason = "UniFFI macros require `pub` on exported items")]
+#![allow(clippy::needless_pass_by_value, reason = "UniFFI passes arguments by value")]
 
 mod acquire;
 mod acquire_all;
-mod begun;
-#[cfg(unix)]
-mod bell;
+mod acquire_state;
+mod acquire_task;
 mod broker;
-mod course;
 mod error;
 mod held;
 mod kept;
@@ -30,10 +28,12 @@ mod process;
 mod settings;
 mod ticket;
 mod tickets;
+#[cfg(unix)]
+mod waker;
 
 uniffi::setup_scaffolding!();
 
-/// The version of this library.
+/// Returns the version of this library.
 #[uniffi::export]
 #[must_use]
 pub fn version() -> String {

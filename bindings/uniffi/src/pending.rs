@@ -1,10 +1,9 @@
-//! Waiting for a file descriptor: for Ruby.
+//! Completion notification through a file descriptor, for Ruby.
 //!
-//! Ruby runs one thread at a time, and whoever calls into it waits for its lock. A blocking
-//! call would stop every other thread of Ruby; a call back from the broker's thread, as futures
-//! need it, would make all its connections wait for Ruby. So each request has a pipe: one
-//! byte comes when it is over, and Ruby waits for that as it waits for any socket, so that its
-//! other threads run, and time-outs, signals and fiber schedulers work.
+//! Ruby runs one thread at a time under its global VM lock (GVL). A blocking call would stall all other
+//! Ruby threads, and a callback from the I/O thread, which futures require, would block all connections
+//! on the GVL. Instead, each request has a pipe that receives one byte on completion. Ruby waits on it as
+//! on any socket, so other threads, timeouts, signals and fiber schedulers keep working.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -13,76 +12,78 @@ use ticketing::embed::{Embedded, Submission};
 
 use crate::acquire::{Acquire, Place};
 use crate::acquire_all::AcquireAll;
-use crate::begun::Begun;
-use crate::bell::Bell;
+use crate::acquire_task::AcquireTask;
 use crate::broker::TicketBroker;
 use crate::error::{Failure, TicketError};
 use crate::held::Held;
 use crate::kept::Kept;
-use crate::process::Own;
+use crate::process::ForkGuard;
 use crate::ticket::Ticket;
 use crate::tickets::Tickets;
+use crate::waker::PipeWaker;
 
-/// A request under way, which can be waited for with a file descriptor.
+/// A pending request that signals its completion through a file descriptor.
 #[derive(Debug, uniffi::Object)]
-pub struct Pending(Own<Call>);
+pub struct Pending(ForkGuard<Call>);
 
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// Until it is closed. Here alone, so that no descriptor waits for a collector.
-    bell: Mutex<Option<Arc<Bell>>>,
+    /// `None` once closed. This is the only lasting strong reference, so the descriptors are closed
+    /// without waiting for garbage collection.
+    waker: Mutex<Option<Arc<PipeWaker>>>,
     answer: Arc<Mutex<Option<Result<Answer, TicketError>>>>,
-    /// Of a request that is nothing but waiting: it ends with whoever waits.
+    /// Set for a wait-only request, which `close` cancels.
     watch: OnceLock<Submission>,
 }
 
-/// What a request came to.
+/// The result of a request.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum Answer {
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// Where the acquire stands in its queue.
+    /// The result of a queue position query.
     Placed {
-        /// The place in the queue.
+        /// The queue position.
         place: Place,
     },
-    /// How an acquire that was verified stands.
+    /// The result of verifying an acquire.
     Verified {
-        /// Whether the lock is held after all.
+        /// Whether the lock is held.
         held: bool,
     },
-    /// How a lock ended that was kept.
+    /// An auto-renewed lock was released or lost.
     Ended {
-        /// Whether it was lost, and not given back.
+        /// Whether the lock was lost rather than released.
         lost: bool,
     },
-    /// Several locks were to be renewed or released, and more than one of them failed.
+    /// A multi-lock renewal or release failed for more than one lock.
     Failed {
-        /// What went wrong with each; what matters most comes first.
+        /// One error per failed lock, the most important first.
         errors: Vec<TicketError>,
     },
 }
 
 #[uniffi::export]
 impl Pending {
-    /// The file descriptor that can be read as soon as the request is over. It lives until
-    /// this object is closed, and is neither to be read from nor to be closed by itself.
+    /// Returns a file descriptor that becomes readable when the request completes.
+    ///
+    /// It is valid until this object is closed. Do not read from it or close it directly.
     pub fn descriptor(&self) -> Result<i32, TicketError> {
-        let bell = lock(&self.0.get()?.bell);
+        let waker = lock(&self.0.get()?.waker);
         let closed = || TicketError::invalid("this request is closed");
-        Ok(bell.as_ref().ok_or_else(closed)?.descriptor())
+        Ok(waker.as_ref().ok_or_else(closed)?.descriptor())
     }
 
-    /// What the request came to, once it is over.
+    /// Returns the result of the completed request.
     pub fn answer(&self) -> Result<Answer, TicketError> {
         let answer = lock(&self.0.get()?.answer).clone();
         answer.unwrap_or_else(|| Err(TicketError::invalid("the request is still pending")))
     }
 
-    /// Closes the file descriptor. The request goes on.
+    /// Closes the file descriptor. The request continues in the background.
     pub fn close(&self) -> Result<(), TicketError> {
         let call = self.0.get()?;
-        drop(lock(&call.bell).take());
+        drop(lock(&call.waker).take());
         if let Some(watch) = call.watch.get() {
             watch.cancel();
         }
@@ -91,16 +92,16 @@ impl Pending {
 }
 
 impl Pending {
-    /// Rung by whoever has the answer, or knows that it is there.
-    fn new(answer: Option<Result<Answer, TicketError>>, bell: Bell) -> (Arc<Self>, Weak<Bell>) {
-        let bell = Arc::new(bell);
-        let ring = Arc::downgrade(&bell);
+    /// Also returns the waker to notify once the result is available.
+    fn new(answer: Option<Result<Answer, TicketError>>, waker: PipeWaker) -> (Arc<Self>, Weak<PipeWaker>) {
+        let waker = Arc::new(waker);
+        let weak = Arc::downgrade(&waker);
         let call = Call {
-            bell: Mutex::new(Some(bell)),
+            waker: Mutex::new(Some(waker)),
             answer: Arc::new(Mutex::new(answer)),
             watch: OnceLock::new(),
         };
-        (Arc::new(Self(Own::new(call))), ring)
+        (Arc::new(Self(ForkGuard::new(call))), weak)
     }
 
     fn begin<F>(embedded: &Embedded, future: F) -> Result<Arc<Self>, TicketError>
@@ -110,7 +111,7 @@ impl Pending {
         Self::begin_or(embedded, future, Err)
     }
 
-    /// `otherwise` makes the answer if the broker ended before the request began.
+    /// `otherwise` produces the result if the client shut down before the request started.
     fn begin_or<F, O>(embedded: &Embedded, future: F, otherwise: O) -> Result<Arc<Self>, TicketError>
     where
         F: Future<Output = Result<Answer, TicketError>> + Send + 'static,
@@ -119,14 +120,14 @@ impl Pending {
         Self::submit(embedded, future, otherwise).map(|(pending, _)| pending)
     }
 
-    /// Begins what does nothing but wait, and ends when this object is closed.
+    /// Starts a wait-only request, which is cancelled when this object is closed.
     fn watch<F, O>(embedded: &Embedded, future: F, otherwise: O) -> Result<Arc<Self>, TicketError>
     where
         F: Future<Output = Result<Answer, TicketError>> + Send + 'static,
         O: FnOnce(TicketError) -> Result<Answer, TicketError> + Send + 'static,
     {
         let (pending, submission) = Self::submit(embedded, future, otherwise)?;
-        // It is the first one.
+        // Cannot fail: the cell was just created.
         let _ = pending.0.get()?.watch.set(submission);
         Ok(pending)
     }
@@ -140,24 +141,24 @@ impl Pending {
         F: Future<Output = Result<Answer, TicketError>> + Send + 'static,
         O: FnOnce(TicketError) -> Result<Answer, TicketError> + Send + 'static,
     {
-        let (pending, bell) = Self::new(None, Bell::new()?);
-        let told = Arc::clone(&pending.0.get()?.answer);
+        let (pending, waker) = Self::new(None, PipeWaker::new()?);
+        let slot = Arc::clone(&pending.0.get()?.answer);
         let submission = embedded.submit(future, move |answer| {
-            *lock(&told) = Some(answer.unwrap_or_else(|| otherwise(TicketError::of_nothing())));
-            Bell::ring(&bell);
+            *lock(&slot) = Some(answer.unwrap_or_else(|| otherwise(TicketError::no_result())));
+            PipeWaker::wake(&waker);
         });
         Ok((pending, submission))
     }
 }
 
-/// Nothing here is left half done by a panic.
+/// Ignores poisoning: a panic cannot leave this state inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[uniffi::export]
 impl TicketBroker {
-    /// Begins what `release` does.
+    /// Starts `release` without waiting for it.
     pub fn begin_release(self: Arc<Self>, key: String, token: u64) -> Result<Arc<Pending>, TicketError> {
         let broker = Arc::clone(&self);
         Pending::begin(
@@ -166,7 +167,7 @@ impl TicketBroker {
         )
     }
 
-    /// Begins what `wait_ready` does.
+    /// Starts `wait_ready` without waiting for it.
     pub fn begin_wait_ready(self: Arc<Self>, timeout: f64) -> Result<Arc<Pending>, TicketError> {
         let broker = Arc::clone(&self);
         Pending::begin(
@@ -175,12 +176,12 @@ impl TicketBroker {
         )
     }
 
-    /// Begins what `shutdown` does.
+    /// Starts `shutdown` without waiting for it.
     pub fn begin_shutdown(self: Arc<Self>) -> Result<Arc<Pending>, TicketError> {
         let broker = Arc::clone(&self);
         let closing = async move { broker.shutdown().await.map(|()| Answer::Done) };
         Pending::begin_or(self.embedded()?, closing, |error| {
-            // Then it is done.
+            // A client that is already closed counts as success.
             if matches!(error, TicketError::Closed { .. }) { Ok(Answer::Done) } else { Err(error) }
         })
     }
@@ -188,73 +189,73 @@ impl TicketBroker {
 
 #[uniffi::export]
 impl Acquire {
-    /// Begins what `join` does.
+    /// Starts `join` without waiting for it.
     pub fn begin_join(&self) -> Result<Arc<Pending>, TicketError> {
-        self.begun()?.begin_join()
+        self.task()?.begin_join()
     }
 
-    /// Begins what `place` does.
+    /// Starts `place` without waiting for it.
     pub fn begin_place(self: Arc<Self>) -> Result<Arc<Pending>, TicketError> {
         let acquire = Arc::clone(&self);
-        Pending::begin(&self.begun()?.embedded, async move {
+        Pending::begin(&self.task()?.embedded, async move {
             acquire.place().await.map(|place| Answer::Placed { place })
         })
     }
 
-    /// Begins what `verify` does.
+    /// Starts `verify` without waiting for it.
     pub fn begin_verify(&self, timeout: f64) -> Result<Arc<Pending>, TicketError> {
-        self.begun()?.begin_verify(timeout)
+        self.task()?.begin_verify(timeout)
     }
 }
 
 #[uniffi::export]
 impl AcquireAll {
-    /// Begins what `join` does.
+    /// Starts `join` without waiting for it.
     pub fn begin_join(&self) -> Result<Arc<Pending>, TicketError> {
-        self.begun()?.begin_join()
+        self.task()?.begin_join()
     }
 
-    /// Begins what `verify` does. None of the locks is ever held after it.
+    /// Starts `verify` without waiting for it. Verification never results in held locks.
     pub fn begin_verify(&self, timeout: f64) -> Result<Arc<Pending>, TicketError> {
-        self.begun()?.begin_verify(timeout)
+        self.task()?.begin_verify(timeout)
     }
 }
 
-impl Begun {
+impl AcquireTask {
     fn begin_join(&self) -> Result<Arc<Pending>, TicketError> {
-        let (pending, bell) = Pending::new(Some(Ok(Answer::Done)), Bell::new()?);
-        self.course.ring_at_end(bell);
+        let (pending, waker) = Pending::new(Some(Ok(Answer::Done)), PipeWaker::new()?);
+        self.state.wake_on_completion(waker);
         Ok(pending)
     }
 
     fn begin_verify(&self, timeout: f64) -> Result<Arc<Pending>, TicketError> {
-        let course = Arc::clone(&self.course);
+        let state = Arc::clone(&self.state);
         Pending::begin(&self.embedded, async move {
-            course.verify(timeout).await.map(|held| Answer::Verified { held })
+            state.verify(timeout).await.map(|held| Answer::Verified { held })
         })
     }
 }
 
 #[uniffi::export]
 impl Kept {
-    /// Begins what `lost` does.
+    /// Starts `lost` without waiting for it.
     pub fn begin_lost(&self) -> Result<Arc<Pending>, TicketError> {
         let watched = self.watched()?;
         let kept = watched.kept.clone();
         let end = async move { Ok(Answer::Ended { lost: kept.lost().await }) };
-        // Nobody renews a lease any more when the broker has ended.
+        // Renewal stops when the client shuts down, so the lock counts as lost.
         Pending::watch(&watched.embedded, end, |_| Ok(Answer::Ended { lost: true }))
     }
 }
 
 #[uniffi::export]
 impl Ticket {
-    /// Begins what `renew` does.
+    /// Starts `renew` without waiting for it.
     pub fn begin_renew(&self, lease: f64) -> Result<Arc<Pending>, TicketError> {
         self.0.begin_renew(lease)
     }
 
-    /// Begins what `release` does.
+    /// Starts `release` without waiting for it.
     pub fn begin_release(&self) -> Result<Arc<Pending>, TicketError> {
         self.0.begin_release()
     }
@@ -262,12 +263,12 @@ impl Ticket {
 
 #[uniffi::export]
 impl Tickets {
-    /// Begins what `renew` does.
+    /// Starts `renew` without waiting for it.
     pub fn begin_renew(&self, lease: f64) -> Result<Arc<Pending>, TicketError> {
         self.held.begin_renew(lease)
     }
 
-    /// Begins what `release` does.
+    /// Starts `release` without waiting for it.
     pub fn begin_release(&self) -> Result<Arc<Pending>, TicketError> {
         self.held.begin_release()
     }

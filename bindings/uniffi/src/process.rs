@@ -1,40 +1,39 @@
-//! Forks.
+//! Fork safety.
 //!
-//! A fork copies the memory and one thread. The thread that does the work of a broker is not
-//! there, and a lock that it held stays locked for ever. So nothing of another process is
-//! used, and nothing of it is dropped either: that, too, would take locks, and give back
-//! what the parent holds.
+//! A forked child inherits the memory but only the calling thread. The client's I/O thread does not exist
+//! in the child, and any mutex it held stays locked forever. Inherited values are therefore neither used
+//! nor dropped: dropping them would also lock mutexes, and would release the parent's locks.
 
 use crate::error::TicketError;
 
-/// A value of the process that made it. In a fork it is out of reach, and is forgotten in
-/// place of being dropped.
+/// A value bound to the process that created it. In a forked child it is inaccessible, and is leaked
+/// instead of dropped.
 #[derive(Debug)]
-pub(crate) struct Own<T> {
-    /// Until it is dropped.
+pub(crate) struct ForkGuard<T> {
+    /// `None` only during drop.
     value: Option<T>,
     process: u32,
 }
 
-impl<T> Own<T> {
+impl<T> ForkGuard<T> {
     pub(crate) fn new(value: T) -> Self {
         Self { value: Some(value), process: std::process::id() }
     }
 
-    fn is_here(&self) -> bool {
+    fn is_same_process(&self) -> bool {
         std::process::id() == self.process
     }
 
-    /// The value, unless this is a fork.
+    /// Returns the value, or `Forked` in a forked child.
     pub(crate) fn get(&self) -> Result<&T, TicketError> {
-        let value = if self.is_here() { self.value.as_ref() } else { None };
+        let value = if self.is_same_process() { self.value.as_ref() } else { None };
         value.ok_or_else(TicketError::forked)
     }
 }
 
-impl<T> Drop for Own<T> {
+impl<T> Drop for ForkGuard<T> {
     fn drop(&mut self) {
-        if !self.is_here() {
+        if !self.is_same_process() {
             std::mem::forget(self.value.take());
         }
     }

@@ -1,4 +1,4 @@
-//! What a broker is told, and durations, as other languages have them.
+//! Client settings and duration conversion.
 
 use std::time::Duration;
 
@@ -6,53 +6,55 @@ use ticketing::{Builder, Domain, TlsOptions};
 
 use crate::error::TicketError;
 
-/// The settings of a broker.
+/// Client settings.
 #[derive(uniffi::Record)]
 pub struct BrokerSettings {
-    /// Where the servers are, as `host:port`: all nodes of a cluster.
+    /// The addresses of all cluster nodes, as `host:port`.
     pub addresses: Vec<String>,
-    /// The older name of `secret`. Give one of the two.
+    /// Legacy alias of `secret`. Set only one of the two.
     #[uniffi(default = None)]
     pub token: Option<Vec<u8>>,
-    /// Speaks TLS. Default: plain TCP.
+    /// Enables TLS. Default: plain TCP.
     #[uniffi(default = None)]
     pub tls: Option<TlsSettings>,
-    /// Talks only to servers of this fencing domain: 32 hexadecimal digits. Default: any.
+    /// Restricts the client to servers in this fencing domain (32 hexadecimal digits). Default: any
+    /// domain.
     #[uniffi(default = None)]
     pub expect_domain: Option<String>,
-    /// How many acquires, and how many releases, may be pending at once. Default: 16,384.
+    /// The maximum number of pending acquires and, separately, of pending releases. Default: 16,384.
     #[uniffi(default = None)]
     pub max_pending: Option<u32>,
-    /// Dials these addresses alone. By default a leader that a server names is dialled too.
+    /// Connects only to `addresses`. By default the client also connects to a leader advertised by a
+    /// server.
     #[uniffi(default = false)]
     pub only_configured: bool,
-    /// What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
-    /// program and host, such as `payroll.rb@db3`; empty: no name.
+    /// The name shown to operators for this client's locks, truncated to 48 bytes. Default: program and
+    /// host, such as `payroll.rb@db3`. An empty string means no name.
     #[uniffi(default = None)]
     pub client_name: Option<String>,
-    /// The secret shared with the servers, as bytes, which nothing prints by accident. It never
-    /// crosses the wire. Default: none.
+    /// The secret shared with the servers. It is passed as bytes to avoid accidental printing, and is
+    /// never sent over the network. Default: none.
     #[uniffi(default = None)]
     pub secret: Option<Vec<u8>>,
 }
 
-/// How a server's certificate is verified.
+/// Server certificate verification settings.
 ///
-/// By default the operating system's own verifier and roots check the chain, and the host
-/// part of each address is the name that the certificate must have.
+/// By default the chain is checked with the operating system's verifier and root certificates, and the
+/// certificate must match the host part of each address.
 #[derive(uniffi::Record)]
 pub struct TlsSettings {
-    /// A PEM file with the certificates to trust, in place of the system's.
+    /// A PEM file of certificates to trust instead of the system roots.
     #[uniffi(default = None)]
     pub ca_file: Option<String>,
-    /// The same as bytes; both may be given.
+    /// Trusted certificates as PEM bytes. Can be combined with `ca_file`.
     #[uniffi(default = None)]
     pub ca_pem: Option<Vec<u8>>,
-    /// The name that the certificate must have, in place of each address's host.
+    /// The name that the certificate must match, instead of each address's host.
     #[uniffi(default = None)]
     pub server_name: Option<String>,
-    /// Turns every check of the certificate off: anyone on the path can then read and change
-    /// all that is said, and hand out locks. For experiments only.
+    /// Disables all certificate verification. An on-path attacker can then read and modify all traffic
+    /// and forge grants. For testing only.
     #[uniffi(default = false)]
     pub dangerously_accept_any_certificate: bool,
 }
@@ -104,9 +106,8 @@ impl From<TlsSettings> for TlsOptions {
     }
 }
 
-/// Seconds as a duration, rounded up to a nanosecond, so that the core can round up to a
-/// second. What is too long to count is the longest there is, which the core refuses where
-/// it matters.
+/// Converts seconds to a duration, rounding up to a nanosecond so that the core can round up to a second.
+/// Saturates on overflow; the core rejects out-of-range values where it matters.
 pub(crate) fn duration(name: &str, secs: f64) -> Result<Duration, TicketError> {
     if !secs.is_finite() || secs < 0.0 {
         return Err(TicketError::invalid(format!(
@@ -137,10 +138,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_length_of_time_is_refused() {
+    fn invalid_durations_are_rejected() {
         for secs in [-1.0, -1e-300, f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-            let refused = duration("lease", secs);
-            assert!(matches!(refused, Err(TicketError::InvalidInput { .. })), "{secs}: {refused:?}");
+            let result = duration("lease", secs);
+            assert!(matches!(result, Err(TicketError::InvalidInput { .. })), "{secs}: {result:?}");
         }
     }
 }

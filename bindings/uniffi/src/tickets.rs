@@ -1,4 +1,4 @@
-//! Several locks that are held, acquired together.
+//! A set of held locks that were acquired together.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -7,99 +7,100 @@ use crate::held::Held;
 use crate::kept::Kept;
 use crate::ticket::Grant;
 
-/// Several locks that are held, acquired together; they are used as a `Ticket` is.
+/// A set of held locks that were acquired together. Used like a `Ticket`.
 ///
-/// Give them back with `release`, which says which of them were not held any more. If they are let go
-/// without that, they are given back, too, in the background; when a collector does so is up to it.
+/// Call `release`, which reports any locks that were no longer held. Tickets dropped without it are
+/// released in the background, but the timing depends on the garbage collector.
 ///
-/// Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and
-/// is written only where neither stored one is greater.
+/// Each lock has its own fencing token. A resource protected by two locks must store both tokens and
+/// accept a write only if neither stored token is greater than the writer's.
 #[derive(Debug, uniffi::Object)]
 pub struct Tickets {
     pub(crate) held: Arc<Held>,
-    /// A `TicketError` has no room for them.
+    /// Additional errors from the last failed call, which `TicketError` cannot carry.
     others: Mutex<Vec<TicketError>>,
 }
 
-/// One of several locks that are held.
+/// The key and fencing token of one lock in a set.
 #[derive(uniffi::Record)]
 pub struct LockToken {
-    /// The lock's name.
+    /// The lock's key.
     pub key: String,
-    /// Its fencing token.
+    /// The lock's fencing token.
     pub token: u64,
 }
 
 #[uniffi::export]
 impl Tickets {
-    /// The name and the fencing token of each lock, in the order in which they were taken: that of the
-    /// bytes of their names.
+    /// Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
     #[must_use]
     pub fn tokens(&self) -> Vec<LockToken> {
         self.held.tokens.iter().map(|(key, token)| LockToken { key: key.clone(), token: *token }).collect()
     }
 
-    /// The fencing token of one of the locks; nothing if it is not among them.
+    /// Returns the fencing token for `key`, or no value if the key is not in this set.
     #[must_use]
     pub fn token(&self, key: String) -> Option<u64> {
         self.held.tokens.iter().find(|(name, _)| *name == key).map(|(_, token)| *token)
     }
 
-    /// The fencing domain, within which tokens compare, where the server named one: 32
-    /// hexadecimal digits.
+    /// The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+    /// within a domain.
     #[must_use]
     pub fn domain(&self) -> Option<String> {
         self.held.domain.clone()
     }
 
-    /// What is surely left of all leases, in seconds: the least of what is left of each. 0 when
-    /// nothing is, or when the tickets were released, detached or given back.
+    /// A lower bound on the shortest remaining lease, in seconds. 0 once it has run down, or after
+    /// `release`, `detach` or `give_back`.
     #[must_use]
     pub fn remaining(&self) -> f64 {
         self.held.remaining()
     }
 
-    /// Asks for leases that last `lease` seconds from now on, 1 to 250, all at the same time; the
-    /// tokens stay. Tried for up to 5 s.
+    /// Renews all leases concurrently for `lease` seconds from now (1 to 250). The tokens do not change.
+    /// Retries for up to 5 s.
     ///
-    /// Fails as the renewal of one ticket does, for one of the locks; `others` has the rest.
+    /// Fails with the same errors as `Ticket.renew`. The error describes one lock; `others` returns the
+    /// errors for the rest.
     pub async fn renew(&self, lease: f64) -> Result<(), TicketError> {
-        self.told(self.held.renew(lease).await)
+        self.record_errors(self.held.renew(lease).await)
     }
 
-    /// Renews all leases in the background, until the tickets are released, detached or given back,
-    /// but for at most `up_to` seconds from now. What it returns tells when the first of the locks is
-    /// lost in spite of it, before that is so.
+    /// Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+    /// `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
+    /// to be lost.
     ///
-    /// Fails as that of one ticket does.
+    /// Fails with the same errors as `Ticket.keep`.
     pub fn keep(&self, up_to: f64) -> Result<Arc<Kept>, TicketError> {
         self.held.keep(up_to)
     }
 
-    /// Gives all locks back, at the same time. Tried for up to 5 s; goes on in the background if
-    /// nobody waits for it any more.
+    /// Releases all locks concurrently. Retries for up to 5 s, and continues in the background if the
+    /// caller stops waiting.
     ///
-    /// Fails as the release of one ticket does, for one of the locks, and with `NotHeld` before all
-    /// others; `others` has the rest. What is in neither was released.
+    /// Fails with the same errors as `Ticket.release`. The error describes one lock, with `NotHeld`
+    /// taking precedence; `others` returns the errors for the rest. Locks reported in neither were
+    /// released.
     pub async fn release(&self) -> Result<(), TicketError> {
-        self.told(self.held.release().await)
+        self.record_errors(self.held.release().await)
     }
 
-    /// What went wrong with other locks in the last `renew` or `release` that failed. Each error names
-    /// its key.
+    /// Returns the errors for the other locks in the last failed `renew` or `release`. Each error
+    /// includes its key.
     #[must_use]
     pub fn others(&self) -> Vec<TicketError> {
         self.last_others().clone()
     }
 
-    /// Turns the tickets into plain data, in the order of `tokens`. Nothing releases the locks by
-    /// itself then, but the end of their leases.
+    /// Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
+    /// released automatically, except by lease expiry.
     pub fn detach(&self) -> Result<Vec<Grant>, TicketError> {
         Ok(self.held.detach()?.into_iter().map(Grant::from).collect())
     }
 
-    /// Gives all locks back in the background, as well as that can be done within 5 s; the leases
-    /// end what fails. Does not wait. Does nothing if they were released, detached or given back.
+    /// Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
+    /// release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
     pub fn give_back(&self) {
         self.held.give_back();
     }
@@ -110,14 +111,14 @@ impl Tickets {
         Arc::new(Self { held, others: Mutex::default() })
     }
 
-    fn told(&self, outcome: Result<(), Failure>) -> Result<(), TicketError> {
+    fn record_errors(&self, outcome: Result<(), Failure>) -> Result<(), TicketError> {
         outcome.map_err(|Failure { first, others }| {
             *self.last_others() = others;
             first
         })
     }
 
-    /// Nothing here is left half done by a panic.
+    /// Ignores poisoning: a panic cannot leave this state inconsistent.
     fn last_others(&self) -> MutexGuard<'_, Vec<TicketError>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn all_are_held_and_the_failures_of_all_are_told() {
+    fn acquires_all_locks_and_reports_every_failure() {
         let (_server, broker) = connect();
         let acquire = acquire(&broker, &["c", "a", "b"]);
         block_on(acquire.join()).unwrap();
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_cancels_or_lets_go_leaves_none_behind() {
+    fn cancel_or_drop_releases_all_locks() {
         let (_server, broker) = connect();
         let held = joined(&broker).ticket().unwrap();
         let cancelled = acquire(&broker, &["a", "k"]);

@@ -29,16 +29,17 @@ fn main() -> Result<()> {
         ("swift", TargetLanguage::Swift),
         ("ruby", TargetLanguage::Ruby),
     ];
-    for (folder, language) in languages {
+    for (directory, language) in languages {
         let mut paths = BindgenPaths::default();
         paths.add_layer(Root(root.to_owned()));
         let options = GenerateOptions {
             languages: vec![language],
             source: library.into(),
-            out_dir: Path::new(out).join(folder).try_into()?,
+            out_dir: Path::new(out).join(directory).try_into()?,
             ..GenerateOptions::default()
         };
-        generate_with_bindgen_paths(options, paths).with_context(|| format!("cannot generate {folder}"))?;
+        generate_with_bindgen_paths(options, paths)
+            .with_context(|| format!("cannot generate {directory}"))?;
     }
     resume_elsewhere(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
 }

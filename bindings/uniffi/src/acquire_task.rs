@@ -1,50 +1,50 @@
-//! What has begun with an acquire of one lock, or of several.
+//! The background task of a single-lock or multi-lock acquire.
 
 use std::future::Future;
 use std::sync::Arc;
 
 use ticketing::embed::{Embedded, Locks, Submission};
 
-use crate::course::Course;
+use crate::acquire_state::AcquireState;
 use crate::error::TicketError;
 use crate::held::Held;
 
-/// What an `Acquire` and an `AcquireAll` have in common.
+/// The implementation shared by `Acquire` and `AcquireAll`.
 #[derive(Debug)]
-pub(crate) struct Begun {
+pub(crate) struct AcquireTask {
     pub(crate) embedded: Embedded,
     submission: Submission,
-    pub(crate) course: Arc<Course>,
+    pub(crate) state: Arc<AcquireState>,
 }
 
-impl Begun {
+impl AcquireTask {
     pub(crate) fn new<F, L>(embedded: &Embedded, acquire: F) -> Self
     where
         F: Future<Output = Result<L, ticketing::TicketError>> + Send + 'static,
         L: Into<Locks> + Send,
     {
-        let course = Arc::new(Course::new());
-        let ended = Arc::clone(&course);
+        let state = Arc::new(AcquireState::new());
+        let shared = Arc::clone(&state);
         let submission = embedded.submit(acquire, move |outcome| {
-            ended.end(outcome.map(|outcome| outcome.map(Into::into)));
+            shared.complete(outcome.map(|outcome| outcome.map(Into::into)));
         });
-        Self { embedded: embedded.clone(), submission, course }
+        Self { embedded: embedded.clone(), submission, state }
     }
 
     pub(crate) fn take(&self) -> Result<Arc<Held>, TicketError> {
-        Ok(Held::new(self.course.take()?, &self.embedded))
+        Ok(Held::new(self.state.take()?, &self.embedded))
     }
 
     pub(crate) fn cancel(&self) {
-        if self.course.cancel() {
+        if self.state.cancel() {
             self.submission.cancel();
         }
     }
 }
 
-impl Drop for Begun {
+impl Drop for AcquireTask {
     fn drop(&mut self) {
-        // Nobody can take what it gets any more.
+        // No handle remains that could take the result.
         self.submission.cancel();
     }
 }

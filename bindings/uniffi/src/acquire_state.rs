@@ -1,4 +1,4 @@
-//! How far an acquire is, and what came of it.
+//! The progress and outcome of an acquire.
 
 #[cfg(unix)]
 use std::sync::Weak;
@@ -7,25 +7,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ticketing::embed::Locks;
 use tokio::sync::SetOnce;
 
-#[cfg(unix)]
-use crate::bell::Bell;
 use crate::error::TicketError;
 use crate::settings::duration;
+#[cfg(unix)]
+use crate::waker::PipeWaker;
 
-/// How far it is.
+/// State shared between an acquire's task and its handle.
 #[derive(Debug)]
-pub(crate) struct Course {
+pub(crate) struct AcquireState {
     state: Mutex<State>,
-    over: SetOnce<()>,
+    completed: SetOnce<()>,
 }
 
 #[derive(Debug)]
 struct State {
     outcome: Outcome,
     cancelled: bool,
-    /// To be rung when it is over.
+    /// Notified on completion.
     #[cfg(unix)]
-    bells: Vec<Weak<Bell>>,
+    wakers: Vec<Weak<PipeWaker>>,
 }
 
 #[derive(Debug)]
@@ -33,25 +33,25 @@ enum Outcome {
     None,
     Held(Locks),
     Taken,
-    /// What the client core said.
+    /// The client core returned an error.
     Failed(Arc<ticketing::TicketError>),
-    /// It was cancelled, or ended without a word.
+    /// The acquire was cancelled, or its task was dropped without a result.
     Dropped(TicketError),
 }
 
-impl Course {
+impl AcquireState {
     pub(crate) fn new() -> Self {
         let state = State {
             outcome: Outcome::None,
             cancelled: false,
             #[cfg(unix)]
-            bells: Vec::new(),
+            wakers: Vec::new(),
         };
-        Self { state: Mutex::new(state), over: SetOnce::new() }
+        Self { state: Mutex::new(state), completed: SetOnce::new() }
     }
 
-    /// On the broker's thread, once.
-    pub(crate) fn end(&self, outcome: Option<Result<Locks, ticketing::TicketError>>) {
+    /// Records the outcome. Called once, on the client's I/O thread.
+    pub(crate) fn complete(&self, outcome: Option<Result<Locks, ticketing::TicketError>>) {
         let mut state = self.state();
         let mut late = None;
         state.outcome = match outcome {
@@ -62,27 +62,28 @@ impl Course {
             Some(Ok(locks)) => Outcome::Held(locks),
             Some(Err(error)) => Outcome::Failed(Arc::new(error)),
             None if state.cancelled => Outcome::Dropped(TicketError::cancelled()),
-            None => Outcome::Dropped(TicketError::of_nothing()),
+            None => Outcome::Dropped(TicketError::no_result()),
         };
         #[cfg(unix)]
-        for bell in state.bells.drain(..) {
-            Bell::ring(&bell);
+        for waker in state.wakers.drain(..) {
+            PipeWaker::wake(&waker);
         }
         drop(state);
         drop(late);
-        // It ends once.
-        let _ = self.over.set(());
+        // Cannot fail: an acquire completes only once.
+        let _ = self.completed.set(());
     }
 
-    /// Waits until it is over.
+    /// Waits for the acquire to complete.
     pub(crate) async fn join(&self) {
-        self.over.wait().await;
+        self.completed.wait().await;
     }
 
-    /// Whether there is something left to cancel.
+    /// Marks a pending acquire as cancelled, or releases untaken locks. Returns whether the task still
+    /// has to be cancelled.
     pub(crate) fn cancel(&self) -> bool {
         let mut state = self.state();
-        let given_back = match state.outcome {
+        let released = match state.outcome {
             Outcome::None => {
                 state.cancelled = true;
                 return true;
@@ -93,12 +94,12 @@ impl Course {
             Outcome::Taken | Outcome::Failed(_) | Outcome::Dropped(_) => return false,
         };
         drop(state);
-        drop(given_back);
+        drop(released);
         false
     }
 
     pub(crate) fn take(&self) -> Result<Locks, TicketError> {
-        self.look_again();
+        self.recheck_lease();
         let mut state = self.state();
         match &state.outcome {
             Outcome::None => Err(TicketError::invalid("the acquire is still pending; join it first")),
@@ -108,32 +109,32 @@ impl Course {
             Outcome::Held(_) => match std::mem::replace(&mut state.outcome, Outcome::Taken) {
                 Outcome::Held(locks) => Ok(locks),
                 Outcome::None | Outcome::Taken | Outcome::Failed(_) | Outcome::Dropped(_) => {
-                    Err(TicketError::of_nothing())
+                    Err(TicketError::no_result())
                 }
             },
         }
     }
 
-    /// Gives back what is held if too little of a lease is left: whoever comes for it may have been
-    /// busy with something else since the grant.
-    fn look_again(&self) {
+    /// Releases the locks if too little lease time remains. The caller may take them long after the
+    /// grant.
+    fn recheck_lease(&self) {
         let mut state = self.state();
         if let Outcome::Held(locks) = &state.outcome
             && let Err(late) = locks.check_lease()
         {
-            let given_back = std::mem::replace(&mut state.outcome, Outcome::Failed(Arc::new(late)));
+            let released = std::mem::replace(&mut state.outcome, Outcome::Failed(Arc::new(late)));
             drop(state);
-            drop(given_back);
+            drop(released);
         }
     }
 
-    /// Whether what was uncertain is held after all.
+    /// Resolves an indeterminate acquire. Returns whether the lock is held.
     pub(crate) async fn verify(&self, timeout: f64) -> Result<bool, TicketError> {
         let timeout = duration("timeout", timeout)?;
-        let uncertain = self
+        let indeterminate = self
             .failure()
             .ok_or_else(|| TicketError::invalid("only an indeterminate acquire can be verified"))?;
-        match uncertain.verify(timeout).await? {
+        match indeterminate.verify(timeout).await? {
             ticketing::Verdict::Held(ticket) => {
                 self.state().outcome = Outcome::Held(ticket.into());
                 Ok(true)
@@ -149,21 +150,23 @@ impl Course {
         }
     }
 
-    /// Rings a bell when it is over; at once if it is.
+    /// Notifies `waker` on completion, or immediately if the acquire has already completed.
     #[cfg(unix)]
-    pub(crate) fn ring_at_end(&self, bell: Weak<Bell>) {
+    pub(crate) fn wake_on_completion(&self, waker: Weak<PipeWaker>) {
         let mut state = self.state();
         match state.outcome {
             Outcome::None => {
-                // As many as wait, not as have ever waited.
-                state.bells.retain(|bell| bell.strong_count() > 0);
-                state.bells.push(bell);
+                // Prune abandoned waits so that the list does not grow without bound.
+                state.wakers.retain(|waker| waker.strong_count() > 0);
+                state.wakers.push(waker);
             }
-            Outcome::Held(_) | Outcome::Taken | Outcome::Failed(_) | Outcome::Dropped(_) => Bell::ring(&bell),
+            Outcome::Held(_) | Outcome::Taken | Outcome::Failed(_) | Outcome::Dropped(_) => {
+                PipeWaker::wake(&waker);
+            }
         }
     }
 
-    /// Nothing here is left half done by a panic.
+    /// Ignores poisoning: a panic cannot leave this state inconsistent.
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
