@@ -83,7 +83,7 @@ def pids(servers: list[Server]) -> str:
 
 
 def measure(row: Row, servers: list[Server], directory: Path) -> list[float]:
-    """Returns the throughput, then µs, switches and calls per cycle for all servers and for the client."""
+    """Returns the throughput, then µs, switches and syscalls per cycle for all servers and for the client."""
     stat = ["perf", "stat", "--field-separator", ";", "--event", ",".join(EVENTS), "--output"]
     client = [*stat, str(directory / "client"), "--", *client_of(row, servers)]
     report = output([*stat, str(directory / "servers"), "--pid", pids(servers), "--", *client])
@@ -108,7 +108,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--flame", type=Path, metavar="DIR", help="write flame graphs to this directory")
     flames: Path | None = parser.parse_args().flame
-    print("| | cycles/s | servers: µs | switches | calls | client: µs | switches | calls |\n" + "|---" * 8 + "|")
+    columns = [f"{side} {cost}" for side in ("server", "client") for cost in ("CPU µs", "switches", "syscalls")]
+    print("CPU time, context switches and system calls are per cycle; server columns total all nodes.\n")
+    print(f"| configuration | cycles/s | {' | '.join(columns)} |\n" + "|---" * 8 + "|")
     for row in ROWS:
         with tempfile.TemporaryDirectory(dir=TARGET) as directory, servers_of(row, Path(directory)) as servers:
             rate, *costs = map(statistics.median, zip(*(measure(row, servers, Path(directory)) for _ in range(ROUNDS))))
@@ -124,4 +126,4 @@ if __name__ == "__main__":
     try:
         main()
     except FileNotFoundError as missing:
-        raise SystemExit(f"{missing.filename} is missing: see --help for the requirements") from None
+        raise SystemExit(f"{missing.filename} not found: see --help for the requirements") from None

@@ -59,7 +59,7 @@ class Server:
             if data.get("message") == "listening":
                 self.client, self.admin = data["client"], data["admin"]
                 return
-        raise SystemExit(f"a server did not start: {line}")
+        raise SystemExit(f"server failed to start: {line}")
 
     def stop(self) -> None:
         self.process.kill()
@@ -150,7 +150,7 @@ def read_line(connection: socket.socket) -> bytes:
 
 
 def acquires(keys: Sequence[int], wait_secs: int, lease_secs: int = 250, key_bytes: int = 16) -> bytes:
-    """A request for each of these keys."""
+    """Encodes one acquire request per key."""
     head = b"A" + bytes([wait_secs, lease_secs])
     return b"".join(head + os.urandom(8) + b"%0*d\n" % (key_bytes, key) for key in keys)
 
@@ -187,7 +187,7 @@ def measure_memory() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 12_000), hard))
 
     with standalone() as server:
-        row("an idle standalone server", server.memory())
+        row("idle standalone server", server.memory())
         open_connections = []
         for count in (1_000, 10_000):
             open_connections += [connect(server) for _ in range(count - len(open_connections))]
@@ -199,11 +199,11 @@ def measure_memory() -> None:
         open_connections = []
         for count in (1_000, 10_000):
             open_connections += [connect(server, tls) for _ in range(count - len(open_connections))]
-            row(f"{count} connections under TLS", server.memory())
+            row(f"{count} TLS connections", server.memory())
     with standalone() as server:
         for first, count in ((0, 100_000), (100_000, 1_000_000)):
             take(server, range(first, count))
-            row(f"{count} locks", server.memory())
+            row(f"{count} held locks", server.memory())
     for waiters, keys in ((100_000, 1), (1_000_000, 10)):
         with standalone() as server:
             take(server, range(keys))
@@ -214,10 +214,10 @@ def measure_memory() -> None:
         with cluster() as nodes:
             take(nodes[0], range(locks))
             with queue(nodes[0], waiters, 1):
-                row(f"the largest of three nodes, {locks} locks, {waiters} waiters", largest(nodes))
+                row(f"max of 3 nodes, {locks} locks, {waiters} waiters", largest(nodes))
     with cluster() as nodes:
         bench(nodes[0].client, 64, 2_000_000)
-        row("the largest of three nodes, after 2000000 cycles", largest(nodes))
+        row("max of 3 nodes, after 2000000 cycles", largest(nodes))
 
 
 def largest(nodes: list[Server]) -> tuple[int, int]:
@@ -225,7 +225,7 @@ def largest(nodes: list[Server]) -> tuple[int, int]:
 
 
 def row(what: str, memory: tuple[int, int]) -> None:
-    print(f"{what:60} {memory[0]:6} MiB, at most {memory[1]:6} MiB", flush=True)
+    print(f"{what:60} {memory[0]:6} MiB RSS, peak {memory[1]:6} MiB", flush=True)
 
 
 def certificate(directory: str) -> list[str]:
@@ -249,7 +249,7 @@ def measure_disk() -> None:
             before = server.written()
             rate = bench(server.client, tasks, cycles)
             each = (server.written() - before) / cycles
-            print(f"{tasks:3} tasks: {rate:.0f} cycles/s, {each:.0f} bytes written for each", flush=True)
+            print(f"{tasks:3} tasks: {rate:.0f} cycles/s, {each:.0f} bytes written per cycle", flush=True)
     for locks, key_bytes in ((0, 16), (900_000, 16), (900_000, 128)):
         with data_dir() as (server, directory):
             largest = Largest(directory)
@@ -258,7 +258,7 @@ def measure_disk() -> None:
                 # These leases expire quickly, and their expiry is written too.
                 take(server, range(locks, locks + 100_000), lease_secs=1, key_bytes=key_bytes)
                 wait_until(lambda server=server, locks=locks: held(server) <= locks, "the leases to expire")
-            print(f"{locks} locks with names of {key_bytes} bytes: at most {largest.stop()} MiB in the directory", flush=True)
+            print(f"{locks} locks, {key_bytes}-byte keys: peak data directory size {largest.stop()} MiB", flush=True)
 
 
 @contextlib.contextmanager
@@ -362,10 +362,10 @@ def measure_distance() -> None:
                     rate = bench(nodes[0].client, tasks, 100 * tasks)
                     rates.setdefault((milliseconds, tasks), []).append(rate)
         if not (is_leader(near[0]) and is_leader(far[0])):
-            raise SystemExit("the leader has changed: measure again")
+            raise SystemExit("the leader changed during the measurement: run it again")
     for (milliseconds, tasks), measured in rates.items():
         span = f"{min(measured):.0f} to {max(measured):.0f}"
-        print(f"{milliseconds:3} ms, {tasks:3} tasks: {statistics.median(measured):8.0f} cycles/s ({span})")
+        print(f"{milliseconds:3} ms RTT, {tasks:3} tasks: {statistics.median(measured):8.0f} cycles/s (range {span})")
 
 
 def main() -> None:

@@ -77,7 +77,7 @@ def _waits(rows: dict[str, Figures], ours: str, bottom: int) -> Iterator[str]:
     def x(wait_ms: float) -> float:
         return left + PANEL * (math.log10(max(wait_ms, 0.01)) - shortest) / max(longest - shortest, 1)
 
-    yield f'<text class="head" x="{left}" y="24">wait for the lock: median, p99, longest</text>'
+    yield f'<text class="head" x="{left}" y="24">lock wait time: median, p99, max</text>'
     for power in range(shortest, longest + 1):
         at = x(10.0**power)
         yield f'<line class="grid" x1="{at:.1f}" y1="{TOP - 4}" x2="{at:.1f}" y2="{bottom}"/>'

@@ -23,13 +23,13 @@ class Figures:
     """The maximum number of later arrivals that overtook one waiter."""
 
 
-def read(turn: dict[str, Any]) -> Figures:
+def read(report: dict[str, Any]) -> Figures:
     """Parses a worker's output."""
-    served = turn["contended"]["served"]
+    served = report["contended"]["served"]
     waits_ms = sorted(wait_us / 1000 for key in served for _, wait_us in key)
     return Figures(
-        alone_per_sec=turn["alone"]["cycles_per_sec"],
-        contended_per_sec=turn["contended"]["cycles_per_sec"],
+        alone_per_sec=report["alone"]["cycles_per_sec"],
+        contended_per_sec=report["contended"]["cycles_per_sec"],
         median_wait_ms=waits_ms[len(waits_ms) // 2],
         p99_wait_ms=waits_ms[len(waits_ms) * 99 // 100],
         longest_wait_ms=waits_ms[-1],
@@ -38,7 +38,7 @@ def read(turn: dict[str, Any]) -> Figures:
 
 
 def overtaken(arrivals: list[int]) -> int:
-    """Given arrival numbers in grant order, returns the maximum number of later arrivals that overtook one."""
+    """Given arrival numbers in grant order, returns the maximum number of later arrivals that overtook a waiter."""
     most = 0
     before: list[int] = []
     for arrival in arrivals:
@@ -47,10 +47,10 @@ def overtaken(arrivals: list[int]) -> int:
     return most
 
 
-def medians(turns: list[Figures]) -> Figures:
-    return Figures(**{name: statistics.median(getattr(turn, name) for turn in turns) for name in Figures.__annotations__})
+def medians(rounds: list[Figures]) -> Figures:
+    return Figures(**{name: statistics.median(getattr(each, name) for each in rounds) for name in Figures.__annotations__})
 
 
-def violations(turn: dict[str, Any]) -> int:
+def violations(report: dict[str, Any]) -> int:
     """The number of mutual exclusion violations."""
-    return int(turn["alone"]["violations"] + turn["contended"]["violations"])
+    return int(report["alone"]["violations"] + report["contended"]["violations"])

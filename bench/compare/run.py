@@ -41,10 +41,10 @@ class Contender:
     def measure(self, address: str, sizes: list[str]) -> dict[str, Any]:
         worker = [sys.executable, f"{HERE}/worker.py"] if self.language == "Python" else ["node", f"{HERE}/worker.mjs"]
         command = [*worker, self.client, address, *sizes]
-        turn = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=TIMEOUT_SECS)
-        if turn.returncode != 0:
-            raise SystemExit(f"{self.name} has failed")
-        report: dict[str, Any] = json.loads(turn.stdout)
+        run = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=TIMEOUT_SECS)
+        if run.returncode != 0:
+            raise SystemExit(f"{self.language}, {self.name}: worker exited with status {run.returncode}")
+        report: dict[str, Any] = json.loads(run.stdout)
         return report
 
 
@@ -57,7 +57,7 @@ CONTENDERS = [
     Contender("PostgreSQL, advisory lock", "Python", "PostgreSQL", "psycopg"),
     Contender("Ticketing, on disk", "Python", "Ticketing on disk", "ticketing"),
     Contender("ZooKeeper, kazoo's `Lock`", "Python", "ZooKeeper", "kazoo"),
-    Contender("etcd, its lock service", "Python", "etcd", "etcd"),
+    Contender("etcd lock service", "Python", "etcd", "etcd"),
     Contender("Ticketing", "Node", "Ticketing", "ticketing"),
     Contender("redlock, one Redis", "Node", "Redis", "redlock"),
     Contender("redlock, `retryDelay: 1`", "Node", "Redis", "redlock_eager"),
@@ -70,7 +70,7 @@ def between(kind: type[int] | type[float], minimum: float, maximum: float) -> Ca
     def number(text: str) -> float:
         value = kind(text)
         if not minimum <= value <= maximum:
-            raise argparse.ArgumentTypeError(f"must be from {minimum} to {maximum}")
+            raise argparse.ArgumentTypeError(f"must be between {minimum} and {maximum}")
         return value
 
     return number
@@ -79,29 +79,29 @@ def between(kind: type[int] | type[float], minimum: float, maximum: float) -> Ca
 def has_node() -> bool:
     if shutil.which("node") and (HERE / "node_modules").exists():
         return True
-    print("Node is left out: install Node 20.9 or newer with npm, and run cargo xtask compare", file=sys.stderr)
+    print("skipping Node clients: install Node 20.9 or newer with npm, and run cargo xtask compare", file=sys.stderr)
     return False
 
 
 def compare(contenders: list[Contender], rounds: int, sizes: list[str]) -> dict[Contender, list[dict[str, Any]]]:
     """Returns the measurements of each contender whose server is installed."""
     with servers.start(dict.fromkeys(each.system for each in contenders)) as addresses:
-        turns: dict[Contender, list[dict[str, Any]]] = {each: [] for each in contenders if each.system in addresses}
+        reports: dict[Contender, list[dict[str, Any]]] = {each: [] for each in contenders if each.system in addresses}
         for number in range(rounds):
-            for contender, taken in turns.items():
+            for contender, samples in reports.items():
                 print(f"round {number + 1} of {rounds}: {contender.language}, {contender.name}", file=sys.stderr)
-                taken.append(contender.measure(addresses[contender.system], sizes))
-    return turns
+                samples.append(contender.measure(addresses[contender.system], sizes))
+    return reports
 
 
 def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
     lines = [
-        f"| | cycles/s, {tasks} locks | cycles/s, {keys} locks | wait: median | p99 | longest | overtaken by |",
+        f"| client | cycles/s, {tasks} locks | cycles/s, {keys} locks | median wait | p99 wait | max wait | oversamples by |",
         "|---|---|---|---|---|---|---|",
     ]
     for contender, row in rows.items():
         waits = [f"{wait:,.1f} ms" for wait in (row.median_wait_ms, row.p99_wait_ms, row.longest_wait_ms)]
-        cells = [f"{row.alone_per_sec:,.0f}", f"{row.contended_per_sec:,.0f}", *waits, f"{row.most_overtaken:,.0f}"]
+        cells = [f"{row.alone_per_sec:,.0f}", f"{row.contended_per_sec:,.0f}", *waits, f"{row.most_oversamples:,.0f}"]
         name = f"{contender.language}: {contender.name}"
         lines.append(f"| {'**' + name + '**' if contender.client == 'ticketing' else name} | {' | '.join(cells)} |")
     return "\n".join(lines)
@@ -119,23 +119,27 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="smoke test; the results are meaningless")
     arguments = parser.parse_args()
     if arguments.plot and not arguments.plot.absolute().parent.is_dir():
-        parser.error(f"there is no folder for {arguments.plot}")
+        parser.error(f"--plot: directory does not exist: {arguments.plot.parent}")
     for interruption in (signal.SIGINT, signal.SIGTERM):
         # Raise an exception, so that the servers are stopped.
         signal.signal(interruption, lambda number, _: sys.exit(128 + number))
 
     wanted = [each for each in CONTENDERS if not arguments.only or any(text in f"{each.language}: {each.name}" for text in arguments.only)]
+    if not wanted:
+        parser.error(f"no client matches --only {', '.join(map(repr, arguments.only))}")
     if any(each.language == "Node" for each in wanted) and not has_node():
         wanted = [each for each in wanted if each.language != "Node"]
+        if not wanted:
+            parser.error("no clients to run: the selected clients require Node and its npm packages")
     rounds, secs = (1, 0.1) if arguments.quick else (arguments.rounds, arguments.secs)
     sizes = [f"--tasks={arguments.tasks}", f"--keys={arguments.keys}", f"--secs={secs}"]
-    turns = compare(wanted, rounds, sizes)
-    if not turns:
-        parser.error("there is nobody to compare")
+    reports = compare(wanted, rounds, sizes)
+    if not reports:
+        parser.error("no clients to run: none of the required servers is installed")
 
-    rows = {contender: results.medians([results.read(turn) for turn in taken]) for contender, taken in turns.items()}
-    violations = {contender: sum(map(results.violations, taken)) for contender, taken in turns.items()}
-    versions = sorted({taken[0]["versions"] for taken in turns.values()})
+    rows = {contender: results.medians([results.read(each) for each in samples]) for contender, samples in reports.items()}
+    violations = {contender: sum(map(results.violations, samples)) for contender, samples in reports.items()}
+    versions = sorted({samples[0]["versions"] for samples in reports.values()})
     if arguments.json:
         report = [{**dataclasses.asdict(each), **dataclasses.asdict(row), "violations": violations[each]} for each, row in rows.items()]
         print(json.dumps({"versions": versions, "rows": report}))
@@ -148,7 +152,7 @@ def main() -> int:
         arguments.plot.write_text(picture.draw(named, "Ticketing", what))
     for contender, number in violations.items():
         if number:
-            print(f"{contender.language}, {contender.name}: {number} times two tasks held one lock", file=sys.stderr)
+            print(f"{contender.language}, {contender.name}: mutual exclusion violations: {number}", file=sys.stderr)
     return 1 if any(violations.values()) else 0
 
 

@@ -86,5 +86,5 @@ def start(names: Iterable[str]) -> Iterator[dict[str, str]]:
                 running.callback(server.stop)
                 addresses[name] = f"127.0.0.1:{port}"
             else:
-                print(f"{name} is left out, for it is not installed ({system.how_to_install})", file=sys.stderr)
+                print(f"skipping {name}: not installed ({system.how_to_install})", file=sys.stderr)
         yield addresses

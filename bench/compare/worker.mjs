@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 
 const require = createRequire(import.meta.url);
 
-/** The lease and the wait, both longer than any round. */
+/** The lease TTL and the wait timeout, both longer than any round. */
 const LEASE_SECS = 60;
 
 const version = (name) => `${name} ${require(`${name}/package.json`).version}`;

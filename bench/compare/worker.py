@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any
 
-#: The lease, where there is one, and the wait. Both are longer than any round.
+#: The lease TTL, if the client has one, and the wait timeout. Both are longer than any round.
 LEASE_SECS = 60
 
 #: Returns the context manager that holds a key.

@@ -19,11 +19,11 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
     let single = standalone.addr().to_string();
     let (share, run) = compare(stage, &nodes, &single)?;
     let mut findings = vec![
-        Finding::new("three nodes, contended", run.cycles_per_sec, "/s", Target::None),
-        Finding::new("the same, as a share of standalone", share, "%", Target::AtLeast(40.0)),
-        Finding::new("the same, p99 of a cycle", run.p99_us / 1000.0, "ms", Target::AtMost(10.0)),
+        Finding::new("3-node throughput, contended", run.cycles_per_sec, "/s", Target::None),
+        Finding::new("3-node throughput vs. standalone", share, "%", Target::AtLeast(40.0)),
+        Finding::new("3-node cycle latency, p99", run.p99_us / 1000.0, "ms", Target::AtMost(10.0)),
         Finding::new(
-            "three nodes, one task",
+            "3-node cycle latency, 1 task, p50",
             one_task_us(stage, &nodes)? / 1000.0,
             "ms",
             Target::AtMost(0.4),
@@ -33,8 +33,8 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
         let _spinners = stage.keep_awake()?;
         let (share, run) = compare(stage, &nodes, &single)?;
         findings.extend([
-            Finding::new("three nodes, cores kept awake", run.cycles_per_sec, "/s", Target::None),
-            Finding::new("the same, as a share of standalone", share, "%", Target::None),
+            Finding::new("3-node throughput, cores kept awake", run.cycles_per_sec, "/s", Target::None),
+            Finding::new("3-node throughput vs. standalone, cores kept awake", share, "%", Target::None),
         ]);
     }
     Ok(findings)
@@ -42,19 +42,19 @@ pub(crate) fn measure(stage: &Stage, keep_awake: bool) -> Result<Vec<Finding>> {
 
 /// The latency of a cycle without concurrency.
 fn one_task_us(stage: &Stage, nodes: &str) -> Result<f64> {
-    let turn = |_| Ok(stage.bench(nodes, &["sequential"], stage.plan.durable_cycles)?.p50_us);
-    Ok(median((0..stage.plan.rounds).map(turn).collect::<Result<_>>()?))
+    let round = |_| Ok(stage.bench(nodes, &["sequential"], stage.plan.durable_cycles)?.p50_us);
+    Ok(median((0..stage.plan.rounds).map(round).collect::<Result<_>>()?))
 }
 
 /// Returns the cluster's throughput as a percentage of standalone, and its median results.
 fn compare(stage: &Stage, nodes: &str, single: &str) -> Result<(f64, Figures)> {
     let (mut shares, mut runs) = (Vec::new(), Vec::new());
     for _ in 0..stage.plan.rounds {
-        stage.step("three nodes against standalone");
-        let together = stage.bench(nodes, &["contended"], stage.plan.cycles)?;
-        let apart = stage.bench(single, &["contended"], stage.plan.cycles)?;
-        shares.push(100.0 * together.cycles_per_sec / apart.cycles_per_sec);
-        runs.push(together);
+        stage.step("cluster: 3 nodes vs. standalone");
+        let clustered = stage.bench(nodes, &["contended"], stage.plan.cycles)?;
+        let standalone = stage.bench(single, &["contended"], stage.plan.cycles)?;
+        shares.push(100.0 * clustered.cycles_per_sec / standalone.cycles_per_sec);
+        runs.push(clustered);
     }
     Ok((median(shares), Figures::median(&runs)))
 }

@@ -1,5 +1,5 @@
-//! Compares Ticketing with the floor in alternating rounds: the same tasks and cycles, with server
-//! and client in separate processes.
+//! Compares Ticketing with the echo baseline in alternating rounds: the same tasks and cycles, with
+//! server and client in separate processes.
 
 use std::env;
 
@@ -53,7 +53,7 @@ pub(crate) struct Comparison {
     pub(crate) verdict: Finding,
 }
 
-/// Runs a workload and its floor in alternating rounds.
+/// Runs a workload and its baseline in alternating rounds.
 pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
     let cycles = workload.cycles(&stage.plan).to_string();
     let server = stage.server()?;
@@ -73,14 +73,17 @@ pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
     };
     let verdict = match workload {
         Workload::Contended | Workload::OwnKey => Finding::new(
-            "share of the floor",
+            "throughput vs. baseline",
             100.0 * ratio(|figures| figures.cycles_per_sec),
             "%",
             Target::AtLeast(50.0),
         ),
-        Workload::Sequential => {
-            Finding::new("p50 against the floor's", ratio(|figures| figures.p50_us), "x", Target::AtMost(1.5))
-        }
+        Workload::Sequential => Finding::new(
+            "p50 latency vs. baseline",
+            ratio(|figures| figures.p50_us),
+            "x",
+            Target::AtMost(1.5),
+        ),
     };
     let (product, floor): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
     Ok(Comparison {

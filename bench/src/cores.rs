@@ -2,7 +2,7 @@
 //!
 //! Without pinning, the scheduler puts a server and its client on one core in some runs and on two
 //! in others, which changes throughput by up to a factor of two. Servers therefore get half of the
-//! cores and clients the other half, for Ticketing and the floor alike.
+//! cores and clients the other half, for Ticketing and the baseline alike.
 
 use std::fs;
 
@@ -56,7 +56,7 @@ impl Cores {
     fn give(process: Pid, cores: &CpuSet) -> Result<()> {
         for thread in fs::read_dir(format!("/proc/{}/task", process.as_raw_pid()))? {
             let id = thread?.file_name().to_string_lossy().parse().ok().and_then(Pid::from_raw);
-            sched_setaffinity(id, cores).context("choosing the cores of a server")?;
+            sched_setaffinity(id, cores).context("cannot set the server's CPU affinity")?;
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 
     let mut rounds = Vec::new();
     for _ in 0..stage.plan.rounds {
-        stage.step("servers with disks");
+        stage.step("durable: on disk vs. in memory");
         let one = |servers| stage.bench(servers, &["sequential"], stage.plan.durable_cycles);
         let many = |servers| stage.bench(servers, &["contended"], MANY * stage.plan.durable_cycles);
         rounds.push(Round {
@@ -56,55 +56,55 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let of = |figure: fn(&Round) -> f64| median(rounds.iter().map(figure).collect());
     Ok(vec![
         Finding::new(
-            "two synced appends and an echo",
+            "latency lower bound (2 fsyncs + echo baseline)",
             of(Round::lower_bound_us) / 1000.0,
             "ms",
             Target::None,
         ),
         Finding::new(
-            "standalone on disk, one task",
+            "standalone on-disk latency, 1 task, p50",
             of(|round| round.standalone.one.p50_us) / 1000.0,
             "ms",
             Target::None,
         ),
         Finding::new(
-            "the same, against these appends",
+            "standalone on-disk latency vs. lower bound",
             of(|round| round.standalone.one.p50_us / round.lower_bound_us()),
             "x",
             Target::AtMost(1.5),
         ),
         Finding::new(
-            "standalone on disk, 64 tasks",
+            "standalone on-disk throughput, 64 tasks",
             of(|round| round.standalone.many.cycles_per_sec),
             "/s",
             Target::None,
         ),
         Finding::new(
-            "the same, of its rate in memory",
+            "standalone on-disk throughput vs. in-memory",
             of(|round| round.standalone.share()),
             "%",
             Target::None,
         ),
         Finding::new(
-            "three nodes on disk, one task",
+            "3-node on-disk latency, 1 task, p50",
             of(|round| round.nodes.one.p50_us) / 1000.0,
             "ms",
             Target::AtMost(1.2),
         ),
         Finding::new(
-            "three nodes on disk, 64 tasks",
+            "3-node on-disk throughput, 64 tasks",
             of(|round| round.nodes.many.cycles_per_sec),
             "/s",
             Target::None,
         ),
         Finding::new(
-            "64 tasks against one",
+            "3-node on-disk throughput, 64 tasks vs. 1",
             of(|round| round.nodes.many.cycles_per_sec / round.nodes.one.cycles_per_sec),
             "x",
             Target::AtLeast(30.0),
         ),
         Finding::new(
-            "three nodes on disk, of their rate in memory",
+            "3-node on-disk throughput vs. in-memory",
             of(|round| round.nodes.share()),
             "%",
             Target::None,
@@ -135,7 +135,7 @@ struct Results {
 }
 
 impl Results {
-    /// In percent.
+    /// On-disk throughput as a percentage of in-memory throughput.
     fn share(&self) -> f64 {
         100.0 * self.many.cycles_per_sec / self.in_memory.cycles_per_sec
     }

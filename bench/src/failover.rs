@@ -21,7 +21,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let broker = TicketBroker::connect(servers.split(','))?;
     let mut outages = Vec::new();
     for round in 0..stage.plan.failovers {
-        stage.step("leaders killed");
+        stage.step("failover: killing the leader");
         outages.push(outage(&mut cluster, &broker, &format!("seat:{round}"))?.as_secs_f64() * 1000.0);
     }
     broker.close();
@@ -29,10 +29,11 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     outages.sort_by(f64::total_cmp);
     let quantile =
         |share: usize| outages.get((outages.len() * share).div_ceil(100).saturating_sub(1)).copied();
-    let (median, worst) = (quantile(50).context("no leader was killed")?, quantile(99).unwrap_or_default());
+    let (median, worst) =
+        (quantile(50).context("no failover was measured")?, quantile(99).unwrap_or_default());
     Ok(vec![
-        Finding::new("from killing the leader to the first grant", median, "ms", Target::AtMost(400.0)),
-        Finding::new("the same, p99", worst, "ms", Target::AtMost(700.0)),
+        Finding::new("failover time (leader kill to first grant), p50", median, "ms", Target::AtMost(400.0)),
+        Finding::new("failover time (leader kill to first grant), p99", worst, "ms", Target::AtMost(700.0)),
     ])
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Figures {
     /// Acquire/release cycles per second, over all tasks.
     pub(crate) cycles_per_sec: f64,
-    /// Like the other latencies, that of a whole cycle.
+    /// Median latency. All latencies cover a whole cycle.
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
     pub(crate) max_us: f64,
@@ -57,7 +57,7 @@ impl Latencies {
     }
 }
 
-/// The median, which a disturbed run does not skew.
+/// The median, which is robust to outliers.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     match values.len() {

@@ -1,5 +1,5 @@
 //! Compares each SDK with the Rust client on the same workloads and server. Programs that only
-//! exchange frames with the [floor](crate::floor)'s echo server show each language's upper bound.
+//! exchange frames with the [baseline](crate::floor) echo server show each language's upper bound.
 
 use std::path::Path;
 
@@ -32,7 +32,7 @@ pub(crate) struct Client {
     command: Vec<String>,
 }
 
-/// The compared result.
+/// The throughput that a client reports.
 #[derive(Debug, Deserialize)]
 struct Pace {
     cycles_per_sec: f64,
@@ -70,20 +70,26 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
         let mut rust: Vec<f64> = Vec::new();
         let mut runs: Vec<Vec<f64>> = clients.iter().map(|_| Vec::new()).collect();
         for _ in 0..stage.plan.rounds.min(MAX_ROUNDS) {
-            stage.step("comparing the SDKs");
+            stage.step("languages: SDKs vs. Rust client");
             rust.push(process::json::<Pace>(&stage.ticketing, &own)?.cycles_per_sec);
             for (client, runs) in clients.iter().zip(&mut runs) {
                 runs.push(client.run(&servers, workload, &cycles)?);
             }
         }
         let pace = median(rust.clone());
-        findings.push(Finding::new(format!("{workload}: Rust"), pace, "/s", Target::None));
+        findings.push(Finding::new(format!("{workload} throughput: Rust"), pace, "/s", Target::None));
         for (client, runs) in clients.iter().zip(runs) {
             let ratios = runs.iter().zip(&rust).map(|(run, rust)| run / rust);
             let share = 100.0 * median(ratios.collect());
             let (rate, target) = client.targets(pace);
-            findings.push(Finding::new(format!("{workload}: {}", client.name), median(runs), "/s", rate));
-            findings.push(Finding::new("the same, as a share of Rust", share, "%", target));
+            let name = &client.name;
+            findings.push(Finding::new(format!("{workload} throughput: {name}"), median(runs), "/s", rate));
+            findings.push(Finding::new(
+                format!("{workload} throughput vs. Rust: {name}"),
+                share,
+                "%",
+                target,
+            ));
         }
     }
     Ok(findings)
@@ -96,7 +102,8 @@ impl Client {
             part.replace("{workload}", workload).replace("{cycles}", cycles)
         };
         let words: Vec<String> = self.command.iter().map(fill).collect();
-        let (program, arguments) = words.split_first().context("a client without a command")?;
+        let (program, arguments) =
+            words.split_first().context("a client in the --clients file has an empty command")?;
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         Ok(process::json::<Pace>(Path::new(program), &arguments)?.cycles_per_sec)
     }

@@ -1,4 +1,4 @@
-//! Benchmarks of Ticketing, with a bare echo server as the baseline (the floor).
+//! Benchmarks of Ticketing, with a bare echo server and client as the baseline (see [`floor`]).
 
 mod cluster;
 mod comparison;
@@ -34,7 +34,10 @@ use crate::plan::Plan;
 use crate::report::{Machine, Report};
 use crate::stage::Stage;
 
-/// Benchmarks Ticketing against a bare echo server, on the same machine and in the same run.
+/// Benchmarks Ticketing against an echo baseline, on the same machine and in the same run.
+///
+/// The baseline is a bare echo server and client that exchange frames of the same sizes, without
+/// lock logic. A cycle is one acquire and its release.
 ///
 /// Exits with 1 if a target is missed. bench/README.md explains the results.
 #[derive(Debug, Parser)]
@@ -56,7 +59,7 @@ struct Run {
     #[arg(long)]
     json: bool,
 
-    /// Measure only this; may be repeated.
+    /// Run only this part; may be repeated.
     #[arg(long, value_enum, value_name = "PART")]
     only: Vec<Part>,
 
@@ -64,7 +67,7 @@ struct Run {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: Option<u32>,
 
-    /// Cycles per round of the workloads that are compared with the floor.
+    /// Cycles per round of the workloads that are compared with the echo baseline.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     cycles: Option<u64>,
 
@@ -73,7 +76,7 @@ struct Run {
     #[arg(long, value_name = "FILE")]
     clients: Option<PathBuf>,
 
-    /// Compare with this server binary of another release.
+    /// Compare with this server binary of another version.
     #[arg(long, value_name = "FILE")]
     other_server: Option<PathBuf>,
 
@@ -85,16 +88,16 @@ struct Run {
 /// Helper processes that the benchmark starts.
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// The echo server; prints its address.
+    /// Run the baseline echo server, which prints its address.
     FloorServer,
-    /// The echo client; prints its results.
+    /// Run the baseline echo client, which prints its results.
     FloorClient {
         /// The echo server's address.
         address: SocketAddr,
         /// Concurrent tasks.
         #[arg(long)]
         tasks: u64,
-        /// Cycles of all tasks together.
+        /// Total cycles across all tasks.
         #[arg(long)]
         cycles: u64,
     },
@@ -105,21 +108,33 @@ enum Role {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// 64 tasks that share 32 keys.
     Contended,
+    /// 64 tasks with one key each.
     OwnKey,
+    /// Latency of a single task.
     Sequential,
+    /// Memory and throughput with many held locks.
     Held,
+    /// Memory and throughput with many waiters on one key.
     Waiters,
+    /// Memory of replicated queue entries.
     Places,
+    /// Memory of idle connections.
     Idle,
+    /// Latency during a keep-alive flood.
     Flood,
+    /// Three in-memory nodes vs. a standalone server.
     Cluster,
+    /// On-disk vs. in-memory servers.
     Durable,
+    /// Time from killing the leader to the first grant.
     Failover,
+    /// Throughput by number of held keys, connections and waiters.
     Growth,
-    /// Needs `--clients`.
+    /// SDKs vs. the Rust client. Requires `--clients`.
     Languages,
-    /// Needs `--other-server`.
+    /// This server version vs. another. Requires `--other-server`.
     Releases,
 }
 
@@ -173,7 +188,8 @@ impl Part {
             Self::Growth => report.findings.extend(scale::growth::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
             Self::Releases => {
-                let server = others.server.as_deref().context("no other server was given")?;
+                let server =
+                    others.server.as_deref().context("--only releases requires --other-server FILE")?;
                 report.findings.extend(releases::measure(stage, server)?);
             }
         }
@@ -217,7 +233,10 @@ fn measure(run: &Run) -> Result<ExitCode> {
             && (**part != Part::Releases || others.server.is_some())
     };
     let parts: Vec<Part> = all.iter().filter(is_possible).copied().collect();
-    ensure!(!parts.is_empty(), "this part requires --clients FILE or --other-server FILE");
+    ensure!(
+        !parts.is_empty(),
+        "--only languages requires --clients FILE; --only releases requires --other-server FILE"
+    );
     let mut report = Report::new(Machine::this(), plan.judged, !run.let_sleep);
     let steps = parts.iter().map(|part| part.steps(&plan)).sum();
     let stage = Stage::set(plan, steps)?;
@@ -233,12 +252,12 @@ fn measure(run: &Run) -> Result<ExitCode> {
             Ok(Ok(())) => {}
             Ok(Err(problem)) => {
                 failed += 1;
-                writeln!(stderr(), "{part:?} could not be measured: {problem:#}")?;
+                writeln!(stderr(), "{part:?} benchmark failed: {problem:#}")?;
             }
             // The panic has printed the reason.
             Err(_) => {
                 failed += 1;
-                writeln!(stderr(), "{part:?} could not be measured")?;
+                writeln!(stderr(), "{part:?} benchmark failed")?;
             }
         }
     }
@@ -272,8 +291,8 @@ fn allow_connections(connections: u64) -> Result<()> {
     }
     ensure!(
         limit.maximum.is_none_or(|maximum| maximum >= needed),
-        "{needed} open files are needed, and this system allows fewer (ulimit -Hn)"
+        "the hard open file limit is too low: raise it to at least {needed} (ulimit -Hn)"
     );
     setrlimit(Resource::Nofile, Rlimit { current: Some(needed), ..limit })
-        .context("raising the limit of open files")
+        .context("cannot raise the open file limit")
 }

@@ -1,6 +1,6 @@
 //! The sizes of a benchmark run.
 
-/// Counts of a run.
+/// The workload sizes of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     /// The number of alternating rounds in each comparison.
@@ -21,7 +21,7 @@ pub(crate) struct Plan {
     pub(crate) flood_cycles: u32,
     /// Cycles of one task on disk. With 64 tasks, there are 50 times as many.
     pub(crate) durable_cycles: u64,
-    /// Leaders that are killed.
+    /// The number of times the leader is killed.
     pub(crate) failovers: u32,
     /// Whether the targets apply to these sizes.
     pub(crate) judged: bool,

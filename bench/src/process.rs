@@ -34,11 +34,14 @@ impl Drop for Helper {
 pub(crate) fn floor_server() -> Result<(Helper, SocketAddr)> {
     let mut command = Command::new(env::current_exe()?);
     command.arg("floor-server").stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut helper = Helper(command.spawn().context("starting the floor server")?);
-    let stdout = helper.0.stdout.take().context("its output")?;
+    let mut helper = Helper(command.spawn().context("cannot start the echo server")?);
+    let stdout = helper.0.stdout.take().context("cannot capture the echo server's stdout")?;
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line)?;
-    let address = line.trim().parse().with_context(|| format!("the floor server printed {line:?}"))?;
+    let address = line
+        .trim()
+        .parse()
+        .with_context(|| format!("the echo server printed an invalid address: {line:?}"))?;
     Ok((helper, address))
 }
 
@@ -52,7 +55,7 @@ pub(crate) fn keep_awake(cores: &Cores) -> Result<Vec<Helper>> {
         let mut command = Command::new("chrt");
         command.args(["--idle", "0"]).arg(&program).arg("spin").stdin(Stdio::piped());
         let helper =
-            Helper(command.spawn().context("starting chrt, which is needed to keep the cores awake")?);
+            Helper(command.spawn().context("cannot start chrt: install util-linux or use --let-sleep")?);
         Cores::pin(helper.pid(), core)?;
         Ok(helper)
     };
@@ -78,6 +81,7 @@ pub(crate) fn json<T: DeserializeOwned>(program: &Path, args: &[&str]) -> Result
         .output()
         .with_context(shown)?;
     ensure!(output.status.success(), "{} failed: {}", shown(), output.status);
-    serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("{} printed {}", shown(), String::from_utf8_lossy(&output.stdout)))
+    serde_json::from_slice(&output.stdout).with_context(|| {
+        format!("{} printed invalid JSON results: {}", shown(), String::from_utf8_lossy(&output.stdout))
+    })
 }

@@ -11,8 +11,8 @@ use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, Ser
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// A server that is silent for this long has failed.
-const SILENCE: Duration = Duration::from_secs(60);
+/// A server that sends nothing for this long is considered failed.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An authenticated connection with at least extension 1.
 pub(crate) struct Connection {
@@ -32,22 +32,23 @@ impl Connection {
 
     /// Like [`Self::open`], with these extensions.
     pub(crate) fn open_wanting(address: SocketAddr, extensions: Extensions) -> Result<Self> {
-        let stream = TcpStream::connect(address).context("connecting to the server")?;
+        let stream = TcpStream::connect(address).context("cannot connect to the server")?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(SILENCE))?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
         // The server sends nothing between its greeting and our response, so this buffer loses no bytes.
         let mut reader = BufReader::new(&stream);
         let mut line = Vec::new();
         reader.read_until(b'\n', &mut line)?;
-        let line = line.strip_suffix(b"\n").context("the server closed instead of greeting")?;
-        let greeting = Greeting::parse(line).context("reading the greeting")?;
-        ensure!(greeting.extension, "the server does not speak extension 1");
+        let line =
+            line.strip_suffix(b"\n").context("the server closed the connection before its greeting")?;
+        let greeting = Greeting::parse(line).context("invalid server greeting")?;
+        ensure!(greeting.extension, "the server does not support protocol extension 1");
         let mut output = Vec::new();
         encode_response_wanting(b"", greeting.nonce, extensions, Introduction::default(), &mut output);
         (&stream).write_all(&output)?;
         let mut leader = Vec::new();
         BufReader::new(&stream).read_until(b'\n', &mut leader)?;
-        ensure!(leader.first() == Some(&b'L'), "rejected: {}", String::from_utf8_lossy(&leader));
+        ensure!(leader.first() == Some(&b'L'), "handshake rejected: {}", String::from_utf8_lossy(&leader));
         let decoder = Decoder::with(extensions);
         Ok(Self { stream, awake: false, decoder, output: Vec::new(), input: Vec::new() })
     }
@@ -67,7 +68,7 @@ impl Connection {
 
     /// Writes the buffered frames.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        self.stream.write_all(&self.output).context("writing to the server")?;
+        self.stream.write_all(&self.output).context("cannot write to the server")?;
         self.output.clear();
         Ok(())
     }
@@ -75,11 +76,11 @@ impl Connection {
     /// Reads once and passes on the received frames.
     pub(crate) fn receive(&mut self, mut on_frame: impl FnMut(ServerFrame<'_>)) -> Result<()> {
         self.input.resize(READ_BYTES, 0);
-        let bytes = self.read().context("reading from the server")?;
+        let bytes = self.read().context("cannot read from the server")?;
         ensure!(bytes > 0, "the server closed the connection");
-        let mut refusal = None;
+        let mut error = None;
         self.decoder.feed(&self.input[..bytes], |frame| match frame {
-            ServerFrame::Error { reason } => refusal = Some(reason.to_owned()),
+            ServerFrame::Error { reason } => error = Some(reason.to_owned()),
             ServerFrame::Leader { .. } | ServerFrame::Moved { .. } => {}
             frame @ (ServerFrame::Granted { .. }
             | ServerFrame::GrantedUntil { .. }
@@ -89,7 +90,7 @@ impl Connection {
             | ServerFrame::NotHeld { .. }
             | ServerFrame::Place { .. }) => on_frame(frame),
         })?;
-        refusal.map_or(Ok(()), |reason| bail!("the server sent an error: {reason}"))
+        error.map_or(Ok(()), |reason| bail!("the server sent an error: {reason}"))
     }
 
     fn read(&mut self) -> io::Result<usize> {
@@ -97,7 +98,7 @@ impl Connection {
         loop {
             let read = self.stream.read(&mut self.input);
             let nothing_yet = self.awake && matches!(&read, Err(e) if e.kind() == ErrorKind::WouldBlock);
-            if !nothing_yet || started.elapsed() > SILENCE {
+            if !nothing_yet || started.elapsed() > READ_TIMEOUT {
                 return read;
             }
             std::hint::spin_loop();
@@ -132,7 +133,7 @@ impl Connection {
                 bail!("unexpected response: {wrong}");
             }
         }
-        ensure!(received == count, "{} responses too many", received - count);
+        ensure!(received == count, "expected {count} responses, received {received}");
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Compares the server with another release, under the same client.
+//! Compares the server with another version, under the same client.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub(crate) const fn steps(rounds: u32) -> u32 {
     3 * rounds + 1
 }
 
-/// Measures this release's share of the other's throughput, and its additional memory per waiter.
+/// Measures this version's share of the other's throughput, and its additional memory per waiter.
 pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
     let start = |program: Option<&Path>| -> Result<Server> {
         let server = Server::builder().program(program.map(Path::to_owned)).start();
@@ -41,14 +41,19 @@ pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
     let queues = share(stage, &nodes, &QUEUES)?;
     drop((ours, theirs));
 
-    stage.step("a waiter of each release");
+    stage.step("versions: memory per waiter");
     let more = waiter(stage, &start(None)?, Extensions::PLACES)?
         - waiter(stage, &start(Some(other))?, Extensions::FIRST)?;
     Ok(vec![
-        Finding::new("standalone, against the other release", single, "%", Target::AtLeast(95.0)),
-        Finding::new("three nodes, against the other release", contended, "%", Target::AtLeast(95.0)),
-        Finding::new("the same, 1,000 tasks on 10 keys", queues, "%", Target::AtLeast(90.0)),
-        Finding::new("a waiter, above the other release", more, "B", Target::AtMost(32.0)),
+        Finding::new("standalone throughput vs. other version", single, "%", Target::AtLeast(95.0)),
+        Finding::new("3-node throughput vs. other version", contended, "%", Target::AtLeast(95.0)),
+        Finding::new(
+            "3-node throughput vs. other version, 1,000 tasks/10 keys",
+            queues,
+            "%",
+            Target::AtLeast(90.0),
+        ),
+        Finding::new("extra memory per waiter vs. other version", more, "B", Target::AtMost(32.0)),
     ])
 }
 
@@ -56,7 +61,7 @@ pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
 fn share(stage: &Stage, servers: &[String; 2], workload: &[&str]) -> Result<f64> {
     let mut shares = Vec::new();
     for _ in 0..stage.plan.rounds {
-        stage.step("comparing two releases");
+        stage.step("versions: throughput");
         let [ours, theirs] =
             servers.each_ref().map(|servers| stage.bench(servers, workload, stage.plan.cycles));
         shares.push(100.0 * ours?.cycles_per_sec / theirs?.cycles_per_sec);

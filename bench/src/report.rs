@@ -98,10 +98,10 @@ impl fmt::Display for Report {
             let mut table = table(&[
                 "workload",
                 "cycles/s",
-                "floor",
+                "baseline",
                 "p50/p99 µs",
-                "floor",
-                "against the floor",
+                "baseline",
+                "result",
                 "target",
                 "",
             ]);
@@ -112,15 +112,19 @@ impl fmt::Display for Report {
                     Number(floor.cycles_per_sec).to_string(),
                     format!("{:.0} / {:.0}", product.p50_us, product.p99_us),
                     format!("{:.0} / {:.0}", floor.p50_us, floor.p99_us),
-                    format!("{} {} {}", Number(verdict.value), verdict.unit, verdict.what),
+                    format!("{}: {} {}", verdict.what, Number(verdict.value), verdict.unit),
                     verdict.target(),
                     verdict.verdict(self.judged).to_owned(),
                 ]);
             }
             writeln!(f, "{table}")?;
+            writeln!(
+                f,
+                "\nbaseline: an echo server and client with the same frame sizes and no lock logic\n"
+            )?;
         }
         if !self.findings.is_empty() {
-            let mut table = table(&["server", "measured", "target", ""]);
+            let mut table = table(&["metric", "result", "target", ""]);
             for finding in &self.findings {
                 table.add_row([
                     finding.what.clone().into_owned(),
@@ -195,6 +199,6 @@ impl Machine {
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cores, processor, kernel, load } = self;
-        write!(f, "{cores} x {processor}, kernel {kernel}, load {load} before the run")
+        write!(f, "{cores} x {processor}, kernel {kernel}, load average {load} before the run")
     }
 }

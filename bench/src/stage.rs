@@ -71,7 +71,7 @@ impl Stage {
         let cycles = cycles.to_string();
         let args = [&["--server", servers, "--json", "bench"], workload, &["--cycles", &cycles]].concat();
         let figures: Figures = process::json(&self.ticketing, &args)?;
-        ensure!(figures.cycles_per_sec > 0.0, "no cycle was done");
+        ensure!(figures.cycles_per_sec > 0.0, "`ticketing bench` completed no cycles");
         Ok(figures)
     }
 

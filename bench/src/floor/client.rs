@@ -26,7 +26,7 @@ struct Request {
 
 type Connection = mpsc::Sender<Request>;
 
-/// Runs `cycles` cycles in all, `tasks` at a time.
+/// Runs `cycles` cycles in total, `tasks` at a time.
 pub(crate) async fn run(address: SocketAddr, tasks: u64, cycles: u64) -> Result<Figures> {
     let mut connections = Vec::with_capacity(CONNECTIONS);
     for _ in 0..CONNECTIONS {
@@ -64,8 +64,8 @@ async fn repeat(connections: Vec<Connection>, task: usize, cycles: u64) -> Resul
 
 async fn round_trip(connection: &Connection, exchange: Exchange) -> Result<()> {
     let (done, response) = oneshot::channel();
-    connection.send(Request { exchange, done }).await.ok().context("the connection ended")?;
-    response.await.context("the connection ended")
+    connection.send(Request { exchange, done }).await.ok().context("echo server connection closed")?;
+    response.await.context("echo server connection closed")
 }
 
 /// Drives a socket until the server closes it or all senders are dropped.

@@ -1,7 +1,7 @@
-//! The floor: the best that two processes on this machine can do when they exchange frames of
+//! The echo baseline: the upper bound for two processes on this machine that exchange frames of
 //! Ticketing's sizes and pattern without any logic.
 //!
-//! A cycle is two round trips, like acquire and release. The floor's throughput characterizes the
+//! A cycle is two round trips, like acquire and release. Baseline throughput characterizes the
 //! machine. Only Ticketing's share of it, in the same run, characterizes Ticketing.
 
 pub(crate) mod client;

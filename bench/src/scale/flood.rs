@@ -21,13 +21,13 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     work(&mut worker, stage.plan.flood_cycles)?;
     let mut ratios = Vec::new();
     for _ in 0..stage.plan.rounds {
-        stage.step("a flood of keep-alives");
+        stage.step("flood: latency under keep-alive load");
         let quiet = work(&mut worker, stage.plan.flood_cycles)?;
         let flooded = during_flood(server.addr(), || work(&mut worker, stage.plan.flood_cycles))?;
         ratios.push(flooded.p99_us / quiet.p99_us);
     }
     Ok(vec![Finding::new(
-        "p99 during a flood of keep-alives, against p99 without",
+        "p99 cycle latency, keep-alive flood vs. no flood",
         median(ratios),
         "x",
         Target::AtMost(2.0),
@@ -40,10 +40,10 @@ fn work(connection: &mut Connection, cycles: u32) -> Result<Figures> {
     let mut latencies = Latencies::new()?;
     let started = Instant::now();
     for owner in 0..u64::from(cycles) {
-        let asked = Instant::now();
+        let cycle_started = Instant::now();
         let token = connection.take(key, owner, LEASE_SECS)?;
         connection.release(key, token)?;
-        latencies.record(asked.elapsed())?;
+        latencies.record(cycle_started.elapsed())?;
     }
     Ok(latencies.figures(started.elapsed()))
 }

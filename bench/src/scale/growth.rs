@@ -28,13 +28,17 @@ pub(crate) fn steps(rounds: u32) -> u32 {
 }
 
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    let curves =
-        [("keys held", keys(stage)?), ("connections", connections(stage)?), ("in a queue", queues(stage)?)];
-    let findings = curves.into_iter().flat_map(|(what, curve)| {
+    let curves = [
+        ("keys held", "held key count", keys(stage)?),
+        ("connections", "connection count", connections(stage)?),
+        ("in a queue", "queue length", queues(stage)?),
+    ];
+    let findings = curves.into_iter().flat_map(|(what, dimension, curve)| {
         let rates = || curve.iter().map(|(_, rate)| *rate);
         let share = 100.0 * rates().fold(f64::INFINITY, f64::min) / rates().fold(0.0, f64::max);
         let worst =
-            Finding::new(format!("{what}: lowest against highest"), share, "%", Target::AtLeast(60.0));
+            Finding::new(format!("min/max throughput by {dimension}"), share, "%", Target::AtLeast(60.0));
+        // `growth.py` parses labels that start with a number.
         let each =
             |&(size, rate): &(u32, f64)| Finding::new(format!("{size} {what}"), rate, "/s", Target::None);
         curve.iter().map(each).chain([worst]).collect::<Vec<_>>()
@@ -46,7 +50,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 fn keys(stage: &Stage) -> Result<Curve> {
     let mut tables = Vec::new();
     for keys in KEYS.into_iter().filter(|keys| *keys <= stage.plan.held_keys) {
-        stage.step("growth: taking keys");
+        stage.step("growth: acquiring keys");
         let server = stage.server()?;
         let mut table = Table::open(server.addr(), keys)?;
         table.take_all()?;
@@ -85,7 +89,7 @@ fn queues(stage: &Stage) -> Result<Curve> {
         crowds.push((waiters, server, crowd, Vec::new()));
     }
     for _ in 0..stage.plan.rounds.min(MAX_QUEUE_ROUNDS) {
-        stage.step("growth: queues");
+        stage.step("growth: draining queues");
         for (waiters, _, crowd, rates) in &mut crowds {
             let queues = (GRANTS / *waiters).max(1);
             let mut secs = 0.0;

@@ -20,7 +20,7 @@ const BURST: u32 = FEW / 2;
 const LEASE_SECS: u8 = 250;
 
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    stage.step("held keys: taking them");
+    stage.step("held keys: acquiring");
     let (crowded, quiet) = (stage.server()?, stage.server()?);
     let mut many = Table::open(crowded.addr(), stage.plan.held_keys)?;
     let before = crowded.usage().rss;
@@ -31,15 +31,21 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     few.take_all()?;
     let (mut rates, mut shares) = (Vec::new(), Vec::new());
     for _ in 0..stage.plan.rounds {
-        stage.step("held keys: many against few");
+        stage.step("held keys: throughput vs. 64 keys");
         let (many, few) = (many.cycle(stage.plan.held_cycles)?, few.cycle(stage.plan.held_cycles)?);
         rates.push(many);
         shares.push(100.0 * many / few);
     }
+    let keys = stage.plan.held_keys;
     Ok(vec![
-        Finding::new("memory of a held lock", bytes, "B", Target::AtMost(250.0)),
-        Finding::new("cycles with all of them held", median(rates), "/s", Target::None),
-        Finding::new("the same, as a share of 64 held keys", median(shares), "%", Target::AtLeast(80.0)),
+        Finding::new("memory per held lock", bytes, "B", Target::AtMost(250.0)),
+        Finding::new(format!("throughput, {keys} held keys"), median(rates), "/s", Target::None),
+        Finding::new(
+            format!("throughput, {keys} vs. {FEW} held keys"),
+            median(shares),
+            "%",
+            Target::AtLeast(80.0),
+        ),
     ])
 }
 
@@ -51,7 +57,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Keys that are used over two connections.
+    /// Opens a table of `keys` keys over two connections.
     pub(super) fn open(address: SocketAddr, keys: u32) -> Result<Self> {
         Self::open_over(address, keys, 2)
     }
@@ -96,7 +102,7 @@ impl Table {
     fn settle(&mut self, connection: Option<usize>, responses: usize) -> Result<()> {
         let connection = connection.and_then(|index| self.connections.get_mut(index));
         let tokens = &mut self.tokens;
-        connection.context("no such connection")?.expect(responses, |response| {
+        connection.context("connection index out of range")?.expect(responses, |response| {
             let ServerFrame::GrantedUntil { token, owner, .. } = response else {
                 return matches!(response, ServerFrame::Released { .. });
             };
@@ -106,7 +112,7 @@ impl Table {
     }
 
     fn send_burst(&mut self, connection: usize, release: bool) -> Result<()> {
-        let connection = self.connections.get_mut(connection).context("no such connection")?;
+        let connection = self.connections.get_mut(connection).context("connection index out of range")?;
         for _ in 0..BURST {
             let index = self.next as usize;
             let name = name(self.next);

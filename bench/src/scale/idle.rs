@@ -26,7 +26,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         connection.exchange(1, |response| matches!(response, ServerFrame::NotHeld { .. }))?;
     }
     Ok(vec![
-        Finding::new("memory of an idle connection", bytes / 1024.0, "KiB", Target::AtMost(20.0)),
-        Finding::new("connections opened, one after the other", opened, "/s", Target::None),
+        Finding::new("memory per idle connection", bytes / 1024.0, "KiB", Target::AtMost(20.0)),
+        Finding::new("connection rate, sequential", opened, "/s", Target::None),
     ])
 }

@@ -13,20 +13,30 @@ use crate::stage::Stage;
 
 /// Queues the same waiters on two clusters, of which one replicates their queue entries.
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    stage.step("places: waiters without");
+    stage.step("queue entries: unreplicated");
     let ([_, leader], _) = memory(stage, Extensions::FIRST)?;
-    stage.step("places: waiters with");
+    stage.step("queue entries: replicated");
     let ([at_once, leader_with], follower) = memory(stage, Extensions::PLACES)?;
     Ok(vec![
-        Finding::new("memory of a waiter, leader of three nodes", leader, "B", Target::None),
-        Finding::new("its queue entry in the log, leader", leader_with - leader, "B", Target::AtMost(32.0)),
-        Finding::new("the same, while it is written", at_once - leader, "B", Target::None),
-        Finding::new("its queue entry in the log, follower", follower, "B", Target::AtMost(32.0)),
+        Finding::new("memory per unreplicated waiter, 3-node leader", leader, "B", Target::None),
+        Finding::new(
+            "memory per replicated queue entry, leader",
+            leader_with - leader,
+            "B",
+            Target::AtMost(32.0),
+        ),
+        Finding::new(
+            "memory per replicated queue entry, leader, transient",
+            at_once - leader,
+            "B",
+            Target::None,
+        ),
+        Finding::new("memory per replicated queue entry, follower", follower, "B", Target::AtMost(32.0)),
     ])
 }
 
 /// The allocator retains freed memory for ten seconds.
-const SETTLES: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(15);
 
 /// Bytes per waiter: on the leader immediately and after settling, and on a follower after settling.
 fn memory(stage: &Stage, extensions: Extensions) -> Result<([f64; 2], f64)> {
@@ -37,21 +47,23 @@ fn memory(stage: &Stage, extensions: Extensions) -> Result<([f64; 2], f64)> {
     // Warm up, so that one-time allocations for the log are not counted.
     stage.bench(&cluster.clients(), &["contended"], stage.plan.cycles)?;
     let mut crowd = Crowd::open(nodes[0].addr(), waiters, extensions)?;
-    thread::sleep(SETTLES);
+    thread::sleep(SETTLE_TIME);
     let before = nodes.map(without_log);
     crowd.queue()?;
     if extensions.has(Extensions::PLACES) {
         let all = f64::from(waiters);
-        wait_until("all places are in the log", TIMEOUT, || {
+        wait_until("all queue entries are committed", TIMEOUT, || {
             nodes[0].metric("ticketing_places") == Some(all)
                 && nodes[0].metric("ticketing_batches_in_flight") == Some(0.0)
         });
         let applied = |node: &Server| node.metric("ticketing_applied_index");
-        wait_until("the follower has them too", TIMEOUT, || applied(nodes[1]) >= applied(nodes[0]));
+        wait_until("the follower has applied all queue entries", TIMEOUT, || {
+            applied(nodes[1]) >= applied(nodes[0])
+        });
     }
     let each = |node: usize| (without_log(nodes[node]) - before[node]) / f64::from(waiters);
     let at_once = each(0);
-    thread::sleep(SETTLES);
+    thread::sleep(SETTLE_TIME);
     Ok(([at_once, each(0)], each(1)))
 }
 

@@ -1,4 +1,4 @@
-//! 100,000 waiters on one key: the memory per waiter, and how fast they are granted or leave.
+//! 100,000 waiters on one key: the memory per waiter, and how fast they are granted or removed.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -29,24 +29,24 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     stage.step("waiters: draining");
     let drained = f64::from(waiters) / crowd.drain()?.as_secs_f64();
 
-    stage.step("waiters: all are cancelled");
+    stage.step("waiters: cancelling");
     crowd.queue()?;
     let started = Instant::now();
     crowd.cancel()?;
     let cancelled = started.elapsed().as_secs_f64();
 
-    stage.step("waiters: their connections close");
+    stage.step("waiters: disconnecting");
     crowd.queue()?;
     let started = Instant::now();
     crowd.leave()?;
     let left = started.elapsed().as_secs_f64();
 
     Ok(vec![
-        Finding::new("memory of a waiter", bytes, "B", Target::AtMost(300.0)),
-        Finding::new("waiters queued on one key", queued, "/s", Target::None),
-        Finding::new("waiters drained, one after the other", drained, "/s", Target::AtLeast(20_000.0)),
-        Finding::new("all waiters cancelled", cancelled, "s", Target::AtMost(2.0)),
-        Finding::new("all waiters gone with their connections", left, "s", Target::AtMost(2.0)),
+        Finding::new("memory per waiter", bytes, "B", Target::AtMost(300.0)),
+        Finding::new("waiter enqueue rate, one key", queued, "/s", Target::None),
+        Finding::new("lock hand-off rate, one key", drained, "/s", Target::AtLeast(20_000.0)),
+        Finding::new("time to cancel all waiters", cancelled, "s", Target::AtMost(2.0)),
+        Finding::new("time to remove all waiters on disconnect", left, "s", Target::AtMost(2.0)),
     ])
 }
 
@@ -116,7 +116,7 @@ impl Crowd {
                         released += 1;
                     }
                 })?;
-                ensure!(!wrong, "a grant is out of order, near owner {next}");
+                ensure!(!wrong, "out-of-order grant near owner {next}");
                 if let Some(token) = grant {
                     connection.push(ClientFrame::Release { token, key });
                     connection.flush()?;
