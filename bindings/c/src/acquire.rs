@@ -1,4 +1,4 @@
-//! Getting a lock.
+//! Acquiring a lock.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -30,7 +30,7 @@ pub unsafe extern "C" fn ticketing_acquire(
     ticket: *mut TicketHandle,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: each is NULL or as the head of the header says.
+        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
         let out = unsafe { Out::new(ticket, "ticket") }?;
         let broker = here().broker(broker)?;
         // SAFETY: as above.
@@ -51,7 +51,7 @@ pub unsafe extern "C" fn ticketing_try_acquire(
     ticket: *mut TicketHandle,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: each is NULL or as the head of the header says.
+        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
         let out = unsafe { Out::new(ticket, "ticket") }?;
         let broker = here().broker(broker)?;
         // SAFETY: as above.
@@ -78,7 +78,7 @@ pub unsafe extern "C" fn ticketing_acquire_start(
     guarded(|| {
         let callback = Callback::new(done, user_data)?;
         let broker = here().broker(broker)?;
-        // SAFETY: each is NULL or as the head of the header says.
+        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
         let (key, options) = unsafe { (read_key(key, key_len)?, AcquireOptions::read(options)?) };
         let acquire = broker.broker().acquire_with(key, options);
         let placement = Some(acquire.placement());

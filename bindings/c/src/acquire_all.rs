@@ -1,4 +1,4 @@
-//! Getting several locks at once.
+//! Acquiring several locks at once.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -35,7 +35,7 @@ pub unsafe extern "C" fn ticketing_acquire_all(
     ticket: *mut TicketHandle,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: each is NULL or as the head of the header says.
+        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
         let out = unsafe { Out::new(ticket, "ticket") }?;
         let broker = here().broker(broker)?;
         // SAFETY: as above.
@@ -64,7 +64,7 @@ pub unsafe extern "C" fn ticketing_acquire_all_start(
     guarded(|| {
         let callback = Callback::new(done, user_data)?;
         let broker = here().broker(broker)?;
-        // SAFETY: each is NULL or as the head of the header says.
+        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
         let (keys, options) =
             unsafe { (read_keys(keys, key_lens, key_count)?, AcquireOptions::read(options)?) };
         let acquire = broker.broker().acquire_all_with(keys, options);

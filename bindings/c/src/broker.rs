@@ -1,4 +1,4 @@
-//! Opening and closing, and what can be asked of a broker.
+//! Opening, closing and querying a client.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -39,9 +39,9 @@ pub unsafe extern "C" fn ticketing_broker_open(
     broker: *mut BrokerHandle,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         let out = unsafe { Out::new(broker, "broker") }?;
-        // SAFETY: NULL, or settings as its size and its fields say.
+        // SAFETY: NULL, or valid options as described by their size and fields.
         let builder = unsafe { BrokerOptions::read(options) }?;
         let embedded = Embedded::start(builder)?;
         out.set(BrokerHandle { id: here().brokers.insert(Arc::new(embedded)) });
@@ -86,7 +86,7 @@ pub extern "C" fn ticketing_broker_free(broker: BrokerHandle) -> c_int {
 
 fn close(embedded: &Embedded) {
     if is_called_back() {
-        // Perhaps of another broker, whose thread must not wait for this one.
+        // The callback may belong to another client, whose thread must not block on this one.
         let broker = embedded.broker().clone();
         embedded.submit(async move { broker.close().await }, drop);
     } else {
@@ -124,7 +124,7 @@ pub unsafe extern "C" fn ticketing_connections(
     length: *mut usize,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: NULL, or room for a size.
+        // SAFETY: NULL, or valid for writing a size.
         let length = unsafe { Out::new(length, "length") }?;
         let broker = here().broker(broker)?;
         let list: Vec<_> = broker.broker().connections().into_iter().map(connection).collect();
@@ -137,7 +137,7 @@ pub unsafe extern "C" fn ticketing_connections(
         if buffer.is_null() {
             return Err(Failure::null("buffer"));
         }
-        // SAFETY: the buffer has `size` bytes, which is more.
+        // SAFETY: the buffer has `size` bytes, which exceeds the length of the text.
         unsafe {
             buffer.cast::<u8>().copy_from_nonoverlapping(text.as_ptr(), text.len());
             buffer.add(text.len()).write(0);

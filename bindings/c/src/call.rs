@@ -1,4 +1,4 @@
-//! Calls that were started: they call back when they are over.
+//! Asynchronous calls, which invoke a callback on completion.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -32,14 +32,14 @@ use crate::status::{TICKETING_CANCELLED, TICKETING_CLOSED, TICKETING_OK};
 pub type Done =
     Option<unsafe extern "C-unwind" fn(user_data: *mut c_void, status: c_int, ticket: TicketHandle)>;
 
-/// The function and the data of the user.
+/// The caller's callback function and user data.
 pub(crate) struct Callback {
     done: unsafe extern "C-unwind" fn(*mut c_void, c_int, TicketHandle),
     user_data: *mut c_void,
 }
 
-// SAFETY: the data is only handed back, and whoever starts a call says that its callback may
-// run on another thread.
+// SAFETY: the data is only passed back, and the caller that starts a call guarantees that its callback
+// may run on another thread.
 #[allow(unsafe_code, reason = "the pointer is opaque here")]
 unsafe impl Send for Callback {}
 
@@ -55,9 +55,9 @@ impl Callback {
             Err(failure) => (set_last(failure), TicketHandle::default()),
         };
         calling_back(|| {
-            // An exception of another language is not caught by this, but ends the process.
+            // This does not catch foreign exceptions, which abort the process.
             let _ = panic::catch_unwind(AssertUnwindSafe(|| {
-                // SAFETY: whoever started the call says that this function may be called with this data.
+                // SAFETY: the caller guarantees that this function may be called with this data.
                 unsafe { (self.done)(self.user_data, status, ticket) }
             }));
         });
@@ -65,17 +65,17 @@ impl Callback {
 }
 
 thread_local! {
-    /// The call that this thread is starting; [`REFUSED`] if it was over at once.
+    /// The call that this thread is starting; [`REFUSED`] if it ended immediately.
     static STARTING: Cell<u64> = const { Cell::new(0) };
 }
 
-/// No number of a call.
+/// A sentinel that is never a call number.
 const REFUSED: u64 = u64::MAX;
 
-/// Submits a future of `broker`. `finish` makes of its value what is called back with.
+/// Submits a future of `broker`. `finish` converts its output to the callback's arguments.
 ///
 /// # Safety
-/// `call` is NULL, if nobody wants to cancel it, or room for a handle.
+/// `call` is NULL, if cancellation is not needed, or valid for writing a handle.
 #[allow(unsafe_code, reason = "a handle is written for the caller")]
 pub(crate) unsafe fn start<F, T>(
     broker: &Arc<Embedded>,
@@ -93,7 +93,8 @@ where
         Arc::new(Call { cancelled: AtomicBool::new(false), submission: OnceLock::new(), placement });
     let number = here().calls.insert(Arc::clone(&under_way));
     if !call.is_null() {
-        // Before anything can call back. SAFETY: room for a handle, as the caller says.
+        // Set before the callback can run.
+        // SAFETY: the caller guarantees that it is valid for writing a handle.
         unsafe { Out::new(call, "call") }?.set(CallHandle { id: number });
     }
     let (home, state) = (Arc::clone(broker), Arc::clone(&under_way));
@@ -128,11 +129,11 @@ where
     }
 }
 
-/// Has the thread of `broker` run a future and tell its end, once. `number` is a handle that stands
-/// for this alone while it is submitted.
+/// Runs a future on the thread of `broker` and reports its completion exactly once. `number` is a handle
+/// that uniquely identifies it during submission.
 ///
 /// # Errors
-/// `TICKETING_CLOSED`: there is no thread any more that could tell.
+/// `TICKETING_CLOSED`: the client thread has exited and cannot invoke the callback.
 pub(crate) fn submit<F>(
     broker: &Embedded,
     number: u64,
@@ -178,7 +179,7 @@ pub extern "C" fn ticketing_cancel(call: CallHandle) -> c_int {
 #[allow(unsafe_code, reason = "exported, with pointers of the caller")]
 pub unsafe extern "C" fn ticketing_place(call: CallHandle, place: *mut u32, waiters: *mut u32) -> c_int {
     guarded(|| {
-        // SAFETY: NULL, or room for a number.
+        // SAFETY: NULL, or valid for writing a number.
         let (place, waiters) = unsafe { (Out::new(place, "place")?, Out::new(waiters, "waiters")?) };
         let call = find(call)?;
         let Some(placement) = &call.placement else {

@@ -1,4 +1,4 @@
-//! Why a call did not end as asked, and the last such failure of each thread.
+//! Call failures, and the last failure of each thread.
 
 use std::cell::RefCell;
 use std::ffi::{CString, c_int};
@@ -12,11 +12,11 @@ use crate::status::{self, TICKETING_INVALID_INPUT, TICKETING_NULL_ARGUMENT, TICK
 pub(crate) struct Failure {
     pub(crate) status: c_int,
     pub(crate) message: String,
-    /// What the client core said, if it did.
+    /// The underlying core error, if any.
     pub(crate) about: Option<About>,
 }
 
-/// An error of the client core, and whose it is. It keeps no broker alive.
+/// A core error and the client it came from. Does not keep the client alive.
 #[derive(Clone)]
 pub(crate) struct About {
     pub(crate) error: Arc<TicketError>,
@@ -43,7 +43,7 @@ impl Failure {
         )
     }
 
-    /// What `broker` said.
+    /// Wraps an error that `broker` returned.
     pub(crate) fn told(error: TicketError, broker: &Arc<Embedded>) -> Self {
         let about = About { error: Arc::new(error), broker: Arc::downgrade(broker) };
         Self {
@@ -54,17 +54,17 @@ impl Failure {
     }
 }
 
-/// Of a broker that could not be opened.
+/// For a client that could not be opened.
 impl From<TicketError> for Failure {
     fn from(error: TicketError) -> Self {
         Self::new(status::of(error.kind()), embed::message(&error))
     }
 }
 
-/// The last failure of a thread, as C can read it.
+/// A thread's last failure, in a form that C can read.
 pub(crate) struct Last {
     pub(crate) status: c_int,
-    /// Of the failure, then of each other that its error tells of.
+    /// The strings of the failure, then those of each further error it contains.
     pub(crate) texts: Vec<Texts>,
     pub(crate) about: Option<About>,
 }
@@ -78,7 +78,7 @@ thread_local! {
     pub(crate) static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
 }
 
-/// Notes a failure and gives its status back.
+/// Records a failure and returns its status.
 pub(crate) fn set_last(failure: Failure) -> c_int {
     let Failure { status, message, about } = failure;
     let error = about.as_ref().map(|about| &*about.error);
@@ -90,13 +90,13 @@ pub(crate) fn set_last(failure: Failure) -> c_int {
             .map(|other| Texts { message: text(&embed::message(other)), key: other.key().map(text) }),
     );
     let last = Last { status, texts, about };
-    // A thread that is ending has nobody left to tell.
+    // An exiting thread has no caller left to read it.
     let before = LAST.try_with(|slot| slot.borrow_mut().replace(last));
     drop(before);
     status
 }
 
 fn text(text: &str) -> CString {
-    // What follows a NUL would be lost.
+    // An interior NUL would truncate the string.
     CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! What every exported function goes through.
+//! Guards that wrap every exported function.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -11,15 +11,15 @@ use crate::failure::{Failure, set_last};
 use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
 
 thread_local! {
-    /// The process in which a callback runs on this thread; 0 if none does. A child that is
-    /// forked in one has no connections that could wait for it.
+    /// The ID of the process in which this thread is running a callback; 0 if it is not. A child forked
+    /// from a callback has no connections that it could stall.
     static CALLED_BACK: Cell<u32> = const { Cell::new(0) };
 
-    /// Ends with all else that belongs to this thread.
+    /// Detects the destruction of this thread's thread-local storage.
     static BELONGINGS: Box<()> = Box::new(());
 }
 
-/// Does the work of a call and gives its status. A panic is one, too.
+/// Runs the body of an exported function and returns its status. A panic also becomes a status.
 pub(crate) fn guarded(work: impl FnOnce() -> Result<(), Failure>) -> c_int {
     match caught(work) {
         Ok(()) => TICKETING_OK,
@@ -36,13 +36,13 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> Result<T, Failure>) -> Result<T, 
     })
 }
 
-/// Whether a callback runs on this thread, so that nothing may wait.
+/// Whether this thread is running a callback, and therefore must not block.
 pub(crate) fn is_called_back() -> bool {
     let process = CALLED_BACK.get();
     process != 0 && process == process::id()
 }
 
-/// Runs a callback of the user.
+/// Runs a user callback.
 pub(crate) fn calling_back(callback: impl FnOnce()) {
     let outer = CALLED_BACK.replace(process::id());
     callback();
@@ -50,7 +50,7 @@ pub(crate) fn calling_back(callback: impl FnOnce()) {
 }
 
 /// # Errors
-/// In a callback, on which every connection of its broker waits.
+/// Fails in a callback, where blocking would stall every connection of its client.
 pub(crate) fn may_wait() -> Result<(), Failure> {
     if is_called_back() {
         let message = "cannot block in a callback; use a *_start function, or block on another thread";
@@ -59,10 +59,10 @@ pub(crate) fn may_wait() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits on this thread for a future of a broker.
+/// Blocks this thread on a client future.
 ///
-/// `exit` ends what belongs to its thread before it calls what `atexit` has registered, where many
-/// programs give their locks back. Futures need some of that, so another thread waits for them then.
+/// `exit` destroys thread-local storage before it runs `atexit` handlers, where many programs release
+/// their locks. Futures need that storage, so in this case another thread polls them.
 pub(crate) fn wait<F>(future: F) -> Result<F::Output, Failure>
 where
     F: Future<Output: Send> + Send,

@@ -54,7 +54,7 @@ pub extern "C" fn ticketing_last_message() -> *const c_char {
 pub unsafe extern "C" fn ticketing_last_error(error: *mut ErrorInfo) -> c_int {
     guarded(|| {
         let info = last(|last| ErrorInfo::of(last, 0)).unwrap_or_default();
-        // SAFETY: NULL, or room for as many bytes as its size says.
+        // SAFETY: NULL, or valid for writing as many bytes as its size field states.
         unsafe { write(error, info, "error") }
     })
 }
@@ -69,18 +69,18 @@ pub unsafe extern "C" fn ticketing_last_other(index: usize, error: *mut ErrorInf
         let info = last(|last| ErrorInfo::of(last, index.checked_add(1)?));
         let info = info
             .ok_or_else(|| Failure::invalid(format!("the last error has no other error at index {index}")))?;
-        // SAFETY: NULL, or room for as many bytes as its size says.
+        // SAFETY: NULL, or valid for writing as many bytes as its size field states.
         unsafe { write(error, info, "error") }
     })
 }
 
-/// Looks at the last failure of this thread.
+/// Calls `look` with this thread's last failure.
 fn last<R>(look: impl FnOnce(&Last) -> Option<R>) -> Option<R> {
     LAST.try_with(|slot| slot.borrow().as_ref().and_then(look)).ok().flatten()
 }
 
 impl ErrorInfo {
-    /// Of the failure itself, which is number 0, or of another that its error tells of.
+    /// Describes the failure itself (number 0) or one of the further errors it contains.
     fn of(last: &Last, number: usize) -> Option<Self> {
         let texts = last.texts.get(number)?;
         let error = last.about.as_ref().map(|about| &*about.error);
@@ -107,7 +107,7 @@ impl ErrorInfo {
     }
 }
 
-/// Before any failure.
+/// The value before any failure.
 impl Default for ErrorInfo {
     fn default() -> Self {
         Self {
@@ -131,7 +131,7 @@ impl Default for ErrorInfo {
 #[allow(unsafe_code, reason = "exported")]
 pub unsafe extern "C" fn ticketing_uncertain_keep(uncertain: *mut UncertainHandle) -> c_int {
     guarded(|| {
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         let out = unsafe { Out::new(uncertain, "uncertain") }?;
         let about = last(|last| last.about.clone()).filter(|about| about.error.is_indeterminate());
         let about = about.ok_or_else(|| {
@@ -142,10 +142,10 @@ pub unsafe extern "C" fn ticketing_uncertain_keep(uncertain: *mut UncertainHandl
     })
 }
 
-// SAFETY: C layout, its size first, and every bit pattern of its fields is a value.
+// SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
 #[allow(unsafe_code, reason = "a promise about the layout")]
 unsafe impl Growing for ErrorInfo {
-    // It ended before this field.
+    // The first version of the struct ended before this field.
     const FIRST_SIZE: usize = offset_of!(Self, others);
 
     fn size(&mut self) -> &mut usize {

@@ -1,13 +1,13 @@
 //! The Ticketing client for C.
 //!
-//! This crate maps names, errors and handles, and holds no protocol, retry or
-//! timer of its own: all that is in the crate `ticketing`. `include/ticketing.h`
-//! is made of the documentation here and is what users read.
+//! This crate maps names, errors and handles. The protocol, retries and timers are all in the
+//! `ticketing` crate. The user documentation, `include/ticketing.h`, is generated from the doc comments
+//! here.
 //!
-//! * A handle is a number that is looked up (`registry`), so one that is freed,
-//!   stale or made up is an error code, never a pointer into the void.
-//! * Each exported function runs inside `guard::guarded`: a panic ends there.
-//! * Raw memory is read and written in `raw` and `sized` alone.
+//! * A handle is a number that is looked up in `registry`, so a handle that is freed,
+//!   stale or forged yields an error code, never a dangling pointer.
+//! * Each exported function runs inside `guard::guarded`, which catches panics.
+//! * Only `raw` and `sized` read and write raw memory.
 
 #![allow(unreachable_pub, reason = "exported to C")]
 #![allow(clippy::missing_safety_doc, reason = "the head of ticketing.h says once what every pointer must be")]

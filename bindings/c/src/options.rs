@@ -1,4 +1,4 @@
-//! What a broker and an acquire are told.
+//! Client and acquire options.
 
 #![allow(unsafe_code, reason = "pointers in structs of the caller are followed here")]
 
@@ -15,7 +15,7 @@ use crate::sized::{self, Growing};
 /// The ABI version. It changes when programs must be recompiled.
 pub const TICKETING_ABI_VERSION: c_uint = 1;
 
-/// More was never a list of servers.
+/// A sanity limit on the number of server addresses.
 const MAX_ADDRESSES: usize = 1024;
 
 /// Client options. Initialize with TICKETING_BROKER_OPTIONS_INIT.
@@ -80,9 +80,9 @@ pub struct AcquireOptions {
     pub min_remaining: f64,
 }
 
-// SAFETY: C layout, its size first, and every bit pattern of its fields is a value.
+// SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
 unsafe impl Growing for BrokerOptions {
-    // It ended before this field.
+    // The first version of the struct ended before this field.
     const FIRST_SIZE: usize = offset_of!(Self, only_configured);
 
     fn size(&mut self) -> &mut usize {
@@ -99,12 +99,12 @@ unsafe impl Growing for AcquireOptions {
 
 impl AcquireOptions {
     /// # Safety
-    /// The pointer is NULL, for the defaults, or as [`sized::read`] needs it.
+    /// The pointer is NULL, for the defaults, or meets the requirements of [`sized::read`].
     pub(crate) unsafe fn read(from: *const Self) -> Result<ticketing::AcquireOptions, Failure> {
         if from.is_null() {
             return Ok(ticketing::AcquireOptions::default());
         }
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let given = unsafe { sized::read(from, "options") }?;
         Ok(ticketing::AcquireOptions {
             wait: seconds(given.wait, "wait")?,
@@ -116,9 +116,9 @@ impl AcquireOptions {
 
 impl BrokerOptions {
     /// # Safety
-    /// The pointer is as [`sized::read`] needs it, and so is what its fields point to.
+    /// The pointer meets the requirements of [`sized::read`], and its pointer fields are valid.
     pub(crate) unsafe fn read(from: *const Self) -> Result<Builder, Failure> {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let given = unsafe { sized::read(from, "options") }?;
         if given.abi_version != TICKETING_ABI_VERSION {
             return Err(Failure::invalid(format!(
@@ -128,18 +128,18 @@ impl BrokerOptions {
             )));
         }
         let mut builder = TicketBroker::builder();
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         for address in unsafe { given.addresses() }? {
-            // SAFETY: as the caller says.
+            // SAFETY: guaranteed by the caller.
             let address = unsafe { text(*address, "an address") }?;
             builder = builder.address(address.ok_or_else(|| Failure::null("an address"))?);
         }
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let secret = unsafe { bytes(given.secret, given.secret_len, "secret") }?;
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let older = unsafe { bytes(given.token, given.token_len, "token") }?;
         builder = builder.secret(secret.to_vec()).token(older.to_vec());
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         if let Some(tls) = unsafe { given.tls() }? {
             builder = builder.tls(tls);
         }
@@ -149,7 +149,7 @@ impl BrokerOptions {
         if given.max_pending != 0 {
             builder = builder.max_pending(given.max_pending);
         }
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         if let Some(name) = unsafe { text(given.client_name, "client_name") }? {
             builder = builder.client_name(name);
         }
@@ -157,36 +157,36 @@ impl BrokerOptions {
     }
 
     /// # Safety
-    /// NULL, or as many pointers as are said.
+    /// `addresses` is NULL or points to `address_count` pointers.
     unsafe fn addresses<'a>(&self) -> Result<&'a [*const c_char], Failure> {
         match (self.addresses.is_null(), self.address_count) {
-            // The core says what is wrong with no address.
+            // The core reports the error for an empty address list.
             (_, 0) => Ok(&[]),
             (true, _) => Err(Failure::null("addresses")),
             (false, count) if count > MAX_ADDRESSES => {
                 Err(Failure::invalid(format!("too many addresses: {count}, maximum {MAX_ADDRESSES}")))
             }
-            // SAFETY: as the caller says.
+            // SAFETY: guaranteed by the caller.
             (false, count) => Ok(unsafe { slice::from_raw_parts(self.addresses, count) }),
         }
     }
 
     /// # Safety
-    /// What the fields point to is as they say.
+    /// The pointer fields are valid as documented.
     unsafe fn tls(&self) -> Result<Option<TlsOptions>, Failure> {
         let mut options = TlsOptions::default();
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let (ca_file, server_name) =
             unsafe { (text(self.ca_file, "ca_file")?, text(self.server_name, "server_name")?) };
         options.ca_file = ca_file.map(Into::into);
         options.server_name = server_name.map(str::to_owned);
         if !self.ca_pem.is_null() {
-            // SAFETY: as the caller says.
+            // SAFETY: guaranteed by the caller.
             options.ca_pem = Some(unsafe { bytes(self.ca_pem, self.ca_pem_len, "ca_pem") }?.to_vec());
         }
         let any = self.dangerously_accept_any_certificate != 0;
         if self.tls == 0 {
-            // Who names a certificate must not talk in the clear by mistake.
+            // A caller that configures a certificate must not use plaintext by accident.
             let set = ca_file.is_some() || server_name.is_some() || options.ca_pem.is_some() || any;
             return if set {
                 Err(Failure::invalid("TLS options are set but tls is 0; set it to 1"))

@@ -1,4 +1,4 @@
-//! Arguments as C passes them.
+//! Conversion of raw C arguments.
 
 #![allow(unsafe_code, reason = "pointers of the caller are followed here")]
 
@@ -11,15 +11,15 @@ use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::failure::Failure;
 
-/// More is no certificate and no secret, but a length that was never set.
+/// No certificate or secret is this large; a greater length is probably uninitialized.
 const MAX_BYTES: usize = 16 << 20;
 
-/// Where a result goes: zero until there is one.
+/// An output argument, zeroed until there is a result.
 pub(crate) struct Out<T>(*mut T);
 
 impl<T: Default> Out<T> {
     /// # Safety
-    /// The pointer is NULL or can be written until the call is over.
+    /// The pointer is NULL or valid for writes until the call returns.
     pub(crate) unsafe fn new(to: *mut T, name: &str) -> Result<Self, Failure> {
         if to.is_null() {
             return Err(Failure::null(name));
@@ -30,15 +30,15 @@ impl<T: Default> Out<T> {
     }
 
     pub(crate) fn set(&self, value: T) {
-        // SAFETY: not NULL, and can be written: see `new`.
+        // SAFETY: non-NULL and valid for writes; see `new`.
         unsafe { self.0.write_unaligned(value) }
     }
 }
 
-/// Bytes with a length. NULL is no bytes.
+/// Reads bytes from a pointer and length. NULL is the empty slice.
 ///
 /// # Safety
-/// They can be read for as long as the result is used.
+/// The bytes are valid for reads for as long as the result is used.
 pub(crate) unsafe fn bytes<'a>(from: *const u8, len: usize, name: &str) -> Result<&'a [u8], Failure> {
     match (from.is_null(), len) {
         (_, 0) => Ok(&[]),
@@ -46,13 +46,13 @@ pub(crate) unsafe fn bytes<'a>(from: *const u8, len: usize, name: &str) -> Resul
         (false, len) if len > MAX_BYTES => {
             Err(Failure::invalid(format!("{name} is too long: {len} bytes, maximum {MAX_BYTES}")))
         }
-        // SAFETY: not NULL, and the caller says that it has so many bytes.
+        // SAFETY: non-NULL, and the caller guarantees `len` bytes.
         (false, len) => Ok(unsafe { slice::from_raw_parts(from, len) }),
     }
 }
 
-/// A key. A longer one than is legal is not even looked at, so a length that is
-/// wrong by much reads no foreign memory.
+/// Reads a key. An overlong key is rejected without being read, so a grossly wrong length cannot cause
+/// an out-of-bounds read.
 ///
 /// # Safety
 /// As for [`bytes`].
@@ -65,39 +65,40 @@ pub(crate) unsafe fn key<'a>(from: *const c_char, len: usize) -> Result<&'a str,
     if from.is_null() {
         return Err(Failure::null("key"));
     }
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     let bytes = unsafe { bytes(from.cast(), len, "key") }?;
     str::from_utf8(bytes).map_err(|error| {
         Failure::invalid(format!("the key is not valid UTF-8 at offset {}", error.valid_up_to()))
     })
 }
 
-/// Keys, with their lengths or with a NUL at the end of each.
+/// Reads keys that either have explicit lengths or are NUL-terminated.
 ///
 /// # Safety
-/// `from` and `lens` are NULL, or `count` of them can be read for as long as the result is used.
+/// `from` and `lens` are NULL, or have `count` elements that are valid for reads for as long as the
+/// result is used.
 pub(crate) unsafe fn keys<'a>(
     from: *const *const c_char,
     lens: *const usize,
     count: usize,
 ) -> Result<Vec<&'a str>, Failure> {
     if !MULTI_LOCK_KEYS.contains(&count) {
-        // None is followed: the core refuses them by their number.
+        // No pointer is dereferenced: the core rejects the key count.
         return Ok(vec![""; count.min(MULTI_LOCK_KEYS.end() + 1)]);
     }
     if from.is_null() {
         return Err(Failure::null("keys"));
     }
     let read = |index: usize| {
-        // SAFETY: so many of each can be read, as the caller says.
+        // SAFETY: the caller guarantees that both arrays have `count` readable elements.
         let (from, len) = unsafe {
             let len = if lens.is_null() { None } else { Some(lens.add(index).read_unaligned()) };
             (from.add(index).read_unaligned(), len)
         };
         let key = match len {
-            // SAFETY: as many bytes as are said.
+            // SAFETY: valid for `len` bytes.
             Some(len) => unsafe { key(from, len) },
-            // SAFETY: a text with its NUL.
+            // SAFETY: a NUL-terminated string.
             None => unsafe { text(from, "key") }.and_then(|key| key.ok_or_else(|| Failure::null("key"))),
         };
         key.map_err(|failure| Failure { message: format!("keys[{index}]: {}", failure.message), ..failure })
@@ -105,22 +106,21 @@ pub(crate) unsafe fn keys<'a>(
     (0..count).map(read).collect()
 }
 
-/// Text up to its NUL; `None` for NULL.
+/// Reads a NUL-terminated string; `None` for NULL.
 ///
 /// # Safety
-/// NULL, or a text with its NUL that lives as long as the result is used.
+/// The pointer is NULL, or a NUL-terminated string that lives as long as the result is used.
 pub(crate) unsafe fn text<'a>(from: *const c_char, name: &str) -> Result<Option<&'a str>, Failure> {
     if from.is_null() {
         return Ok(None);
     }
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     let text = unsafe { CStr::from_ptr(from) }.to_str();
     text.map(Some).map_err(|_| Failure::invalid(format!("{name} is not valid UTF-8")))
 }
 
-/// Seconds as a duration, rounded up to a nanosecond, so that the core can round up to a
-/// second. What is too long to count is the longest there is, which the core
-/// refuses where it matters.
+/// Converts seconds to a duration, rounding up to a nanosecond so that the core can round up to a
+/// second. An overflow saturates to the maximum, which the core rejects where it matters.
 pub(crate) fn seconds(secs: f64, name: &str) -> Result<Duration, Failure> {
     if !secs.is_finite() || secs < 0.0 {
         return Err(Failure::invalid(format!("{name} is {secs}; it must be a number of seconds, 0 or more")));
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_key_whose_length_is_wrong_is_not_read() {
         let status = |from: *const c_char, len| {
-            // SAFETY: one byte; what is longer than a key is not followed.
+            // SAFETY: valid for one byte; a length above the key limit is rejected without a read.
             unsafe { key(from, len) }.err().map(|failure| failure.status)
         };
         let one = c"k".as_ptr();

@@ -1,7 +1,7 @@
-//! Handles: numbers that are looked up, and never used twice.
+//! Handles: numeric IDs that are looked up and never reused.
 //!
-//! A freed handle can therefore not come to mean something else, and there is
-//! no pointer that a mistake of the caller could follow.
+//! A freed handle therefore cannot alias another object, and a bug in the caller cannot cause an invalid
+//! pointer dereference.
 
 use std::collections::BTreeMap;
 use std::process;
@@ -47,20 +47,20 @@ pub struct UncertainHandle {
     pub id: u64,
 }
 
-/// What a ticket stands for, and the broker that the release goes through.
+/// The locks behind a ticket handle, and the client that releases them.
 pub(crate) struct Held {
     pub(crate) locks: Locks,
     pub(crate) broker: Arc<Embedded>,
-    /// Of a ticket that is kept.
+    /// Set if the ticket is auto-renewed.
     pub(crate) kept: OnceLock<Kept>,
 }
 
-/// A call under way.
+/// An in-flight call.
 pub(crate) struct Call {
     pub(crate) cancelled: AtomicBool,
-    /// Set as soon as it was submitted.
+    /// Set once the call is submitted.
     pub(crate) submission: OnceLock<Submission>,
-    /// Of an acquire.
+    /// Set for an acquire.
     pub(crate) placement: Option<Placement>,
 }
 
@@ -73,20 +73,20 @@ impl Call {
     }
 }
 
-/// Threads that look handles up at once should seldom meet.
+/// Sharding reduces contention between concurrent lookups.
 const SHARDS: usize = 16;
 
-/// The next handle; goes on in a forked process, so that inherited handles are
-/// told from its own.
+/// The next handle. Numbering continues in a forked child, so that inherited handles can be
+/// distinguished from its own.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// What this process has, or the one that it was forked from.
+/// The state of this process, or of the process it was forked from.
 static PROCESS: AtomicPtr<Process> = AtomicPtr::new(std::ptr::null_mut());
 
-/// All that the handles of one process stand for.
+/// All objects that the handles of one process refer to.
 pub(crate) struct Process {
     id: u32,
-    /// Its first handle: lesser ones were inherited.
+    /// The first handle of this process; lower ones were inherited.
     first: u64,
     pub(crate) brokers: Registry<Arc<Embedded>>,
     pub(crate) calls: Registry<Arc<Call>>,
@@ -94,10 +94,10 @@ pub(crate) struct Process {
     pub(crate) uncertain: Registry<About>,
 }
 
-/// The things of this process.
+/// Returns the state of this process.
 ///
-/// After a fork they are new ones. The old ones are left alone: a thread that is
-/// not in the child may have held their locks.
+/// A forked child creates new state. The inherited state is left untouched, because a thread that does
+/// not exist in the child may have held its mutexes.
 #[allow(unsafe_code, reason = "what was leaked is borrowed for ever")]
 pub(crate) fn here() -> &'static Process {
     let id = process::id();
@@ -113,7 +113,7 @@ pub(crate) fn here() -> &'static Process {
         match PROCESS.compare_exchange(found, fresh, Ordering::AcqRel, Ordering::Acquire) {
             Ok(_) => found = fresh,
             Err(other) => {
-                // SAFETY: nobody else has seen it.
+                // SAFETY: the pointer was never shared.
                 drop(unsafe { Box::from_raw(fresh) });
                 found = other;
             }
@@ -137,7 +137,7 @@ impl Process {
         self.brokers.get(handle.id).ok_or_else(|| self.missing(handle.id, "broker"))
     }
 
-    /// Why there is nothing with this number.
+    /// Returns the error for a handle that was not found.
     pub(crate) fn missing(&self, number: u64, what: &str) -> Failure {
         if number == 0 {
             Failure::null(what)
@@ -152,7 +152,7 @@ impl Process {
     }
 }
 
-/// Things by their numbers. An empty tree owns no memory, so whoever looks for leaks at the end finds none.
+/// Objects by handle. An empty tree owns no memory, so leak checkers report nothing at exit.
 pub(crate) struct Registry<T>([Mutex<BTreeMap<u64, T>>; SHARDS]);
 
 impl<T> Default for Registry<T> {
@@ -174,12 +174,12 @@ impl<T> Registry<T> {
         number
     }
 
-    /// Takes it out: one caller gets it, and the number is stale from here on.
+    /// Removes the object. Only one caller receives it, and the handle becomes stale.
     pub(crate) fn take(&self, number: u64) -> Option<T> {
         self.shard(number).remove(&number)
     }
 
-    /// Looks at it. Its lock is held meanwhile.
+    /// Calls `look` with the object while holding its shard's mutex.
     pub(crate) fn with<R>(&self, number: u64, look: impl FnOnce(&T) -> R) -> Option<R> {
         self.shard(number).get(&number).map(look)
     }

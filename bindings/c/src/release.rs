@@ -1,4 +1,4 @@
-//! Giving locks back.
+//! Releasing locks.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -43,7 +43,7 @@ pub unsafe extern "C" fn ticketing_release_start(
     guarded(|| {
         let callback = Callback::new(done, user_data)?;
         let Held { locks, broker, .. } = take(ticket)?;
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         unsafe { start(&broker, locks.release(), None, |(), _| Ok(TicketHandle::default()), callback, call) }
     })
 }
@@ -59,7 +59,7 @@ pub unsafe extern "C" fn ticketing_release_token(
 ) -> c_int {
     guarded(|| {
         let broker = here().broker(broker)?;
-        // SAFETY: NULL, or as many bytes as are said.
+        // SAFETY: NULL, or valid for reading `key_len` bytes.
         let key = unsafe { read_key(key, key_len) }?;
         wait(broker.broker().release(key, token))?.map_err(|error| Failure::told(error, &broker))
     })
@@ -80,9 +80,9 @@ pub unsafe extern "C" fn ticketing_release_token_start(
     guarded(|| {
         let callback = Callback::new(done, user_data)?;
         let broker = here().broker(broker)?;
-        // SAFETY: NULL, or as many bytes as are said.
+        // SAFETY: NULL, or valid for reading `key_len` bytes.
         let release = release(broker.broker().clone(), unsafe { read_key(key, key_len) }?.to_owned(), token);
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         unsafe { start(&broker, release, None, |(), _| Ok(TicketHandle::default()), callback, call) }
     })
 }

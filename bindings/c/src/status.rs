@@ -1,4 +1,4 @@
-//! What a function returns: 0, or why not.
+//! Status codes: 0 for success, otherwise the error.
 
 use std::ffi::{CStr, c_char, c_int};
 
@@ -74,7 +74,7 @@ pub(crate) fn of(kind: ErrorKind) -> c_int {
     }
 }
 
-/// The name that every language shares, and a sentence.
+/// Returns the language-independent name and the description of a status.
 fn words(status: c_int) -> (&'static CStr, &'static CStr) {
     match status {
         TICKETING_OK => (c"ok", c"success"),

@@ -1,4 +1,4 @@
-//! Tickets: locks that are held.
+//! Tickets: held locks.
 
 use std::ffi::{c_char, c_int};
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,7 @@ pub struct Grant {
     pub key: [c_char; 129],
 }
 
-// SAFETY: C layout, its size first, and every bit pattern of its fields is a value.
+// SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
 #[allow(unsafe_code, reason = "a promise about the layout")]
 unsafe impl Growing for Grant {
     fn size(&mut self) -> &mut usize {
@@ -59,7 +59,7 @@ impl Grant {
     }
 }
 
-/// A handle for what was granted, unless a lease ran down before it came here.
+/// Creates a handle for the granted locks, unless too little lease remains by now.
 pub(crate) fn keep(granted: impl Into<Locks>, broker: &Arc<Embedded>) -> Result<TicketHandle, Failure> {
     let locks = granted.into();
     locks.check_lease().map_err(|error| Failure::told(error, broker))?;
@@ -67,19 +67,19 @@ pub(crate) fn keep(granted: impl Into<Locks>, broker: &Arc<Embedded>) -> Result<
     Ok(TicketHandle { id: here().tickets.insert(held) })
 }
 
-/// Looks at a ticket, which stays. Nobody can take it meanwhile.
+/// Calls `at` with a ticket without removing it. No other thread can take it meanwhile.
 pub(crate) fn look<R>(ticket: TicketHandle, at: impl FnOnce(&Held) -> R) -> Result<R, Failure> {
     let things = here();
     things.tickets.with(ticket.id, at).ok_or_else(|| things.missing(ticket.id, "ticket"))
 }
 
-/// Takes the ticket from its handle.
+/// Removes the ticket from the registry.
 pub(crate) fn take(ticket: TicketHandle) -> Result<Held, Failure> {
     let things = here();
     things.tickets.take(ticket.id).ok_or_else(|| things.missing(ticket.id, "ticket"))
 }
 
-/// The one lock of a ticket.
+/// Returns the grant of a single-lock ticket.
 fn only(held: &Held) -> Result<Grant, Failure> {
     held.locks.one().map(Grant::of).ok_or_else(|| {
         let count = held.locks.tickets().len();
@@ -89,10 +89,10 @@ fn only(held: &Held) -> Result<Grant, Failure> {
     })
 }
 
-/// Tells about each lock of a ticket.
+/// Writes the details of each lock of a ticket.
 ///
 /// # Safety
-/// `count` is NULL or can be written, and `grants` is as [`write_all`] needs it.
+/// `count` is NULL or valid for writes, and `grants` meets the requirements of [`write_all`].
 #[allow(unsafe_code, reason = "pointers of the caller are followed here")]
 unsafe fn tell_all(
     ticket: TicketHandle,
@@ -100,11 +100,11 @@ unsafe fn tell_all(
     room: usize,
     count: *mut usize,
 ) -> Result<(), Failure> {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     let count = unsafe { Out::new(count, "count") }?;
     let seen: Vec<_> = look(ticket, |held| held.locks.tickets().iter().map(Grant::of).collect())?;
     count.set(seen.len());
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     unsafe { write_all(grants, room, seen, "grants") }
 }
 
@@ -115,7 +115,7 @@ unsafe fn tell_all(
 pub unsafe extern "C" fn ticketing_ticket_info(ticket: TicketHandle, grant: *mut Grant) -> c_int {
     guarded(|| {
         let seen = look(ticket, only)??;
-        // SAFETY: NULL, or room for as many bytes as its size says.
+        // SAFETY: NULL, or valid for writing as many bytes as its size field states.
         unsafe { write(grant, seen, "grant") }
     })
 }
@@ -134,7 +134,7 @@ pub unsafe extern "C" fn ticketing_ticket_info_all(
     count: *mut usize,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { tell_all(ticket, grants, room, count) }
     })
 }
@@ -165,7 +165,7 @@ pub extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
 pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *mut Grant) -> c_int {
     guarded(|| {
         let seen = look(ticket, only)??;
-        // Its token must have arrived before nobody else has it. SAFETY: as above.
+        // Write the token before detaching, or a failure would lose it. SAFETY: as above.
         unsafe { write(grant, seen, "grant") }?;
         let Held { locks, .. } = take(ticket)?;
         let _ = locks.detach();
@@ -184,7 +184,7 @@ pub unsafe extern "C" fn ticketing_ticket_detach_all(
     count: *mut usize,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         unsafe { tell_all(ticket, grants, room, count) }?;
         let Held { locks, .. } = take(ticket)?;
         let _ = locks.detach();

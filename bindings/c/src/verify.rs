@@ -1,4 +1,4 @@
-//! Clearing up an acquire whose answer was lost.
+//! Resolving an acquire whose response was lost.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -29,7 +29,7 @@ pub unsafe extern "C" fn ticketing_verify(
     ticket: *mut TicketHandle,
 ) -> c_int {
     guarded(|| {
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         let out = unsafe { Out::new(ticket, "ticket") }?;
         let (about, broker) = find(uncertain)?;
         let verdict = wait(about.error.verify(seconds(timeout, "timeout")?))?;
@@ -52,7 +52,7 @@ pub unsafe extern "C" fn ticketing_verify_start(
         let (about, broker) = find(uncertain)?;
         let timeout = seconds(timeout, "timeout")?;
         let verify = async move { about.error.verify(timeout).await };
-        // SAFETY: NULL, or room for a handle.
+        // SAFETY: NULL, or valid for writing a handle.
         unsafe { start(&broker, verify, None, settle, callback, call) }
     })
 }
