@@ -20,7 +20,7 @@ pub(crate) enum Exit {
     Violation = 80,
     /// the wait timed out; the lock was not acquired
     Timeout = 102,
-    /// the server rejected the request: limit reached, or not the leader
+    /// the server rejected the request as busy; retry later
     Busy = 103,
     /// no server was reachable within the wait; no request was sent
     NotConnected = 104,
@@ -66,11 +66,11 @@ impl Exit {
 
 const ADVICE: [(Exit, &str); 7] = [
     (Exit::Timeout, "increase --wait or retry later"),
-    (Exit::NotConnected, "check --server and that the server is running"),
+    (Exit::NotConnected, "check --server and the server's status"),
     (Exit::Indeterminate, "nothing was run; retry after the requested lease has expired"),
     (Exit::InsufficientLease, "increase --lease"),
     (Exit::NotHeld, "check the state of the protected resource"),
-    (Exit::Auth, "check --secret-file or TICKETING_CLIENT_SECRET (for --admin: --admin-secret-file)"),
+    (Exit::Auth, "check --secret-file or TICKETING_CLIENT_SECRET"),
     (Exit::Tls, "check --tls, --tls-ca and the name in --server"),
 ];
 

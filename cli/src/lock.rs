@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ticketing::AcquireOptions;
+use ticketing::{AcquireOptions, Kept, LossReason};
 
 use crate::args::{Connection, Lock};
 use crate::exit::Exit;
@@ -57,11 +57,13 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
     let result = match grant::wait_for_all(&broker, &args.keys, options, supervisor.signals()).await {
         Ok(held) => {
             held.export(&args.keys, &mut command);
-            let outcome = match args.keep.map(|up_to| held.keep(up_to)).transpose() {
+            let renewal = args.keep.map(|up_to| held.keep(up_to)).transpose();
+            let kept = renewal.as_ref().ok().cloned().flatten();
+            let outcome = match renewal {
                 Ok(renewal) => supervisor.run(command, &held, renewal, grace).await,
                 Err(error) => Err(error.into()),
             };
-            finish(outcome, held, args.keep.is_some()).await
+            finish(outcome, held, kept).await
         }
         Err(failure) => Err(failure),
     };
@@ -75,9 +77,11 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
 async fn finish(
     outcome: Result<CommandOutcome, Failure>,
     held: HeldLocks,
-    is_kept: bool,
+    kept: Option<Kept>,
 ) -> Result<i32, Failure> {
     let (names, single) = (held.names(), held.single());
+    // Read the reason before the release replaces it.
+    let loss_reason = kept.map(|kept| kept.expected_loss_reason());
     let released = if matches!(outcome, Ok(CommandOutcome::Alive)) {
         // A process may still be running, so the lock must stay held until its lease expires.
         held.detach();
@@ -93,10 +97,10 @@ async fn finish(
             return Ok(code);
         }
         Ok(CommandOutcome::Lost) => {
-            let advice = if is_kept {
-                "possible causes: renewal failed, an operator released the lock, or --keep or the server's --max-hold was reached"
-            } else {
-                "increase --lease, or auto-renew with --keep DURATION"
+            let advice = match loss_reason {
+                Some(LossReason::TimeLimit) => "the --keep limit was reached".to_owned(),
+                Some(reason) => reason.to_string(),
+                None => "increase --lease, or auto-renew with --keep DURATION".to_owned(),
             };
             let what = format!("command terminated: the lease of {names} was about to expire");
             Failure::new(Exit::Lost, format!("{what}; {advice}"))

@@ -268,7 +268,7 @@ impl Acquire {
                 Err(self.retry_attach(false)?)
             }
             Response::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
-                Err(if self.wait_elapsed() { Cause::Timeout } else { Cause::Busy })
+                Err(if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost })
             }
             Response::Unknown => Err(self.retry_attach(true)?),
             // Not valid responses to an acquire.

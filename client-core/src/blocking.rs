@@ -388,4 +388,10 @@ impl Kept {
     pub fn is_lost(&self) -> bool {
         self.0.is_lost()
     }
+
+    /// Returns why the lock is lost, or `None` if it is still held or was released.
+    #[must_use]
+    pub fn loss_reason(&self) -> Option<crate::LossReason> {
+        self.0.loss_reason()
+    }
 }

@@ -20,24 +20,20 @@ pub(crate) enum ConnectionError {
     NoAddress,
     #[error("cannot connect")]
     Connect(#[source] io::Error),
-    #[error("no {0} within 5 s")]
+    #[error("no {0} within 5 s{advice}", advice = .0.advice())]
     Late(Stage),
-    #[error("no {0} yet")]
+    #[error("no {0} yet{advice}", advice = .0.advice())]
     NotYet(Stage),
-    #[error("the server closed the connection before its {0}")]
+    #[error("the server closed the connection before its {0}{advice}", advice = .0.advice())]
     ClosedBefore(Stage),
-    #[error(
-        "TLS handshake failed (check that the port uses TLS, and that the certificate is signed by a \
-         trusted CA and valid for this name)"
-    )]
+    #[error("TLS handshake failed")]
     Tls(#[source] io::Error),
     #[error("invalid handshake")]
     Handshake(#[source] BadHandshake),
-    #[error(
-        "the server rejected the client secret: it is wrong or missing, or the server has none{}",
-        hint(.0)
-    )]
+    #[error("authentication failed: the client secret does not match the server's{}", hint(.0))]
     AuthFailed(Option<Invisible>),
+    #[error("authentication failed: the server requires a client secret, and none is set")]
+    SecretRequired,
     #[error("wrong fencing domain: the server has {found}, expected {expected}")]
     WrongDomain { expected: Domain, found: DomainText },
     #[error(
@@ -104,12 +100,22 @@ pub(crate) enum Stage {
     FirstFrame,
 }
 
+impl Stage {
+    /// A suffix for errors at this stage.
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Greeting => " (check the port and whether it requires TLS)",
+            Self::Connection | Self::Tls | Self::FirstFrame => "",
+        }
+    }
+}
+
 impl fmt::Display for Stage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Connection => "connection",
             Self::Tls => "TLS handshake",
-            Self::Greeting => "greeting (check the port and whether it requires TLS)",
+            Self::Greeting => "greeting",
             Self::FirstFrame => "first frame",
         })
     }
@@ -147,7 +153,7 @@ impl ConnectionError {
     /// Returns the kind if this is a configuration error, which retrying cannot fix.
     pub(crate) const fn configuration(&self) -> Option<ErrorKind> {
         match self {
-            Self::AuthFailed(_) => Some(ErrorKind::Auth),
+            Self::AuthFailed(_) | Self::SecretRequired => Some(ErrorKind::Auth),
             Self::Tls(_) => Some(ErrorKind::Tls),
             Self::WrongDomain { .. } | Self::Strangers(_) => Some(ErrorKind::WrongDomain),
             Self::Resolve(_)

@@ -64,8 +64,11 @@ pub(crate) struct IndeterminateAcquire {
 pub(crate) enum Cause {
     #[error("timed out waiting for the lock")]
     Timeout,
-    #[error("server busy: it is at a limit or is not the leader; retry later")]
+    // The protocol's `B` frame carries no reason.
+    #[error("the server rejected the request as busy; retry later")]
     Busy,
+    #[error("queue position lost in a leader change; the lock was not acquired; retry")]
+    PositionLost,
     #[error("timed out waiting for a usable connection; nothing was sent")]
     NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
@@ -107,7 +110,7 @@ pub(crate) enum Cause {
     NotRenewed,
     #[error("renewal not confirmed within 5 s; the previous expiry stands")]
     RenewalUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
-    #[error("no server accepts this client")]
+    #[error("cannot connect to any server")]
     Refused(#[source] Arc<At<ConnectionError>>),
     #[error("TLS setup failed")]
     BadTls(#[source] BadTls),
@@ -130,7 +133,7 @@ impl Cause {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Timeout => ErrorKind::Timeout,
-            Self::Busy | Self::NotRenewed => ErrorKind::Busy,
+            Self::Busy | Self::PositionLost | Self::NotRenewed => ErrorKind::Busy,
             Self::NotConnected(_) | Self::RenewalUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
             Self::InsufficientLease { .. } => ErrorKind::InsufficientLease,
@@ -271,6 +274,7 @@ impl TicketError {
             Cause::Indeterminate { unresolved, .. } => Some(unresolved),
             Cause::Timeout
             | Cause::Busy
+            | Cause::PositionLost
             | Cause::NotConnected(_)
             | Cause::InsufficientLease { .. }
             | Cause::NotHeld

@@ -46,6 +46,7 @@ mod environment;
 mod error_kind;
 mod held_locks;
 mod input;
+mod loss_reason;
 mod options;
 mod quota;
 mod threads;
@@ -91,6 +92,7 @@ pub use builder::Builder;
 pub use client::TicketBroker;
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
+pub use loss_reason::LossReason;
 pub use multi_lock::{AcquireAll, Tickets};
 /// Legacy alias of [`Secret`].
 #[doc(hidden)]

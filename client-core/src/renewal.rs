@@ -13,7 +13,9 @@ use crate::broker::{Phase, Shared};
 use crate::clock::{SECOND, nanos};
 use crate::connection::{Response, SessionHandle};
 use crate::error::{Cause, TicketError};
+use crate::error_kind::ErrorKind;
 use crate::held_locks::Lock;
+use crate::loss_reason::LossReason;
 use crate::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::retry::{NoResponse, Retry};
 
@@ -56,7 +58,7 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct Kept {
     state: watch::Receiver<State>,
-    ends: Arc<[LeaseExpiry]>,
+    forecasts: Arc<[Forecast]>,
     now: fn() -> u64,
 }
 
@@ -65,16 +67,15 @@ pub struct Kept {
 enum State {
     Held,
     Released,
-    Lost,
+    Lost(LossReason),
 }
 
 impl Kept {
     /// Waits until the lock is lost (`true`) or released (`false`).
     ///
-    /// A lock is lost when another client may soon acquire it: renewal failed and the lease is about to
-    /// expire, the requested time limit or the server's maximum hold time is reached, or the client was
-    /// closed. This returns before the lease expires, by 2 s or a fifth of the lease, whichever is shorter.
-    /// Stop the protected work when it does.
+    /// A lock is lost when another client may soon acquire it; [`loss_reason`](Kept::loss_reason) says why.
+    /// This returns before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. Stop the
+    /// protected work when it does.
     pub async fn lost(&self) -> bool {
         let mut state = self.state.clone();
         // An error means that the sender was dropped, so the state is final.
@@ -85,12 +86,40 @@ impl Kept {
     /// Returns `true` if the lock is lost. See [`lost`](Kept::lost).
     #[must_use]
     pub fn is_lost(&self) -> bool {
+        self.loss_reason().is_some()
+    }
+
+    /// Returns why the lock is lost, or `None` if it is still held or was released.
+    #[must_use]
+    pub fn loss_reason(&self) -> Option<LossReason> {
         match *self.state.borrow() {
             // The renewal task may have been paused with the rest of the process.
-            State::Held => self.ends.iter().any(|end| end.at() <= (self.now)()),
-            State::Released => false,
-            State::Lost => true,
+            State::Held => self.forecasts.iter().find(|it| it.end.at() <= (self.now)()).map(Forecast::reason),
+            State::Released => None,
+            State::Lost(reason) => Some(reason),
         }
+    }
+
+    /// The reason of the loss, or else the one that applies unless the lease is extended again. For the CLI,
+    /// whose `--grace` can begin before the loss is reported. Not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expected_loss_reason(&self) -> LossReason {
+        let earliest = || self.forecasts.iter().min_by_key(|it| it.end.at()).map(Forecast::reason);
+        self.loss_reason().or_else(earliest).unwrap_or(LossReason::RenewalUnconfirmed)
+    }
+}
+
+/// When and why a lease will expire, unless it is extended again.
+#[derive(Debug)]
+struct Forecast {
+    end: LeaseExpiry,
+    obstacle: watch::Receiver<LossReason>,
+}
+
+impl Forecast {
+    fn reason(&self) -> LossReason {
+        if self.end.at() == 0 { LossReason::NotHeld } else { *self.obstacle.borrow() }
     }
 }
 
@@ -187,7 +216,7 @@ impl Lease {
 
     /// Renews the lease for as long as the future is polled. Returns when the lock is no longer held.
     pub(crate) async fn hold(self, lease_secs: u8) {
-        let renewer = Renewer { lease: self, lease_secs, until: u64::MAX };
+        let renewer = Renewer::new(self, lease_secs, u64::MAX);
         tokio::select! {
             biased;
             // Shutdown releases the lock. Delays return immediately after that, so the other branches would
@@ -220,12 +249,14 @@ pub(crate) fn keep(shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8, up_
     let (sender, state) = watch::channel(State::Held);
     let end = LostOnDrop(sender.clone());
     let until = shared.now().saturating_add(nanos(up_to));
-    let ends = leases.iter().map(|lease| lease.end.clone()).collect();
-    let kept = Kept { state, ends, now: shared.config.environment.now };
-    let renewers = leases.into_iter().map(move |lease| Renewer { lease, lease_secs, until }.keep());
-    let mut renewers = renewers.collect::<FuturesUnordered<_>>();
+    let renewers: Vec<_> = leases.into_iter().map(|lease| Renewer::new(lease, lease_secs, until)).collect();
+    let forecasts = renewers.iter().map(Renewer::forecast).collect();
+    let kept = Kept { state, forecasts, now: shared.config.environment.now };
+    let mut renewers = renewers.into_iter().map(Renewer::keep).collect::<FuturesUnordered<_>>();
     let task = shared.spawn(async move {
-        renewers.next().await;
+        if let Some(reason) = renewers.next().await {
+            settle(&end.0, State::Lost(reason));
+        }
         drop(end);
     });
     AutoRenewal { sender, kept, task }
@@ -247,12 +278,12 @@ impl Drop for AutoRenewal {
     }
 }
 
-/// Marks the lock as lost when the task exits for any reason, including runtime shutdown.
+/// Marks the lock as lost if the task is dropped first, as on runtime shutdown.
 struct LostOnDrop(watch::Sender<State>);
 
 impl Drop for LostOnDrop {
     fn drop(&mut self) {
-        settle(&self.0, State::Lost);
+        settle(&self.0, State::Lost(LossReason::Closed));
     }
 }
 
@@ -272,17 +303,28 @@ struct Renewer {
     lease_secs: u8,
     /// The lease is not extended past this time.
     until: u64,
+    /// What currently prevents an extension.
+    obstacle: watch::Sender<LossReason>,
 }
 
 impl Renewer {
+    fn new(lease: Lease, lease_secs: u8, until: u64) -> Self {
+        Self { lease, lease_secs, until, obstacle: watch::Sender::new(LossReason::RenewalUnconfirmed) }
+    }
+
+    fn forecast(&self) -> Forecast {
+        Forecast { end: self.lease.end.clone(), obstacle: self.obstacle.subscribe() }
+    }
+
     /// Returns when the lock is lost or about to be.
-    async fn keep(self) {
+    async fn keep(self) -> LossReason {
         tokio::select! {
             biased;
-            () = self.lease.shared.reached(Phase::Draining) => {}
+            () = self.lease.shared.reached(Phase::Draining) => return LossReason::Closed,
             () = self.near_expiry(self.lease_fraction(5, MAX_LOSS_NOTICE)) => {}
             () = self.renewals() => {}
         }
+        self.forecast().reason()
     }
 
     fn lease_fraction(&self, divisor: u32, max: Duration) -> Duration {
@@ -314,13 +356,21 @@ impl Renewer {
             let secs = u8::try_from(time_left / SECOND).unwrap_or(u8::MAX).min(self.lease_secs);
             if Duration::from_secs(u64::from(secs)) <= self.lease.left() + pause {
                 // The time limit is too close for a renewal to be worthwhile.
+                self.obstacle.send_replace(LossReason::TimeLimit);
                 return std::future::pending().await;
             }
-            match self.lease.renew_unbounded(secs).await {
-                Ok(()) => {}
+            let previous_expiry = self.lease.end.at();
+            let is_rejected = match self.lease.renew_unbounded(secs).await {
+                Ok(()) => self.lease.end.at() == previous_expiry,
                 Err(error) if error.is_not_held() => return,
-                Err(error) => tracing::debug!(%error, "lease renewal failed; retrying"),
-            }
+                Err(error) => {
+                    tracing::debug!(%error, "lease renewal failed; retrying");
+                    matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unsupported)
+                }
+            };
+            let obstacle =
+                if is_rejected { LossReason::RenewalRejected } else { LossReason::RenewalUnconfirmed };
+            self.obstacle.send_replace(obstacle);
             self.lease.shared.pause(pause).await;
         }
     }

@@ -40,7 +40,11 @@ pub(crate) enum BadTls {
     Pem(#[source] BadPem),
     #[error("no certificate found in the CA data")]
     NoCertificate,
-    #[error("invalid CA certificate, or the system verifier failed to initialize")]
+    #[error("invalid CA certificate")]
+    Certificate(#[source] rustls::Error),
+    #[error("cannot initialize the system certificate verifier")]
+    Verifier(#[source] rustls::Error),
+    #[error("cannot select the TLS versions")]
     Setup(#[source] rustls::Error),
     #[error("{0:?} is neither a host name nor an IP address")]
     ServerName(String),
@@ -53,7 +57,13 @@ pub(crate) struct Unverified(pub(crate) rustls::Error);
 impl fmt::Display for Unverified {
     #[allow(clippy::wildcard_enum_match_arm)] // rustls describes all other variants, including future ones.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rustls::Error::InvalidCertificate(problem) = &self.0 else { return self.0.fmt(f) };
+        let problem = match &self.0 {
+            rustls::Error::InvalidCertificate(problem) => problem,
+            rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
+                return f.write_str("the server does not use TLS on this port");
+            }
+            other => return other.fmt(f),
+        };
         match problem {
             // `BadSignature` occurs when a different CA has the same name as a trusted one.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => f.write_str(
@@ -123,7 +133,7 @@ impl Tls {
         } else if options.ca_file.is_some() || options.ca_pem.is_some() {
             builder.with_root_certificates(roots(options)?)
         } else {
-            builder.with_platform_verifier().map_err(BadTls::Setup)?
+            builder.with_platform_verifier().map_err(BadTls::Verifier)?
         };
         Ok(Self { connector: Arc::new(builder.with_no_client_auth()).into(), server_name })
     }
@@ -174,7 +184,7 @@ fn add(roots: &mut RootCertStore, pem: &[u8], bad: impl FnOnce(BadPem) -> BadTls
         return Ok(());
     }
     for certificate in certificates(pem).map_err(bad)? {
-        roots.add(certificate).map_err(BadTls::Setup)?;
+        roots.add(certificate).map_err(BadTls::Certificate)?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Longer leases: one renewal at a time, or all of them until a lock is given back.
+//! Manual and automatic lease renewal.
 
 #![allow(unsafe_code, reason = "exported, with pointers of the caller")]
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing::embed::{Embedded, Locks};
-use ticketing::{Kept, TicketError};
+use ticketing::{Kept, LossReason, TicketError};
 
 use crate::call::{Callback, Done, start, submit};
 use crate::failure::Failure;
@@ -87,10 +87,14 @@ pub unsafe extern "C" fn ticketing_keep(
         let up_to = seconds(up_to, "up_to")?;
         let (kept, broker, key) = look(ticket, |held| begin(held, up_to))??;
         if let Some(callback) = callback {
-            submit(&broker, ticket.id, async move { kept.lost().await }, move |is_lost| {
-                // Without a word the broker has ended.
-                let is_lost = is_lost.unwrap_or(true);
-                callback.call(if is_lost { Err(is_over(&key)) } else { Ok(TicketHandle::default()) });
+            let outcome = async move {
+                kept.lost().await;
+                kept.loss_reason()
+            };
+            submit(&broker, ticket.id, outcome, move |outcome| {
+                // There is no outcome if the client has shut down.
+                let reason = outcome.unwrap_or(Some(LossReason::Closed));
+                callback.call(reason.map_or(Ok(TicketHandle::default()), |reason| Err(loss(&key, reason))));
             })?;
         }
         Ok(())
@@ -112,24 +116,20 @@ fn begin(held: &Held, up_to: Duration) -> Result<(Kept, Arc<Embedded>, String), 
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_is_lost(ticket: TicketHandle) -> c_int {
     guarded(|| {
-        look(ticket, |held| match held.kept.get().map(Kept::is_lost) {
-            Some(false) => Ok(()),
-            Some(true) => Err(is_over(&names(&held.locks))),
+        look(ticket, |held| match held.kept.get().map(Kept::loss_reason) {
+            Some(None) => Ok(()),
+            Some(Some(reason)) => Err(loss(&names(&held.locks), reason)),
             None => Err(Failure::invalid("auto-renewal is not enabled; call ticketing_keep first")),
         })?
     })
 }
 
-/// As they stand in a message.
+/// Formats the keys for an error message.
 fn names(locks: &Locks) -> String {
     let keys = locks.tickets().iter().map(|ticket| format!("{:?}", ticket.key()));
     keys.collect::<Vec<_>>().join(", ")
 }
 
-fn is_over(names: &str) -> Failure {
-    let message = format!(
-        "lock {names}: lost or about to expire (renewal failed, the auto-renewal limit was reached, or the \
-         client was closed); stop the protected work"
-    );
-    Failure::new(TICKETING_LOST, message)
+fn loss(names: &str, reason: LossReason) -> Failure {
+    Failure::new(TICKETING_LOST, format!("lock {names} is lost: {reason}; stop the protected work"))
 }

@@ -30,6 +30,11 @@ impl Keeping {
         self.kept.get().is_none_or(Kept::is_lost)
     }
 
+    /// Describes why the lock is lost, if it is.
+    fn loss_reason(&self) -> Option<String> {
+        self.kept.get()?.loss_reason().map(|reason| reason.to_string())
+    }
+
     /// Waits until the lock is no longer held: `True` if it was lost, `False` if it was released.
     fn lost(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Call {
         let end = self.kept.get().cloned().map(|kept| async move { kept.lost().await });

@@ -246,7 +246,7 @@ def test_thread_can_wait_for_the_loss(broker: ticketing.TicketBroker, key: str) 
 
 async def test_auto_renewal_stops_at_its_limit(broker: ticketing.TicketBroker, key: str) -> None:
     start = time.monotonic()
-    with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled"):
+    with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled: the keep time limit was reached"):
         async with broker.lock(key, lease=LEASE, keep=2 * LEASE):
             await asyncio.sleep(PATIENCE)
     assert time.monotonic() - start > LEASE
@@ -264,7 +264,7 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
             raise
 
     for attempt in (work, broker.lock(key, lease=LEASE, keep=HOUR)(work)):
-        with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled") as error:
+        with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled: .* no longer held") as error:
             if attempt is work:
                 async with broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
                     await work(ticket)

@@ -29,7 +29,7 @@ fn command_is_terminated_at_the_keep_limit() {
         .run_with(["lock", "k", "--keep", "6", "--lease", "3", "--", "sleep", "60"])
         .expect(106);
     assert!(run.took > Duration::from_secs(3), "the lease was not renewed: {run:?}");
-    assert!(run.stderr.contains("--keep"), "{run:?}");
+    assert!(run.stderr.contains("the --keep limit was reached"), "{run:?}");
 }
 
 #[test]
@@ -58,7 +58,8 @@ fn command_is_terminated_when_the_server_dies() {
     let running = command.start();
     first_line(&dir.path().join("started"));
     drop(server);
-    running.finish().expect(106);
+    let run = running.finish().expect(106);
+    assert!(run.stderr.contains("no renewal was confirmed"), "{run:?}");
 }
 
 #[test]

@@ -82,6 +82,9 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     // server that is about to reject the client.
     let extra_wait = if server_info == ServerInfo::default() { Duration::ZERO } else { REFUSAL_DELAY };
     match timeout(FIRST_FRAME_TIMEOUT + extra_wait, first_frame(socket, &mut bytes)).await {
+        Ok(Err(ConnectionError::AuthFailed(_))) if secret.is_empty() => {
+            return Err(ConnectionError::SecretRequired);
+        }
         Ok(Err(ConnectionError::AuthFailed(_))) => {
             return Err(ConnectionError::AuthFailed(invisible(secret.as_bytes())));
         }

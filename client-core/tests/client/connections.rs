@@ -41,7 +41,7 @@ async fn a_timeout_reports_the_stalled_handshake_step() {
         assert!(error.is_not_connected());
         let message = format!("{error:?}");
         assert!(
-            message.contains("no greeting (check the port and whether it requires TLS) yet"),
+            message.contains("no greeting yet (check the port and whether it requires TLS)"),
             "{message}"
         );
     }

@@ -1,6 +1,6 @@
 //! Manual and automatic lease renewal, in cases that a conformance scenario cannot produce.
 
-use ticketing::{Ticket, TicketBroker};
+use ticketing::{LossReason, Ticket, TicketBroker};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
@@ -28,6 +28,7 @@ async fn auto_renewal_continues_until_drop_detach_or_release() {
         assert!(broker.try_acquire(KEY, secs(1)).await.unwrap_err().is_timeout());
         end(ticket);
         assert!(!soon("renewal stops", kept.lost()).await);
+        assert_eq!(kept.loss_reason(), None);
         tokio::time::sleep(millis(1)).await;
         assert_eq!(server.is_clean(), is_released);
         // A detached lock is no longer renewed, so it expires within one lease.
@@ -44,6 +45,7 @@ async fn an_expired_lock_is_lost_even_if_the_renewal_task_is_stalled() {
     // A single poll advances the clock without letting the renewal task run.
     let _ = poll_once(&mut Box::pin(tokio::time::advance(secs(3))));
     assert!(kept.is_lost() && ticket.remaining().is_zero());
+    assert_eq!(kept.loss_reason(), Some(LossReason::RenewalUnconfirmed));
 }
 
 #[tokio::test(start_paused = true)]
@@ -53,6 +55,7 @@ async fn close_stops_renewal() {
     let kept = ticket.keep(secs(3600)).unwrap();
     broker.close().await;
     assert!(soon("renewal stops", kept.lost()).await);
+    assert_eq!(kept.loss_reason(), Some(LossReason::Closed));
     assert!(ticket.renew(secs(3)).await.unwrap_err().is_closed());
     assert!(ticket.keep(secs(3)).unwrap_err().is_closed());
 }
@@ -79,8 +82,12 @@ async fn a_ticket_can_be_released_while_a_renewal_is_in_flight() {
 /// The notice period is a fifth of the lease, up to 2 s.
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
-    for (lease, notice) in [(5, secs(1)), (60, secs(2))] {
-        for failure in ["crashes", "does not respond", "declines"] {
+    for (lease, notice) in [(1, millis(200)), (5, secs(1)), (60, secs(2))] {
+        for (failure, reason) in [
+            ("crashes", LossReason::RenewalUnconfirmed),
+            ("does not respond", LossReason::RenewalUnconfirmed),
+            ("declines", LossReason::RenewalRejected),
+        ] {
             let server = Scripted::listen();
             let broker = connect([&server.address, UNREACHABLE]);
             let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
@@ -100,6 +107,7 @@ async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
             assert!(timed(kept.lost()).await.0);
             let left = ticket.remaining();
             assert!((notice - millis(5)..=notice).contains(&left), "the server {failure}: {left:?}");
+            assert_eq!(kept.loss_reason(), Some(reason), "the server {failure}");
         }
     }
 }
@@ -111,6 +119,17 @@ async fn a_lock_is_not_renewed_beyond_the_requested_time() {
     let kept = ticket.keep(secs(10)).unwrap();
     let (is_lost, took) = timed(kept.lost()).await;
     assert!(is_lost && took > secs(8), "{took:?}");
+    assert_eq!(kept.loss_reason(), Some(LossReason::TimeLimit));
     tokio::time::sleep(secs(10) - took).await;
     assert!(server.is_clean());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_another_client_releases_is_lost_as_not_held() {
+    let server = LockServer::simulated(Behaviour::default());
+    let (_broker, ticket) = held(&server).await;
+    let kept = ticket.keep(secs(3600)).unwrap();
+    connect([&server.address]).release(KEY, ticket.token()).await.unwrap();
+    assert!(timed(kept.lost()).await.0);
+    assert_eq!(kept.loss_reason(), Some(LossReason::NotHeld));
 }

@@ -75,7 +75,7 @@ def to_secs(name: str, value: Seconds) -> float:
 class LossCanceller:
     """Cancels the task in an `async with` block when its lock is lost, in the manner of `asyncio.timeout`."""
 
-    __slots__ = ("_initial_cancels", "_is_triggered", "_task")
+    __slots__ = ("_initial_cancels", "_is_triggered", "_task", "keeping")
 
     def __init__(self) -> None:
         task = asyncio.current_task()
@@ -84,6 +84,11 @@ class LossCanceller:
         self._task: asyncio.Task[object] | None = task
         self._initial_cancels = _cancel_count(task)
         self._is_triggered = False
+        self.keeping: Keeping | None = None
+
+    def reason(self) -> str | None:
+        """Describes why the lock was lost."""
+        return None if self.keeping is None else self.keeping.loss_reason()
 
     def trigger(self) -> None:
         """Cancels the task, unless the block has exited."""

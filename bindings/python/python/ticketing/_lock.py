@@ -62,10 +62,13 @@ class LockBase(Generic[H]):
     def _acquire_sync(self) -> H:
         raise NotImplementedError
 
-    def _start_renewal(self, ticket: H, on_lost: Callable[[], object] | None = None) -> H:
+    def _start_renewal(self, ticket: H, canceller: LossCanceller | None = None) -> H:
         if self._keep is not None:
             try:
-                ticket.keep(self._keep, on_lost)
+                if canceller is None:
+                    ticket.keep(self._keep)
+                else:
+                    canceller.keeping = ticket.keep(self._keep, canceller.trigger)._keeping
             except BaseException:
                 ticket._held.let_go()
                 raise
@@ -78,7 +81,7 @@ class LockBase(Generic[H]):
                 self._ticket = await self._acquire()
             else:
                 self._canceller = LossCanceller()
-                self._ticket = self._start_renewal(await self._acquire(), self._canceller.trigger)
+                self._ticket = self._start_renewal(await self._acquire(), self._canceller)
         except BaseException:
             self._in_use.release()
             raise
@@ -92,8 +95,7 @@ class LockBase(Generic[H]):
             # Release in the background, because the servers may be unreachable.
             ticket._held.let_go()
             raise TicketNotHeld(
-                f"{ticket._describe()} was lost, and its block was cancelled: lease renewal failed, "
-                "the `keep` duration elapsed, or the client was closed",
+                f"{ticket._describe()} was lost, and its block was cancelled: {canceller.reason()}",
                 key=ticket._held.key,
                 token=ticket._held.token,
             ) from error
