@@ -171,7 +171,7 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         Ok(authenticated) => Ok(authenticated),
         Err(HandshakeError::Invalid) if current.secrets.are_needed() => Err(Rejection::AuthFailed(
             RejectionKind::AuthFailed,
-            "client authentication failed: wrong client secret",
+            "client authentication failed: invalid credentials",
         )),
         Err(HandshakeError::Invalid) => Err(Rejection::AuthFailed(
             RejectionKind::AuthFailed,

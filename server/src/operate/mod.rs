@@ -74,7 +74,7 @@ async fn initialize(
     }
     let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
     let identity = run(&init).await.map_err(|error| error.to_string())?;
-    Ok(format!("initialised cluster {identity}\n{}", grace_notice(restart_grace_secs)))
+    Ok(format!("initialized cluster {identity}\n{}", grace_notice(restart_grace_secs)))
 }
 
 /// Sends the request to the first reachable server.

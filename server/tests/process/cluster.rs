@@ -93,7 +93,7 @@ fn uninitialized_node_rejects_clients() {
     assert_eq!(cluster.node(0).admin_get("/readyz").0, 503);
     assert_eq!(cluster.node(0).admin_get("/healthz").0, 200);
     let (success, text) = cluster.init();
-    assert!(success && text.contains("initialised cluster"), "{text}");
+    assert!(success && text.contains("initialized cluster"), "{text}");
     let _ = cluster.leader();
     let (success, text) = cluster.init();
     assert!(!success && text.contains("already"), "{text}");
@@ -243,7 +243,7 @@ fn init_accepts_a_node_config_file() {
     );
     std::fs::write(file, settings).unwrap();
     let (success, text) = run(&["init", "--restart-grace", "0", "--config", file]);
-    assert!(success && text.contains("initialised cluster"), "{text}");
+    assert!(success && text.contains("initialized cluster"), "{text}");
     let (success, text) = run(&["--config", file, "init"]);
     assert!(!success && text.contains("already"), "{text}");
 }

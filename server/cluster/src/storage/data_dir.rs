@@ -151,7 +151,11 @@ impl DataDir {
             StateMachine::durable(config.hash_seed, config.clock, snapshots.into(), recovered.snapshot)?;
         let lacks_snapshot = recovered.snapshot.is_some() && state_machine.snapshot_bytes() == 0;
         if lacks_snapshot || recovered.purged > state_machine.latest().applied {
-            let problem = "the snapshot file that it depends on is missing or too old";
+            let problem = if state_machine.snapshot_bytes() == 0 {
+                "the snapshot file that it depends on is missing"
+            } else {
+                "the snapshot file is older than its first entry"
+            };
             return Err(DataDirError::damaged(&path, "the log", problem));
         }
         self.write_lock_file(HOLDS_NODE)?;

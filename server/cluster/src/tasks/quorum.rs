@@ -84,7 +84,7 @@ async fn detect_lost_state(inner: &Inner, running: &Running) {
             }
             // To a partitioned node, members that were replaced one at a time look like lost ones.
             (Stage::QuorumLost, Majority::Intact) => {
-                warn!(identity = %running.identity, "the cluster is not lost after all: a majority of its nodes has its state");
+                warn!(identity = %running.identity, "cluster is recoverable: a quorum of nodes retained its state");
                 inner.update_state(|state| state.stage = Stage::Member);
             }
             _ => {}

@@ -288,10 +288,11 @@ impl Inner {
         let voters = view.configs.iter().flatten().copied();
         let down = voters.filter(|id| !view.is_alive(running.node, *id)).collect::<BTreeSet<_>>();
         let others = down.iter().filter(|id| view.voter_of(slot) != Some(**id)).count();
-        if others > 0 || view.configs.len() > 1 || !view.is_settled {
-            return Err(format!(
-                "another node is down or being replaced: replacing {name} as well would risk the quorum"
-            ));
+        if others > 0 {
+            return Err(format!("another node is down: replacing {name} as well would risk the quorum"));
+        }
+        if view.configs.len() > 1 || !view.is_settled {
+            return Err(format!("a membership change is in progress: replace {name} when it has completed"));
         }
         let mut takeover = running.takeover.lock().unwrap_or_else(PoisonError::into_inner);
         *takeover = Some((slot, Instant::now() + TAKEOVER_WINDOW));

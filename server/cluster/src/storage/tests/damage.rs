@@ -190,7 +190,7 @@ fn a_corrupt_snapshot_file_is_rejected() {
     assert_eq!(open().unwrap().latest().applied, Some(log_id(1, 4)), "a temporary file is ignored");
     assert_says(&machine_of(99, 2).unwrap_err(), &["belongs to another node"]);
     fs::remove_file(&path).unwrap();
-    assert_says(&refused(directory.path()), &["missing or too old"]);
+    assert_says(&refused(directory.path()), &["depends on is missing"]);
 }
 
 #[test]
