@@ -1,10 +1,10 @@
 """
-The extension module: the core's broker, and how outcomes come back.
+The extension module: the core client and the delivery of outcomes.
 
-Each method that begins a request takes a `CompletionQueue` and a number, under which the
-outcome comes there; without a queue, `Call.wait` blocks for it.
+Each method that starts a request takes a `CompletionQueue` and a call number, under which the
+outcome is delivered. Without a queue, `Call.wait` blocks for the outcome.
 
-Its stub, `_ticketing.pyi`, is made from the code in Rust by `cargo xtask docs`.
+`cargo xtask docs` generates the stub, `_ticketing.pyi`, from the Rust source.
 """
 
 from _typeshed import SupportsGetItem
@@ -20,7 +20,7 @@ VERSION: Final[str]
 @final
 class Broker:
     """
-    The core's broker, with the thread on which its connections live.
+    The core client and the thread that runs its connections.
     """
     def acquire(self, /, queue: CompletionQueue | None, number: SupportsIndex, key: str, wait: int | float | timedelta, lease: int | float | timedelta, min_remaining: int | float | timedelta | None) -> Call:
         """
@@ -28,32 +28,32 @@ class Broker:
         """
     def acquire_all(self, /, queue: CompletionQueue | None, number: SupportsIndex, keys: SupportsGetItem[int, str], wait: int | float | timedelta, lease: int | float | timedelta, min_remaining: int | float | timedelta | None) -> Call:
         """
-        Acquires several locks, or none.
+        Acquires several locks, all or none.
         """
     def close(self, /, queue: CompletionQueue | None, number: SupportsIndex) -> Call:
         """
-        Ends the broker in order; its thread ends right after.
+        Closes the client gracefully; its thread then exits.
         """
     def connections(self, /) -> list[tuple[str, bool, str | None, int | None, bool | None, bool, str | None]] | Failure:
         """
-        How the connections stand.
+        Returns the status of each connection.
         """
     def is_here(self, /) -> bool:
         """
-        Whether it was made in this process.
+        Whether the client was created in this process.
         """
     def join(self, /) -> None:
         """
-        Waits for the end of the thread of a broker that was closed.
+        Waits for the thread of a closed client to exit.
         """
     def release(self, /, queue: CompletionQueue | None, number: SupportsIndex, key: str, token: int) -> Call:
         """
-        Releases by key and token.
+        Releases a lock by key and token.
         """
     @staticmethod
     def start(addresses: SupportsGetItem[int, str], secret: bytes | bytearray | None, older_secret: bytes | bytearray | None, tls: tuple[str | PathLike[str] | None, bytes | bytearray | None, str | None, bool] | None, expect_domain: str | None, max_pending: int | None, only_configured: bool, client_name: str | None) -> Broker | Failure:
         """
-        Starts a broker, which connects in the background.
+        Starts a client, which connects in the background.
         """
     def wait_ready(self, /, queue: CompletionQueue | None, number: SupportsIndex, timeout: int | float | timedelta) -> Call:
         """
@@ -63,70 +63,69 @@ class Broker:
 @final
 class Call:
     """
-    A request under way.
+    An in-flight request.
 
-    With a queue, the outcome goes there; without one, `wait` has it. It is
-    `None`, a `Held`, a `Failure`, a place and the number of waiters, whether a lock that
-    is kept was lost, or `...` if it was cancelled.
+    The outcome is delivered to the queue if there is one, and returned by `wait` otherwise. It is
+    `None`, a `Held`, a `Failure`, a queue position with the number of waiters, whether an auto-renewed
+    lock was lost, or `...` if the request was cancelled.
     """
     def abandon(self, /) -> None:
         """
-        Ends it and forgets it: nobody waits for the outcome any more. A ticket
-        that has come, or comes yet, is given back.
+        Cancels the request and discards its outcome. A lock that was already granted, or is granted
+        later, is released.
         """
     def cancel(self, /) -> None:
         """
-        Ends it, from any thread; whoever waits for the outcome is told so.
+        Cancels the request from any thread and notifies its waiter.
         """
     def place(self, /, queue: CompletionQueue | None, number: SupportsIndex) -> Call:
         """
-        Asks for the place of an acquire in its queue.
+        Queries the queue position of an acquire.
         """
     def wait(self, /, sees_signals: bool, timeout_secs: SupportsFloat | SupportsIndex | None = None) -> Held | Failure | tuple[int, int] | bool | EllipsisType | None:
         """
-        Blocks until there is an outcome. Signals are seen to if this is the
-        thread that they go to; what their handlers raise ends the call. It is
-        abandoned, and so cancelled, when it is not over after `timeout_secs`.
+        Blocks until there is an outcome. On the thread that receives signals, their handlers run, and an
+        exception from a handler aborts the call. The call is abandoned, and therefore cancelled, if it
+        has not completed after `timeout_secs`.
         """
 
 @final
 class CompletionQueue:
     """
-    The queue of one event loop. In a fork it is of no use, for its pipe leads to
-    the parent's loop, too.
+    The completion queue of one event loop. Unusable in a forked child, which shares its pipe with the
+    parent's loop.
     """
     def __new__(cls, /) -> CompletionQueue: ...
     def close(self, /) -> None:
         """
-        Says that nobody will look any more: tickets that have come, or still
-        come, are given back.
+        Closes the queue. Undelivered tickets, including those that arrive later, are released.
         """
     def fileno(self, /) -> int:
         """
-        What becomes readable when there is something to take.
+        The file descriptor that becomes readable when outcomes are available.
         """
     def gather(self, /) -> None:
         """
-        Requests that are begun from now on may wait a moment for others: reaching a broker's thread costs a
-        system call.
+        Starts a batch. Subsequent requests may be deferred briefly, because waking a client thread costs
+        a system call.
         """
     def is_here(self, /) -> bool:
         """
-        Whether it was made in this process.
+        Whether the queue was created in this process.
         """
     def send_gathered(self, /) -> None:
         """
-        Sends what was gathered.
+        Sends the batched requests.
         """
     def take(self, /) -> list[tuple[int, Held | Failure | tuple[int, int] | bool | EllipsisType | None]]:
         """
-        Takes what has come: pairs of a call's number and its outcome.
+        Takes the completed calls, as pairs of call number and outcome.
         """
 
 @final
 class Failure:
     """
-    What went wrong: the data of an exception.
+    The data of an exception.
     """
     @property
     def class_name(self, /) -> str: ...
@@ -137,7 +136,7 @@ class Failure:
     @property
     def others(self, /) -> list[tuple[str, str, str | None, int | None, int | None]]:
         """
-        What went wrong with other locks in the same call.
+        Errors for other locks in the same call.
         """
     @property
     def owner(self, /) -> int | None: ...
@@ -145,112 +144,118 @@ class Failure:
     def token(self, /) -> int | None: ...
     def verify(self, /, queue: CompletionQueue | None, number: SupportsIndex, timeout: int | float | timedelta) -> Call | None:
         """
-        Clears an uncertain acquire up: a `Held`, or `None` if it never will be
-        one. `None` in place of the call: there is nothing uncertain.
+        Resolves an indeterminate acquire. The outcome is a `Held`, or `None` if the lock will never be
+        granted. Returns `None` instead of a call if there is nothing to verify.
         """
 
 @final
 class Held:
     """
-    The core's ticket. Collected before it was released, it is given back; in a
-    fork it is forgotten, for it is the parent's.
+    The core's ticket. The lock is released if the ticket is garbage-collected, except in a forked child,
+    where it belongs to the parent.
     """
     def check_lease(self, /) -> Failure | None:
         """
-        Looks whether as much of the lease is left as was asked for, at the moment at which
-        the caller gets the ticket: its event loop, or other threads, may have kept it
-        waiting since the grant. If not, the lock is given back, and this is the error.
+        Rechecks the required minimum remaining lease when the caller receives the ticket, because its
+        event loop or other threads may have delayed it since the grant. If too little remains, releases
+        the lock and returns the error.
         """
     def detach(self, /) -> list[tuple[str, int, int, str | None, float]] | None:
         """
-        Leaves each lock to whoever has its key and token. `None`: it is no longer here.
+        Detaches each lock, so that it can be released by key and token. Returns `None` if the ticket is
+        no longer usable.
         """
     @property
     def domain(self, /) -> str | None: ...
     def is_here(self, /) -> bool:
         """
-        Whether it is still to be released, here.
+        Whether this process is still responsible for releasing the lock.
         """
     def keep(self, /, up_to: int | float | timedelta) -> Keeping | Failure:
         """
-        Has the lease renewed until the lock is over, for at most `up_to`.
+        Auto-renews the lease until the lock is released or lost, for at most `up_to`.
         """
     @property
     def key(self, /) -> str:
         """
-        That of the first lock, where there are several.
+        For a multi-lock ticket, the value of the first lock.
         """
     def let_go(self, /) -> None:
         """
-        Gives the lock back in the background, as collecting it does, but at once.
+        Releases the lock in the background, without waiting for garbage collection.
         """
     @property
     def owner(self, /) -> int:
         """
-        0 where there are several: each has its own.
+        0 for a multi-lock ticket, where each lock has its own.
         """
     def release(self, /, queue: CompletionQueue | None, number: SupportsIndex) -> Call:
         """
-        Gives the lock back.
+        Releases the lock.
         """
     def remaining(self, /) -> float:
         """
-        Seconds that are surely left of the lease; 0 if nothing is, or if this
-        is no longer the one to release it.
+        A lower bound on the remaining lease, in seconds. 0 if the lease has expired or this ticket is no
+        longer responsible for the release.
         """
     def renew(self, /, queue: CompletionQueue | None, number: SupportsIndex, lease: int | float | timedelta) -> Call:
         """
-        Asks for a longer lease.
+        Renews the lease.
         """
     @property
     def token(self, /) -> int: ...
     @property
     def tokens(self, /) -> list[tuple[str, int]]:
         """
-        Name and fencing token of each, where there are several.
+        For a multi-lock ticket, the key and fencing token of each lock.
         """
     def why_gone(self, /) -> Failure:
         """
-        Why it is no longer here.
+        Returns the error that explains why the ticket is no longer usable.
         """
 
 @final
 class Keeping:
     """
-    The renewals of a lock that is kept. They end with its ticket, not with this.
+    The auto-renewal of a lock. Renewal stops with the ticket, not with this object.
     """
     def is_lost(self, /) -> bool:
         """
-        Whether the lock is lost. In a fork it is: the parent has it.
+        Whether the lock is lost. Always true in a forked child, because the parent holds the lock.
+        """
+    def loss_reason(self, /) -> str | None:
+        """
+        Describes why the lock is lost, if it is.
         """
     def lost(self, /, queue: CompletionQueue | None, number: SupportsIndex) -> Call:
         """
-        Waits until the lock is over: `True` if it is lost, `False` if it was given back.
+        Waits until the lock is no longer held: `True` if it was lost, `False` if it was released.
         """
 
 @final
 class LocalServer:
     """
-    It serves until it is stopped.
+    An in-process server that runs until it is stopped.
     """
     @property
     def address(self, /) -> str:
         """
-        Where, as `host:port`.
+        The listen address, as `host:port`.
         """
     @staticmethod
     def start() -> LocalServer:
         """
-        Starts one.
+        Starts a server.
         """
     def stop(self, /) -> None:
         """
-        Ends it and all its connections. In a fork it does nothing: the server is the parent's.
+        Stops the server and closes its connections. Does nothing in a forked child, because the server
+        belongs to the parent.
         """
 
 def close_log() -> None:
     """
-    Closes the pipe: its reader comes to an end, and what there is to tell is lost.
+    Closes the pipe. Its reader sees EOF, and further events are dropped.
     """
 
 def defaults() -> tuple[int, int]:
@@ -260,50 +265,49 @@ def defaults() -> tuple[int, int]:
 
 def forks() -> int:
     """
-    How many forks lie between this process and the one that loaded the module.
+    The number of forks between the process that loaded the module and this one.
     """
 
 def kinds() -> list[tuple[str, str]]:
     """
-    Each kind by its shared name, and the name of its exception class.
+    Returns the language-independent name of each error kind, with the name of its exception class.
     """
 
 def open_log(is_threaded: bool) -> int:
     """
-    Opens the pipe of this process: the file descriptor from which lines come,
-    each a JSON list of the level as `logging` counts it, and a message. A thread that reads it
-    does so with `read_log`.
+    Opens this process's log pipe and returns the file descriptor to read with `read_log`. Each line is a
+    JSON list of the `logging` level and the message.
     """
 
 def python_forks(begins: bool) -> None:
     """
-    Called around a fork that Python makes.
+    Called before and after a fork made by Python.
     """
 
 def read_log(pipe: SupportsIndex) -> bytes:
     """
-    What comes next out of a pipe, once there is something; nothing at its end.
+    Blocks until the pipe has data and returns it. The result is empty at EOF.
     """
 
 def read_secs(name: str, value: int | float | timedelta) -> float | Failure:
     """
-    Reads a duration that is needed before, or beside, the core: as seconds.
+    Parses a duration that the Python layer needs itself, and returns it in seconds.
     """
 
 def settle(timeout_secs: SupportsFloat | SupportsIndex) -> bool:
     """
-    Waits until no thread is inside, and says whether it came to that.
+    Waits until no thread is running in this module, and returns whether that happened in time.
 
-    An interpreter that ends kills each thread that asks for its lock, and a
-    thread must not be killed with frames of Rust on its stack.
+    During shutdown, the interpreter kills every thread that requests the GIL, and a thread must not be
+    killed with Rust frames on its stack.
     """
 
 def watch_forks() -> None:
     """
-    Has the functions below called around each fork from now on. Called once, before anything else is made.
+    Registers the fork handlers. Called once, before anything else is created.
     """
 
 def yield_to_forks() -> None:
     """
-    Lets a fork that waits for the thread go first, between two lines of the log.
+    Yields to a waiting fork, between two log lines.
     """

@@ -618,65 +618,66 @@ fileprivate struct FfiConverterData: FfiConverterRustBuffer {
 
 
 /**
- * An acquire under way: join it, then take its ticket.
+ * A pending acquire. Call `join` to wait for it, then `ticket` to get the result.
  *
- * One that is let go by everybody leaves the queue, and a grant that comes all the same is
- * given back. To stop waiting for it is not enough: it has its place until it is cancelled,
- * let go, or over.
+ * Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
+ * not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
  */
 public protocol AcquireProtocol: AnyObject, Sendable {
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; a ticket that was
-     * not taken, or that comes all the same, is given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and an untaken ticket or a late
+     * grant is released. Otherwise this has no effect.
      */
     func cancel() throws 
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     func join() async throws 
     
     /**
-     * Asks the server where the acquire stands now.
+     * Queries the server for the current queue position.
      *
-     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` when no answer
-     * came within 5 s, with `ClientCapacity`, `Closed`, and the errors of configuration.
+     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
+     * within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
      */
     func place() async throws  -> Place
     
     /**
-     * Takes the ticket of an acquire that is over, once.
+     * Takes the ticket from a completed acquire. The ticket can be taken only once.
      *
-     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`,
-     * `WrongDomain`, `InvalidInput`, `ClientCapacity` or `Closed` if it was certainly not
-     * acquired; with `Cancelled`; and with `Indeterminate` if it was sent and no answer came:
-     * it is never sent again by itself, the critical section is off limits, and `verify` clears
-     * it up. With `InvalidInput`, too, if it is not over, or the ticket was taken before.
+     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`, `WrongDomain`,
+     * `InvalidInput`, `ClientCapacity` or `Closed` if the lock was definitely not acquired, and with
+     * `Cancelled` if the acquire was cancelled. Also fails with `InvalidInput` if the acquire is still
+     * pending or the ticket was already taken.
      *
-     * A ticket that is taken so late that nothing is left of its lease, or less than was asked
-     * for, is given back: that is `InsufficientLease`, too.
+     * Fails with `Indeterminate` if the request was sent but no response arrived. The request is never
+     * retried automatically. Do not enter the critical section; call `verify` to resolve the outcome.
+     *
+     * If the lease has expired or has less than `min_remaining` left by the time of this call, the lock
+     * is released and the call fails with `InsufficientLease`.
      */
     func ticket() throws  -> Ticket
     
     /**
-     * Clears an acquire up that ended as `Indeterminate`, for up to `timeout` seconds; protocol
-     * extension 1. True: the lock is held after all; take its `ticket`, which ends by the lease
-     * of the acquire. False: it was not acquired, and never will be.
+     * Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-     * there is nothing to clear up.
+     * Requires protocol extension 1. Returns true if the lock is held: call `ticket` to take it, with
+     * the lease of the original acquire. Returns false if the lock was not acquired and never will be.
+     *
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `InsufficientLease`, `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there
+     * is nothing to resolve.
      */
     func verify(timeout: Double) async throws  -> Bool
     
 }
 /**
- * An acquire under way: join it, then take its ticket.
+ * A pending acquire. Call `join` to wait for it, then `ticket` to get the result.
  *
- * One that is let go by everybody leaves the queue, and a grant that comes all the same is
- * given back. To stop waiting for it is not enough: it has its place until it is cancelled,
- * let go, or over.
+ * Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
+ * not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
  */
 open class Acquire: AcquireProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -732,8 +733,8 @@ open class Acquire: AcquireProtocol, @unchecked Sendable {
 
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; a ticket that was
-     * not taken, or that comes all the same, is given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and an untaken ticket or a late
+     * grant is released. Otherwise this has no effect.
      */
 open func cancel()throws   {try rustCallWithError(FfiConverterTypeTicketError_lift) {
         uniffiCallStatus in
@@ -744,7 +745,7 @@ open func cancel()throws   {try rustCallWithError(FfiConverterTypeTicketError_li
 }
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
 open func join()async throws   {
     return
@@ -763,10 +764,10 @@ open func join()async throws   {
 }
     
     /**
-     * Asks the server where the acquire stands now.
+     * Queries the server for the current queue position.
      *
-     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` when no answer
-     * came within 5 s, with `ClientCapacity`, `Closed`, and the errors of configuration.
+     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
+     * within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
      */
 open func place()async throws  -> Place  {
     return
@@ -785,16 +786,18 @@ open func place()async throws  -> Place  {
 }
     
     /**
-     * Takes the ticket of an acquire that is over, once.
+     * Takes the ticket from a completed acquire. The ticket can be taken only once.
      *
-     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`,
-     * `WrongDomain`, `InvalidInput`, `ClientCapacity` or `Closed` if it was certainly not
-     * acquired; with `Cancelled`; and with `Indeterminate` if it was sent and no answer came:
-     * it is never sent again by itself, the critical section is off limits, and `verify` clears
-     * it up. With `InvalidInput`, too, if it is not over, or the ticket was taken before.
+     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`, `WrongDomain`,
+     * `InvalidInput`, `ClientCapacity` or `Closed` if the lock was definitely not acquired, and with
+     * `Cancelled` if the acquire was cancelled. Also fails with `InvalidInput` if the acquire is still
+     * pending or the ticket was already taken.
      *
-     * A ticket that is taken so late that nothing is left of its lease, or less than was asked
-     * for, is given back: that is `InsufficientLease`, too.
+     * Fails with `Indeterminate` if the request was sent but no response arrived. The request is never
+     * retried automatically. Do not enter the critical section; call `verify` to resolve the outcome.
+     *
+     * If the lease has expired or has less than `min_remaining` left by the time of this call, the lock
+     * is released and the call fails with `InsufficientLease`.
      */
 open func ticket()throws  -> Ticket  {
     return try  FfiConverterTypeTicket_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -806,13 +809,14 @@ open func ticket()throws  -> Ticket  {
 }
     
     /**
-     * Clears an acquire up that ended as `Indeterminate`, for up to `timeout` seconds; protocol
-     * extension 1. True: the lock is held after all; take its `ticket`, which ends by the lease
-     * of the acquire. False: it was not acquired, and never will be.
+     * Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-     * there is nothing to clear up.
+     * Requires protocol extension 1. Returns true if the lock is held: call `ticket` to take it, with
+     * the lease of the original acquire. Returns false if the lock was not acquired and never will be.
+     *
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `InsufficientLease`, `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there
+     * is nothing to resolve.
      */
 open func verify(timeout: Double = Double(10.0))async throws  -> Bool  {
     return
@@ -881,49 +885,49 @@ public func FfiConverterTypeAcquire_lower(_ value: Acquire) -> UInt64 {
 
 
 /**
- * An acquire of several locks under way: join it, then take its tickets.
+ * A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
  *
- * One that is let go by everybody gives back what it has taken so far. To stop waiting for it is
- * not enough: it goes on until it is cancelled, let go, or over.
+ * Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
+ * acquire continues until it is cancelled, is dropped or completes.
  */
 public protocol AcquireAllProtocol: AnyObject, Sendable {
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; what it has taken so
-     * far, and tickets that were not taken, are given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
+     * tickets are released. Otherwise this has no effect.
      */
     func cancel() throws 
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     func join() async throws 
     
     /**
-     * Takes the tickets of an acquire that is over, once.
+     * Takes the tickets from a completed acquire. They can be taken only once.
      *
-     * Fails as the `ticket` of an acquire of one lock does, and none is held then. The error names
-     * the lock that was not to be had. After `Indeterminate` that one may be held for a while: the
-     * client finds out by itself, and gives it back.
+     * Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
+     * key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
+     * until the client resolves the outcome in the background and releases it.
      */
     func tickets() throws  -> Tickets
     
     /**
-     * Waits until it is certain that none of the locks is held, after an acquire that ended as
-     * `Indeterminate`, for up to `timeout` seconds; protocol extension 1.
+     * After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
+     * locks is held. Requires protocol extension 1.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where there is nothing to clear
-     * up.
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there is nothing to
+     * resolve.
      */
     func verify(timeout: Double) async throws 
     
 }
 /**
- * An acquire of several locks under way: join it, then take its tickets.
+ * A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
  *
- * One that is let go by everybody gives back what it has taken so far. To stop waiting for it is
- * not enough: it goes on until it is cancelled, let go, or over.
+ * Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
+ * acquire continues until it is cancelled, is dropped or completes.
  */
 open class AcquireAll: AcquireAllProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -979,8 +983,8 @@ open class AcquireAll: AcquireAllProtocol, @unchecked Sendable {
 
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; what it has taken so
-     * far, and tickets that were not taken, are given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
+     * tickets are released. Otherwise this has no effect.
      */
 open func cancel()throws   {try rustCallWithError(FfiConverterTypeTicketError_lift) {
         uniffiCallStatus in
@@ -991,7 +995,7 @@ open func cancel()throws   {try rustCallWithError(FfiConverterTypeTicketError_li
 }
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
 open func join()async throws   {
     return
@@ -1010,11 +1014,11 @@ open func join()async throws   {
 }
     
     /**
-     * Takes the tickets of an acquire that is over, once.
+     * Takes the tickets from a completed acquire. They can be taken only once.
      *
-     * Fails as the `ticket` of an acquire of one lock does, and none is held then. The error names
-     * the lock that was not to be had. After `Indeterminate` that one may be held for a while: the
-     * client finds out by itself, and gives it back.
+     * Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
+     * key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
+     * until the client resolves the outcome in the background and releases it.
      */
 open func tickets()throws  -> Tickets  {
     return try  FfiConverterTypeTickets_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1026,12 +1030,12 @@ open func tickets()throws  -> Tickets  {
 }
     
     /**
-     * Waits until it is certain that none of the locks is held, after an acquire that ended as
-     * `Indeterminate`, for up to `timeout` seconds; protocol extension 1.
+     * After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
+     * locks is held. Requires protocol extension 1.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where there is nothing to clear
-     * up.
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there is nothing to
+     * resolve.
      */
 open func verify(timeout: Double = Double(10.0))async throws   {
     return
@@ -1100,30 +1104,30 @@ public func FfiConverterTypeAcquireAll_lower(_ value: AcquireAll) -> UInt64 {
 
 
 /**
- * A lock whose lease is renewed, as its ticket's `keep` returns it. It holds nothing by itself: the
- * lock is the ticket's.
+ * A handle for monitoring an auto-renewed lock, returned by `keep`. It does not own the lock; the ticket
+ * does.
  */
 public protocol KeptProtocol: AnyObject, Sendable {
     
     /**
-     * Whether the lock is lost. A fork does not have it.
+     * Whether the lock is lost. Always true in a forked child.
      */
     func isLost()  -> Bool
     
     /**
-     * Waits until the lock ends: true if it is lost, false if it was given back in order.
+     * Waits until the lock is lost (true) or released normally (false).
      *
-     * It is lost when somebody else may have it soon: its lease could not be renewed and is about
-     * to end, it has been held for as long as was asked for or the server allows, or the broker was
-     * closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what the
-     * lock protects.
+     * A lock counts as lost when another client may soon acquire it: renewal failed and the lease is
+     * about to expire, the requested or server-imposed maximum hold time was reached, or the client was
+     * closed. This returns ahead of lease expiry, by a fifth of the lease or 2 s. Stop the protected
+     * work when it does.
      */
     func lost() async throws  -> Bool
     
 }
 /**
- * A lock whose lease is renewed, as its ticket's `keep` returns it. It holds nothing by itself: the
- * lock is the ticket's.
+ * A handle for monitoring an auto-renewed lock, returned by `keep`. It does not own the lock; the ticket
+ * does.
  */
 open class Kept: KeptProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -1179,7 +1183,7 @@ open class Kept: KeptProtocol, @unchecked Sendable {
 
     
     /**
-     * Whether the lock is lost. A fork does not have it.
+     * Whether the lock is lost. Always true in a forked child.
      */
 open func isLost() -> Bool  {
     return try!  FfiConverterBool.lift(try! rustCall() {
@@ -1191,12 +1195,12 @@ open func isLost() -> Bool  {
 }
     
     /**
-     * Waits until the lock ends: true if it is lost, false if it was given back in order.
+     * Waits until the lock is lost (true) or released normally (false).
      *
-     * It is lost when somebody else may have it soon: its lease could not be renewed and is about
-     * to end, it has been held for as long as was asked for or the server allows, or the broker was
-     * closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what the
-     * lock protects.
+     * A lock counts as lost when another client may soon acquire it: renewal failed and the lease is
+     * about to expire, the requested or server-imposed maximum hold time was reached, or the client was
+     * closed. This returns ahead of lease expiry, by a fifth of the lease or 2 s. Stop the protected
+     * work when it does.
      */
 open func lost()async throws  -> Bool  {
     return
@@ -1265,99 +1269,99 @@ public func FfiConverterTypeKept_lower(_ value: Kept) -> UInt64 {
 
 
 /**
- * A lock that is held.
+ * A held lock.
  *
- * Give it back with `release`, which says whether it was still held. A ticket that is let go
- * without that is given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports whether the lock was still held. A ticket dropped without it is released
+ * in the background, but the timing depends on the garbage collector.
  *
- * Holding a ticket proves little to a database: a process can sleep through the end of its
- * lease. Store the token with what the lock protects, and refuse writes with a smaller one, in
- * the same transaction.
+ * Holding a ticket does not by itself protect a database, because a process can be paused past its lease
+ * expiry. Store the fencing token with the protected data and, in the same transaction, reject writes
+ * with a smaller token.
  */
 public protocol TicketProtocol: AnyObject, Sendable {
     
     /**
-     * Turns the ticket into plain data. Nothing releases it by itself then, but the end of its
-     * lease.
+     * Converts the ticket to plain data. The lock is then no longer released automatically, except by
+     * lease expiry.
      */
     func detach() throws  -> Grant
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
     func domain()  -> String?
     
     /**
-     * Gives the lock back in the background, as well as that can be done within 5 s; the lease
-     * ends what fails. Does not wait. Does nothing if it was released, detached or given back.
+     * Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
+     * lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
     func giveBack() 
     
     /**
-     * Renews the lease in the background, each time a third of it is over, until the ticket is
-     * released, detached or given back, but for at most `up_to` seconds from now. What it returns
-     * tells when the lock is lost in spite of it, before that is so.
+     * Auto-renews the lease in the background, for at most `up_to` seconds from now.
      *
-     * Fails with `Unsupported` if the server renews no leases, with `InvalidInput` if the ticket is
-     * kept already, with `Closed`, and with `NotHeld` if it was released or detached before.
+     * Renews each time a third of the lease has elapsed, until `release`, `detach` or `give_back`. The
+     * returned handle gives advance notice when the lock is about to be lost.
+     *
+     * Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
+     * is already auto-renewed, with `NotHeld` if it was released or detached, or with `Closed`.
      */
     func keep(upTo: Double) throws  -> Kept
     
     /**
-     * The lock's name.
+     * The lock's key.
      */
     func key()  -> String
     
     /**
-     * The owner number of the acquire, as the server knows it.
+     * The owner ID of the acquire, as known to the server.
      */
     func owner()  -> UInt64
     
     /**
-     * Gives the lock back. Tried for up to 5 s; goes on in the background if nobody waits for it
-     * any more.
+     * Releases the lock. Retries for up to 5 s, and continues in the background if the caller stops
+     * waiting.
      *
-     * Fails with `NotHeld` if the lease had run out, so that somebody else may have had the lock
-     * since, or if the ticket was released or detached before; with `ReleaseUnconfirmed` if no
-     * word came within 5 s. And where nothing was sent: with `Closed`, `Auth`, `Tls` and
-     * `WrongDomain`, which leave the lock to its lease; with `ClientCapacity`.
+     * Fails with `NotHeld` if the lease had expired, so another client may have held the lock since, or
+     * if the ticket was already released or detached. Fails with `ReleaseUnconfirmed` if no response
+     * arrives within 5 s. With `Closed`, `Auth`, `Tls` or `WrongDomain`, nothing was sent and the lock
+     * stays held until its lease expires. With `ClientCapacity`, nothing was sent either.
      */
     func release() async throws 
     
     /**
-     * What is surely left of the lease, in seconds; 0 when nothing is, or when the ticket was
-     * released, detached or given back.
+     * A lower bound on the remaining lease time, in seconds. 0 once it has run down, or after `release`,
+     * `detach` or `give_back`.
      */
     func remaining()  -> Double
     
     /**
-     * Asks for a lease that lasts `lease` seconds from now on, 1 to 250; the token stays. Tried for
-     * up to 5 s. `remaining` tells what came of it, and never becomes less by that.
+     * Renews the lease for `lease` seconds from now (1 to 250). The token does not change. Retries for
+     * up to 5 s. `remaining` reflects the result; a renewal never reduces it.
      *
-     * If it fails, the lease ends as before. `NotHeld`: it is over already, and somebody else may
-     * have the lock. `NotConnected`: no answer came within 5 s. `Busy`: the server renews it no
-     * further, or not yet. `Unsupported`: the server is of an older version. And `InvalidInput`,
-     * `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+     * On failure the previous expiry still applies. `NotHeld`: the lease has already ended and another
+     * client may hold the lock. `NotConnected`: no response within 5 s. `Busy`: the server will not
+     * extend the lease further, or not yet. `Unsupported`: the server is too old. Can also fail with
+     * `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls` or `WrongDomain`.
      */
     func renew(lease: Double) async throws 
     
     /**
-     * The fencing token: greater than that of every earlier grant in the domain, whatever the
-     * key.
+     * The fencing token. It is greater than the token of every earlier grant in the domain, for any key.
      */
     func token()  -> UInt64
     
 }
 /**
- * A lock that is held.
+ * A held lock.
  *
- * Give it back with `release`, which says whether it was still held. A ticket that is let go
- * without that is given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports whether the lock was still held. A ticket dropped without it is released
+ * in the background, but the timing depends on the garbage collector.
  *
- * Holding a ticket proves little to a database: a process can sleep through the end of its
- * lease. Store the token with what the lock protects, and refuse writes with a smaller one, in
- * the same transaction.
+ * Holding a ticket does not by itself protect a database, because a process can be paused past its lease
+ * expiry. Store the fencing token with the protected data and, in the same transaction, reject writes
+ * with a smaller token.
  */
 open class Ticket: TicketProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -1413,8 +1417,8 @@ open class Ticket: TicketProtocol, @unchecked Sendable {
 
     
     /**
-     * Turns the ticket into plain data. Nothing releases it by itself then, but the end of its
-     * lease.
+     * Converts the ticket to plain data. The lock is then no longer released automatically, except by
+     * lease expiry.
      */
 open func detach()throws  -> Grant  {
     return try  FfiConverterTypeGrant_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1426,8 +1430,8 @@ open func detach()throws  -> Grant  {
 }
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
 open func domain() -> String?  {
     return try!  FfiConverterOptionString.lift(try! rustCall() {
@@ -1439,8 +1443,8 @@ open func domain() -> String?  {
 }
     
     /**
-     * Gives the lock back in the background, as well as that can be done within 5 s; the lease
-     * ends what fails. Does not wait. Does nothing if it was released, detached or given back.
+     * Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
+     * lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
 open func giveBack()  {try! rustCall() {
         uniffiCallStatus in
@@ -1451,12 +1455,13 @@ open func giveBack()  {try! rustCall() {
 }
     
     /**
-     * Renews the lease in the background, each time a third of it is over, until the ticket is
-     * released, detached or given back, but for at most `up_to` seconds from now. What it returns
-     * tells when the lock is lost in spite of it, before that is so.
+     * Auto-renews the lease in the background, for at most `up_to` seconds from now.
      *
-     * Fails with `Unsupported` if the server renews no leases, with `InvalidInput` if the ticket is
-     * kept already, with `Closed`, and with `NotHeld` if it was released or detached before.
+     * Renews each time a third of the lease has elapsed, until `release`, `detach` or `give_back`. The
+     * returned handle gives advance notice when the lock is about to be lost.
+     *
+     * Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
+     * is already auto-renewed, with `NotHeld` if it was released or detached, or with `Closed`.
      */
 open func keep(upTo: Double)throws  -> Kept  {
     return try  FfiConverterTypeKept_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1469,7 +1474,7 @@ open func keep(upTo: Double)throws  -> Kept  {
 }
     
     /**
-     * The lock's name.
+     * The lock's key.
      */
 open func key() -> String  {
     return try!  FfiConverterString.lift(try! rustCall() {
@@ -1481,7 +1486,7 @@ open func key() -> String  {
 }
     
     /**
-     * The owner number of the acquire, as the server knows it.
+     * The owner ID of the acquire, as known to the server.
      */
 open func owner() -> UInt64  {
     return try!  FfiConverterUInt64.lift(try! rustCall() {
@@ -1493,13 +1498,13 @@ open func owner() -> UInt64  {
 }
     
     /**
-     * Gives the lock back. Tried for up to 5 s; goes on in the background if nobody waits for it
-     * any more.
+     * Releases the lock. Retries for up to 5 s, and continues in the background if the caller stops
+     * waiting.
      *
-     * Fails with `NotHeld` if the lease had run out, so that somebody else may have had the lock
-     * since, or if the ticket was released or detached before; with `ReleaseUnconfirmed` if no
-     * word came within 5 s. And where nothing was sent: with `Closed`, `Auth`, `Tls` and
-     * `WrongDomain`, which leave the lock to its lease; with `ClientCapacity`.
+     * Fails with `NotHeld` if the lease had expired, so another client may have held the lock since, or
+     * if the ticket was already released or detached. Fails with `ReleaseUnconfirmed` if no response
+     * arrives within 5 s. With `Closed`, `Auth`, `Tls` or `WrongDomain`, nothing was sent and the lock
+     * stays held until its lease expires. With `ClientCapacity`, nothing was sent either.
      */
 open func release()async throws   {
     return
@@ -1518,8 +1523,8 @@ open func release()async throws   {
 }
     
     /**
-     * What is surely left of the lease, in seconds; 0 when nothing is, or when the ticket was
-     * released, detached or given back.
+     * A lower bound on the remaining lease time, in seconds. 0 once it has run down, or after `release`,
+     * `detach` or `give_back`.
      */
 open func remaining() -> Double  {
     return try!  FfiConverterDouble.lift(try! rustCall() {
@@ -1531,13 +1536,13 @@ open func remaining() -> Double  {
 }
     
     /**
-     * Asks for a lease that lasts `lease` seconds from now on, 1 to 250; the token stays. Tried for
-     * up to 5 s. `remaining` tells what came of it, and never becomes less by that.
+     * Renews the lease for `lease` seconds from now (1 to 250). The token does not change. Retries for
+     * up to 5 s. `remaining` reflects the result; a renewal never reduces it.
      *
-     * If it fails, the lease ends as before. `NotHeld`: it is over already, and somebody else may
-     * have the lock. `NotConnected`: no answer came within 5 s. `Busy`: the server renews it no
-     * further, or not yet. `Unsupported`: the server is of an older version. And `InvalidInput`,
-     * `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+     * On failure the previous expiry still applies. `NotHeld`: the lease has already ended and another
+     * client may hold the lock. `NotConnected`: no response within 5 s. `Busy`: the server will not
+     * extend the lease further, or not yet. `Unsupported`: the server is too old. Can also fail with
+     * `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls` or `WrongDomain`.
      */
 open func renew(lease: Double)async throws   {
     return
@@ -1556,8 +1561,7 @@ open func renew(lease: Double)async throws   {
 }
     
     /**
-     * The fencing token: greater than that of every earlier grant in the domain, whatever the
-     * key.
+     * The fencing token. It is greater than the token of every earlier grant in the domain, for any key.
      */
 open func token() -> UInt64  {
     return try!  FfiConverterUInt64.lift(try! rustCall() {
@@ -1619,77 +1623,81 @@ public func FfiConverterTypeTicket_lower(_ value: Ticket) -> UInt64 {
 
 
 /**
- * Keeps connections to all servers in the background and heals them by itself. Make one for
- * the whole program; any number of threads may use it.
+ * A Ticketing client. It maintains connections to all servers in the background and reconnects
+ * automatically. It is thread-safe; create one per process.
  */
 public protocol TicketBrokerProtocol: AnyObject, Sendable {
     
     /**
-     * Begins to wait in the queue of a key. Acquires of one key queue in the order in which
-     * they are begun here.
+     * Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
      *
-     * Times are seconds; fractions are rounded up. `wait` is how long to wait: 0 (one immediate
-     * try) to 255, by default 30. `lease` is after how long the server takes the lock back by
-     * itself: 1 to 250, by default 60. `min_remaining` is the least time that must be left of
-     * the lease when the lock is granted; with less it is given back, as `InsufficientLease`.
+     * Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
+     * single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+     * the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
+     * remain when the lock is granted; with less, the lock is released and the acquire fails with
+     * `InsufficientLease`.
      *
-     * The lock is not re-entrant: its holder queues like anybody else. Fails at once for what
-     * is no length of time; everything else is told by the acquire.
+     * The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+     * immediately; all other errors are reported by the returned acquire.
      */
     func acquire(key: String, wait: Double?, lease: Double?, minRemaining: Double?) throws  -> Acquire
     
     /**
-     * Begins to acquire 2 to 32 locks: all of them, or none. They are taken one after the other, and by
-     * everybody in the same order, so calls that name the same keys in another order do not block each
-     * other for ever.
+     * Starts acquiring 2 to 32 locks, all or nothing.
      *
-     * The options are those of `acquire`; the wait is one for all. What is taken is renewed until the
-     * last one comes. `min_remaining` is the least time that must be left of every lease then.
+     * All clients acquire the locks sequentially in the same order, so calls that list the same keys in
+     * different orders cannot deadlock.
      *
-     * Fails at once for what is no length of time; everything else is told by the acquire.
+     * The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
+     * acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
+     * point.
+     *
+     * An invalid duration fails immediately; all other errors are reported by the returned acquire.
      */
     func acquireAll(keys: [String], wait: Double?, lease: Double?, minRemaining: Double?) throws  -> AcquireAll
     
     /**
-     * How the connections stand, in the order of the addresses.
+     * Returns the status of each connection, in address order.
      */
     func connections() throws  -> [Connection]
     
     /**
-     * Gives back the lock that was granted under exactly this token.
+     * Releases the lock that was granted with exactly this fencing token.
      *
-     * Fails as the release of a ticket does.
+     * Fails with the same errors as `Ticket.release`.
      */
     func release(key: String, token: UInt64) async throws 
     
     /**
-     * Ends the broker in order: no acquire begins any more, those that wait end (`Closed`, or
-     * `Indeterminate` where that cannot be known), and every lock that a ticket still holds is
-     * given back: what shall outlive the broker is detached before. Takes up to 5 s, and up to
-     * 2 s where no server answers. Doing it twice does no harm.
+     * Shuts the client down gracefully.
      *
-     * A broker that is let go without it ends, too, when its last ticket is gone.
+     * New acquires are rejected, and pending ones fail with `Closed`, or with `Indeterminate` if their
+     * outcome is unknown. Every lock still held by a ticket is released, so first detach any ticket
+     * whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
+     * Idempotent.
+     *
+     * A client that is dropped without this call shuts down once its last ticket is gone.
      */
     func shutdown() async throws 
     
     /**
-     * One immediate try that never enters the queue: `Timeout` if the lock is held. The lease is
-     * that of `acquire`.
+     * Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
+     * held. `lease` is the same as for `acquire`.
      */
     func tryAcquire(key: String, lease: Double?) throws  -> Acquire
     
     /**
-     * Waits until a session is open that can be asked for locks, for up to `timeout` seconds.
+     * Waits up to `timeout` seconds for an open session that can serve acquires.
      *
-     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that
-     * reason, with `NotConnected` when the time is over, with `Closed`.
+     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that reason, with
+     * `NotConnected` on timeout, or with `Closed`.
      */
     func waitReady(timeout: Double) async throws 
     
 }
 /**
- * Keeps connections to all servers in the background and heals them by itself. Make one for
- * the whole program; any number of threads may use it.
+ * A Ticketing client. It maintains connections to all servers in the background and reconnects
+ * automatically. It is thread-safe; create one per process.
  */
 open class TicketBroker: TicketBrokerProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -1731,11 +1739,11 @@ open class TicketBroker: TicketBrokerProtocol, @unchecked Sendable {
         return try! rustCall { uniffi_ticketing_uniffi_fn_clone_ticketbroker(self.handle, $0) }
     }
     /**
-     * Starts a broker. Returns at once and connects in the background; a server that is not
-     * there yet is found when it comes.
+     * Creates a client. Returns immediately and connects in the background, retrying servers that are
+     * not yet reachable.
      *
-     * Fails with `InvalidInput` for settings that make no sense, with `Tls` for certificates
-     * or names that cannot be used.
+     * Fails with `InvalidInput` for invalid settings, or with `Tls` for unusable certificates or server
+     * names.
      */
 public convenience init(settings: BrokerSettings)throws  {
     let handle =
@@ -1761,16 +1769,16 @@ public convenience init(settings: BrokerSettings)throws  {
 
     
     /**
-     * Begins to wait in the queue of a key. Acquires of one key queue in the order in which
-     * they are begun here.
+     * Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
      *
-     * Times are seconds; fractions are rounded up. `wait` is how long to wait: 0 (one immediate
-     * try) to 255, by default 30. `lease` is after how long the server takes the lock back by
-     * itself: 1 to 250, by default 60. `min_remaining` is the least time that must be left of
-     * the lease when the lock is granted; with less it is given back, as `InsufficientLease`.
+     * Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
+     * single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+     * the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
+     * remain when the lock is granted; with less, the lock is released and the acquire fails with
+     * `InsufficientLease`.
      *
-     * The lock is not re-entrant: its holder queues like anybody else. Fails at once for what
-     * is no length of time; everything else is told by the acquire.
+     * The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+     * immediately; all other errors are reported by the returned acquire.
      */
 open func acquire(key: String, wait: Double? = nil, lease: Double? = nil, minRemaining: Double? = nil)throws  -> Acquire  {
     return try  FfiConverterTypeAcquire_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1786,14 +1794,16 @@ open func acquire(key: String, wait: Double? = nil, lease: Double? = nil, minRem
 }
     
     /**
-     * Begins to acquire 2 to 32 locks: all of them, or none. They are taken one after the other, and by
-     * everybody in the same order, so calls that name the same keys in another order do not block each
-     * other for ever.
+     * Starts acquiring 2 to 32 locks, all or nothing.
      *
-     * The options are those of `acquire`; the wait is one for all. What is taken is renewed until the
-     * last one comes. `min_remaining` is the least time that must be left of every lease then.
+     * All clients acquire the locks sequentially in the same order, so calls that list the same keys in
+     * different orders cannot deadlock.
      *
-     * Fails at once for what is no length of time; everything else is told by the acquire.
+     * The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
+     * acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
+     * point.
+     *
+     * An invalid duration fails immediately; all other errors are reported by the returned acquire.
      */
 open func acquireAll(keys: [String], wait: Double? = nil, lease: Double? = nil, minRemaining: Double? = nil)throws  -> AcquireAll  {
     return try  FfiConverterTypeAcquireAll_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1809,7 +1819,7 @@ open func acquireAll(keys: [String], wait: Double? = nil, lease: Double? = nil, 
 }
     
     /**
-     * How the connections stand, in the order of the addresses.
+     * Returns the status of each connection, in address order.
      */
 open func connections()throws  -> [Connection]  {
     return try  FfiConverterSequenceTypeConnection.lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1821,9 +1831,9 @@ open func connections()throws  -> [Connection]  {
 }
     
     /**
-     * Gives back the lock that was granted under exactly this token.
+     * Releases the lock that was granted with exactly this fencing token.
      *
-     * Fails as the release of a ticket does.
+     * Fails with the same errors as `Ticket.release`.
      */
 open func release(key: String, token: UInt64)async throws   {
     return
@@ -1842,12 +1852,14 @@ open func release(key: String, token: UInt64)async throws   {
 }
     
     /**
-     * Ends the broker in order: no acquire begins any more, those that wait end (`Closed`, or
-     * `Indeterminate` where that cannot be known), and every lock that a ticket still holds is
-     * given back: what shall outlive the broker is detached before. Takes up to 5 s, and up to
-     * 2 s where no server answers. Doing it twice does no harm.
+     * Shuts the client down gracefully.
      *
-     * A broker that is let go without it ends, too, when its last ticket is gone.
+     * New acquires are rejected, and pending ones fail with `Closed`, or with `Indeterminate` if their
+     * outcome is unknown. Every lock still held by a ticket is released, so first detach any ticket
+     * whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
+     * Idempotent.
+     *
+     * A client that is dropped without this call shuts down once its last ticket is gone.
      */
 open func shutdown()async throws   {
     return
@@ -1866,8 +1878,8 @@ open func shutdown()async throws   {
 }
     
     /**
-     * One immediate try that never enters the queue: `Timeout` if the lock is held. The lease is
-     * that of `acquire`.
+     * Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
+     * held. `lease` is the same as for `acquire`.
      */
 open func tryAcquire(key: String, lease: Double? = nil)throws  -> Acquire  {
     return try  FfiConverterTypeAcquire_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -1881,10 +1893,10 @@ open func tryAcquire(key: String, lease: Double? = nil)throws  -> Acquire  {
 }
     
     /**
-     * Waits until a session is open that can be asked for locks, for up to `timeout` seconds.
+     * Waits up to `timeout` seconds for an open session that can serve acquires.
      *
-     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that
-     * reason, with `NotConnected` when the time is over, with `Closed`.
+     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that reason, with
+     * `NotConnected` on timeout, or with `Closed`.
      */
 open func waitReady(timeout: Double = Double(10.0))async throws   {
     return
@@ -1953,92 +1965,93 @@ public func FfiConverterTypeTicketBroker_lower(_ value: TicketBroker) -> UInt64 
 
 
 /**
- * Several locks that are held, acquired together; they are used as a `Ticket` is.
+ * A set of held locks that were acquired together. Used like a `Ticket`.
  *
- * Give them back with `release`, which says which of them were not held any more. If they are let go
- * without that, they are given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports any locks that were no longer held. Tickets dropped without it are
+ * released in the background, but the timing depends on the garbage collector.
  *
- * Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and
- * is written only where neither stored one is greater.
+ * Each lock has its own fencing token. A resource protected by two locks must store both tokens and
+ * accept a write only if neither stored token is greater than the writer's.
  */
 public protocol TicketsProtocol: AnyObject, Sendable {
     
     /**
-     * Turns the tickets into plain data, in the order of `tokens`. Nothing releases the locks by
-     * itself then, but the end of their leases.
+     * Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
+     * released automatically, except by lease expiry.
      */
     func detach() throws  -> [Grant]
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
     func domain()  -> String?
     
     /**
-     * Gives all locks back in the background, as well as that can be done within 5 s; the leases
-     * end what fails. Does not wait. Does nothing if they were released, detached or given back.
+     * Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
+     * release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
     func giveBack() 
     
     /**
-     * Renews all leases in the background, until the tickets are released, detached or given back,
-     * but for at most `up_to` seconds from now. What it returns tells when the first of the locks is
-     * lost in spite of it, before that is so.
+     * Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+     * `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
+     * to be lost.
      *
-     * Fails as that of one ticket does.
+     * Fails with the same errors as `Ticket.keep`.
      */
     func keep(upTo: Double) throws  -> Kept
     
     /**
-     * What went wrong with other locks in the last `renew` or `release` that failed. Each error names
-     * its key.
+     * Returns the errors for the other locks in the last failed `renew` or `release`. Each error
+     * includes its key.
      */
     func others()  -> [TicketError]
     
     /**
-     * Gives all locks back, at the same time. Tried for up to 5 s; goes on in the background if
-     * nobody waits for it any more.
+     * Releases all locks concurrently. Retries for up to 5 s, and continues in the background if the
+     * caller stops waiting.
      *
-     * Fails as the release of one ticket does, for one of the locks, and with `NotHeld` before all
-     * others; `others` has the rest. What is in neither was released.
+     * Fails with the same errors as `Ticket.release`. The error describes one lock, with `NotHeld`
+     * taking precedence; `others` returns the errors for the rest. Locks reported in neither were
+     * released.
      */
     func release() async throws 
     
     /**
-     * What is surely left of all leases, in seconds: the least of what is left of each. 0 when
-     * nothing is, or when the tickets were released, detached or given back.
+     * A lower bound on the shortest remaining lease, in seconds. 0 once it has run down, or after
+     * `release`, `detach` or `give_back`.
      */
     func remaining()  -> Double
     
     /**
-     * Asks for leases that last `lease` seconds from now on, 1 to 250, all at the same time; the
-     * tokens stay. Tried for up to 5 s.
+     * Renews all leases concurrently for `lease` seconds from now (1 to 250). The tokens do not change.
+     * Retries for up to 5 s.
      *
-     * Fails as the renewal of one ticket does, for one of the locks; `others` has the rest.
+     * Fails with the same errors as `Ticket.renew`. The error describes one lock; `others` returns the
+     * errors for the rest.
      */
     func renew(lease: Double) async throws 
     
     /**
-     * The fencing token of one of the locks; nothing if it is not among them.
+     * Returns the fencing token for `key`, or no value if the key is not in this set.
      */
     func token(key: String)  -> UInt64?
     
     /**
-     * The name and the fencing token of each lock, in the order in which they were taken: that of the
-     * bytes of their names.
+     * Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
      */
     func tokens()  -> [LockToken]
     
 }
 /**
- * Several locks that are held, acquired together; they are used as a `Ticket` is.
+ * A set of held locks that were acquired together. Used like a `Ticket`.
  *
- * Give them back with `release`, which says which of them were not held any more. If they are let go
- * without that, they are given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports any locks that were no longer held. Tickets dropped without it are
+ * released in the background, but the timing depends on the garbage collector.
  *
- * Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and
- * is written only where neither stored one is greater.
+ * Each lock has its own fencing token. A resource protected by two locks must store both tokens and
+ * accept a write only if neither stored token is greater than the writer's.
  */
 open class Tickets: TicketsProtocol, @unchecked Sendable {
     fileprivate let handle: UInt64
@@ -2094,8 +2107,8 @@ open class Tickets: TicketsProtocol, @unchecked Sendable {
 
     
     /**
-     * Turns the tickets into plain data, in the order of `tokens`. Nothing releases the locks by
-     * itself then, but the end of their leases.
+     * Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
+     * released automatically, except by lease expiry.
      */
 open func detach()throws  -> [Grant]  {
     return try  FfiConverterSequenceTypeGrant.lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -2107,8 +2120,8 @@ open func detach()throws  -> [Grant]  {
 }
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
 open func domain() -> String?  {
     return try!  FfiConverterOptionString.lift(try! rustCall() {
@@ -2120,8 +2133,8 @@ open func domain() -> String?  {
 }
     
     /**
-     * Gives all locks back in the background, as well as that can be done within 5 s; the leases
-     * end what fails. Does not wait. Does nothing if they were released, detached or given back.
+     * Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
+     * release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
 open func giveBack()  {try! rustCall() {
         uniffiCallStatus in
@@ -2132,11 +2145,11 @@ open func giveBack()  {try! rustCall() {
 }
     
     /**
-     * Renews all leases in the background, until the tickets are released, detached or given back,
-     * but for at most `up_to` seconds from now. What it returns tells when the first of the locks is
-     * lost in spite of it, before that is so.
+     * Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+     * `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
+     * to be lost.
      *
-     * Fails as that of one ticket does.
+     * Fails with the same errors as `Ticket.keep`.
      */
 open func keep(upTo: Double)throws  -> Kept  {
     return try  FfiConverterTypeKept_lift(try rustCallWithError(FfiConverterTypeTicketError_lift) {
@@ -2149,8 +2162,8 @@ open func keep(upTo: Double)throws  -> Kept  {
 }
     
     /**
-     * What went wrong with other locks in the last `renew` or `release` that failed. Each error names
-     * its key.
+     * Returns the errors for the other locks in the last failed `renew` or `release`. Each error
+     * includes its key.
      */
 open func others() -> [TicketError]  {
     return try!  FfiConverterSequenceTypeTicketError.lift(try! rustCall() {
@@ -2162,11 +2175,12 @@ open func others() -> [TicketError]  {
 }
     
     /**
-     * Gives all locks back, at the same time. Tried for up to 5 s; goes on in the background if
-     * nobody waits for it any more.
+     * Releases all locks concurrently. Retries for up to 5 s, and continues in the background if the
+     * caller stops waiting.
      *
-     * Fails as the release of one ticket does, for one of the locks, and with `NotHeld` before all
-     * others; `others` has the rest. What is in neither was released.
+     * Fails with the same errors as `Ticket.release`. The error describes one lock, with `NotHeld`
+     * taking precedence; `others` returns the errors for the rest. Locks reported in neither were
+     * released.
      */
 open func release()async throws   {
     return
@@ -2185,8 +2199,8 @@ open func release()async throws   {
 }
     
     /**
-     * What is surely left of all leases, in seconds: the least of what is left of each. 0 when
-     * nothing is, or when the tickets were released, detached or given back.
+     * A lower bound on the shortest remaining lease, in seconds. 0 once it has run down, or after
+     * `release`, `detach` or `give_back`.
      */
 open func remaining() -> Double  {
     return try!  FfiConverterDouble.lift(try! rustCall() {
@@ -2198,10 +2212,11 @@ open func remaining() -> Double  {
 }
     
     /**
-     * Asks for leases that last `lease` seconds from now on, 1 to 250, all at the same time; the
-     * tokens stay. Tried for up to 5 s.
+     * Renews all leases concurrently for `lease` seconds from now (1 to 250). The tokens do not change.
+     * Retries for up to 5 s.
      *
-     * Fails as the renewal of one ticket does, for one of the locks; `others` has the rest.
+     * Fails with the same errors as `Ticket.renew`. The error describes one lock; `others` returns the
+     * errors for the rest.
      */
 open func renew(lease: Double)async throws   {
     return
@@ -2220,7 +2235,7 @@ open func renew(lease: Double)async throws   {
 }
     
     /**
-     * The fencing token of one of the locks; nothing if it is not among them.
+     * Returns the fencing token for `key`, or no value if the key is not in this set.
      */
 open func token(key: String) -> UInt64?  {
     return try!  FfiConverterOptionUInt64.lift(try! rustCall() {
@@ -2233,8 +2248,7 @@ open func token(key: String) -> UInt64?  {
 }
     
     /**
-     * The name and the fencing token of each lock, in the order in which they were taken: that of the
-     * bytes of their names.
+     * Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
      */
 open func tokens() -> [LockToken]  {
     return try!  FfiConverterSequenceTypeLockToken.lift(try! rustCall() {
@@ -2294,41 +2308,43 @@ public func FfiConverterTypeTickets_lower(_ value: Tickets) -> UInt64 {
 
 
 /**
- * The settings of a broker.
+ * Client settings.
  */
 public struct BrokerSettings: Equatable, Hashable {
     /**
-     * Where the servers are, as `host:port`: all nodes of a cluster.
+     * The addresses of all cluster nodes, as `host:port`.
      */
     public var addresses: [String]
     /**
-     * The older name of `secret`. Give one of the two.
+     * Legacy alias of `secret`. Set only one of the two.
      */
     public var token: Data?
     /**
-     * Speaks TLS. Default: plain TCP.
+     * Enables TLS. Default: plain TCP.
      */
     public var tls: TlsSettings?
     /**
-     * Talks only to servers of this fencing domain: 32 hexadecimal digits. Default: any.
+     * Restricts the client to servers in this fencing domain (32 hexadecimal digits). Default: any
+     * domain.
      */
     public var expectDomain: String?
     /**
-     * How many acquires, and how many releases, may be pending at once. Default: 16,384.
+     * The maximum number of pending acquires and, separately, of pending releases. Default: 16,384.
      */
     public var maxPending: UInt32?
     /**
-     * Dials these addresses alone. By default a leader that a server names is dialled too.
+     * Connects only to `addresses`. By default the client also connects to a leader advertised by a
+     * server.
      */
     public var onlyConfigured: Bool
     /**
-     * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
-     * program and host, such as `payroll.rb@db3`; empty: no name.
+     * The name shown to operators for this client's locks, truncated to 48 bytes. Default: program and
+     * host, such as `payroll.rb@db3`. An empty string means no name.
      */
     public var clientName: String?
     /**
-     * The secret shared with the servers, as bytes, which nothing prints by accident. It never
-     * crosses the wire. Default: none.
+     * The secret shared with the servers. It is passed as bytes to avoid accidental printing, and is
+     * never sent over the network. Default: none.
      */
     public var secret: Data?
 
@@ -2336,30 +2352,32 @@ public struct BrokerSettings: Equatable, Hashable {
     // declare one manually.
     public init(
         /**
-         * Where the servers are, as `host:port`: all nodes of a cluster.
+         * The addresses of all cluster nodes, as `host:port`.
          */addresses: [String], 
         /**
-         * The older name of `secret`. Give one of the two.
+         * Legacy alias of `secret`. Set only one of the two.
          */token: Data? = nil, 
         /**
-         * Speaks TLS. Default: plain TCP.
+         * Enables TLS. Default: plain TCP.
          */tls: TlsSettings? = nil, 
         /**
-         * Talks only to servers of this fencing domain: 32 hexadecimal digits. Default: any.
+         * Restricts the client to servers in this fencing domain (32 hexadecimal digits). Default: any
+         * domain.
          */expectDomain: String? = nil, 
         /**
-         * How many acquires, and how many releases, may be pending at once. Default: 16,384.
+         * The maximum number of pending acquires and, separately, of pending releases. Default: 16,384.
          */maxPending: UInt32? = nil, 
         /**
-         * Dials these addresses alone. By default a leader that a server names is dialled too.
+         * Connects only to `addresses`. By default the client also connects to a leader advertised by a
+         * server.
          */onlyConfigured: Bool = false, 
         /**
-         * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
-         * program and host, such as `payroll.rb@db3`; empty: no name.
+         * The name shown to operators for this client's locks, truncated to 48 bytes. Default: program and
+         * host, such as `payroll.rb@db3`. An empty string means no name.
          */clientName: String? = nil, 
         /**
-         * The secret shared with the servers, as bytes, which nothing prints by accident. It never
-         * crosses the wire. Default: none.
+         * The secret shared with the servers. It is passed as bytes to avoid accidental printing, and is
+         * never sent over the network. Default: none.
          */secret: Data? = nil) {
         self.addresses = addresses
         self.token = token
@@ -2427,7 +2445,7 @@ public func FfiConverterTypeBrokerSettings_lower(_ value: BrokerSettings) -> Rus
 
 
 /**
- * How one connection stands.
+ * The status of one connection.
  */
 public struct Connection: Equatable, Hashable {
     /**
@@ -2443,19 +2461,19 @@ public struct Connection: Equatable, Hashable {
      */
     public var domain: String?
     /**
-     * The server's node id.
+     * The server's node ID.
      */
     public var node: UInt64?
     /**
-     * Whether that node leads.
+     * Whether the node is the leader.
      */
     public var leads: Bool?
     /**
-     * Whether protocol extension 1 is spoken.
+     * Whether protocol extension 1 is in use.
      */
     public var `extension`: Bool
     /**
-     * Why there is no session.
+     * The reason no session is open.
      */
     public var lastError: String?
 
@@ -2472,16 +2490,16 @@ public struct Connection: Equatable, Hashable {
          * The server's fencing domain: 32 hexadecimal digits.
          */domain: String?, 
         /**
-         * The server's node id.
+         * The server's node ID.
          */node: UInt64?, 
         /**
-         * Whether that node leads.
+         * Whether the node is the leader.
          */leads: Bool?, 
         /**
-         * Whether protocol extension 1 is spoken.
+         * Whether protocol extension 1 is in use.
          */`extension`: Bool, 
         /**
-         * Why there is no session.
+         * The reason no session is open.
          */lastError: String?) {
         self.address = address
         self.`open` = `open`
@@ -2546,11 +2564,11 @@ public func FfiConverterTypeConnection_lower(_ value: Connection) -> RustBuffer 
 
 
 /**
- * A held lock as plain data; nothing releases it by itself. It is released by its key and token.
+ * A held lock as plain data. It is not released on drop; release it by key and token.
  */
 public struct Grant: Equatable, Hashable {
     /**
-     * The lock's name.
+     * The lock's key.
      */
     public var key: String
     /**
@@ -2558,15 +2576,15 @@ public struct Grant: Equatable, Hashable {
      */
     public var token: UInt64
     /**
-     * The owner number of the acquire.
+     * The owner ID of the acquire.
      */
     public var owner: UInt64
     /**
-     * The fencing domain, where the server named one: 32 hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one.
      */
     public var domain: String?
     /**
-     * What was surely left of the lease when the ticket was detached, in seconds.
+     * A lower bound on the remaining lease time when the ticket was detached, in seconds.
      */
     public var remaining: Double
 
@@ -2574,19 +2592,19 @@ public struct Grant: Equatable, Hashable {
     // declare one manually.
     public init(
         /**
-         * The lock's name.
+         * The lock's key.
          */key: String, 
         /**
          * The fencing token.
          */token: UInt64, 
         /**
-         * The owner number of the acquire.
+         * The owner ID of the acquire.
          */owner: UInt64, 
         /**
-         * The fencing domain, where the server named one: 32 hexadecimal digits.
+         * The fencing domain (32 hexadecimal digits), if the server reported one.
          */domain: String?, 
         /**
-         * What was surely left of the lease when the ticket was detached, in seconds.
+         * A lower bound on the remaining lease time when the ticket was detached, in seconds.
          */remaining: Double) {
         self.key = key
         self.token = token
@@ -2645,15 +2663,15 @@ public func FfiConverterTypeGrant_lower(_ value: Grant) -> RustBuffer {
 
 
 /**
- * One of several locks that are held.
+ * The key and fencing token of one lock in a set.
  */
 public struct LockToken: Equatable, Hashable {
     /**
-     * The lock's name.
+     * The lock's key.
      */
     public var key: String
     /**
-     * Its fencing token.
+     * The lock's fencing token.
      */
     public var token: UInt64
 
@@ -2661,10 +2679,10 @@ public struct LockToken: Equatable, Hashable {
     // declare one manually.
     public init(
         /**
-         * The lock's name.
+         * The lock's key.
          */key: String, 
         /**
-         * Its fencing token.
+         * The lock's fencing token.
          */token: UInt64) {
         self.key = key
         self.token = token
@@ -2714,16 +2732,16 @@ public func FfiConverterTypeLockToken_lower(_ value: LockToken) -> RustBuffer {
 
 
 /**
- * Where an acquire stands in the queue of its key.
+ * The position of an acquire in its key's queue.
  */
 public struct Place: Equatable, Hashable {
     /**
-     * 1 is the head of the queue. 0: not in the queue, because the acquire was not sent yet, or
-     * is over.
+     * The queue position; 1 is the head. 0 means not queued: the acquire has not been sent yet or has
+     * completed.
      */
     public var place: UInt32
     /**
-     * How many wait for the key.
+     * The number of waiters for the key.
      */
     public var waiters: UInt32
 
@@ -2731,11 +2749,11 @@ public struct Place: Equatable, Hashable {
     // declare one manually.
     public init(
         /**
-         * 1 is the head of the queue. 0: not in the queue, because the acquire was not sent yet, or
-         * is over.
+         * The queue position; 1 is the head. 0 means not queued: the acquire has not been sent yet or has
+         * completed.
          */place: UInt32, 
         /**
-         * How many wait for the key.
+         * The number of waiters for the key.
          */waiters: UInt32) {
         self.place = place
         self.waiters = waiters
@@ -2785,27 +2803,27 @@ public func FfiConverterTypePlace_lower(_ value: Place) -> RustBuffer {
 
 
 /**
- * How a server's certificate is verified.
+ * Server certificate verification settings.
  *
- * By default the operating system's own verifier and roots check the chain, and the host
- * part of each address is the name that the certificate must have.
+ * By default the chain is checked with the operating system's verifier and root certificates, and the
+ * certificate must match the host part of each address.
  */
 public struct TlsSettings: Equatable, Hashable {
     /**
-     * A PEM file with the certificates to trust, in place of the system's.
+     * A PEM file of certificates to trust instead of the system roots.
      */
     public var caFile: String?
     /**
-     * The same as bytes; both may be given.
+     * Trusted certificates as PEM bytes. Can be combined with `ca_file`.
      */
     public var caPem: Data?
     /**
-     * The name that the certificate must have, in place of each address's host.
+     * The name that the certificate must match, instead of each address's host.
      */
     public var serverName: String?
     /**
-     * Turns every check of the certificate off: anyone on the path can then read and change
-     * all that is said, and hand out locks. For experiments only.
+     * Disables all certificate verification. An on-path attacker can then read and modify all traffic
+     * and forge grants. For testing only.
      */
     public var dangerouslyAcceptAnyCertificate: Bool
 
@@ -2813,17 +2831,17 @@ public struct TlsSettings: Equatable, Hashable {
     // declare one manually.
     public init(
         /**
-         * A PEM file with the certificates to trust, in place of the system's.
+         * A PEM file of certificates to trust instead of the system roots.
          */caFile: String? = nil, 
         /**
-         * The same as bytes; both may be given.
+         * Trusted certificates as PEM bytes. Can be combined with `ca_file`.
          */caPem: Data? = nil, 
         /**
-         * The name that the certificate must have, in place of each address's host.
+         * The name that the certificate must match, instead of each address's host.
          */serverName: String? = nil, 
         /**
-         * Turns every check of the certificate off: anyone on the path can then read and change
-         * all that is said, and hand out locks. For experiments only.
+         * Disables all certificate verification. An on-path attacker can then read and modify all traffic
+         * and forge grants. For testing only.
          */dangerouslyAcceptAnyCertificate: Bool = false) {
         self.caFile = caFile
         self.caPem = caPem
@@ -2879,7 +2897,7 @@ public func FfiConverterTypeTlsSettings_lower(_ value: TlsSettings) -> RustBuffe
 
 
 /**
- * Why a request did not end as asked: one case for each next step that a caller may take.
+ * A failed request. Each variant calls for a different reaction from the caller.
  */
 public 
 enum TicketError: Swift.Error, Equatable, Hashable, Foundation.LocalizedError {
@@ -2887,242 +2905,245 @@ enum TicketError: Swift.Error, Equatable, Hashable, Foundation.LocalizedError {
     
     
     /**
-     * The wait ran out in the queue. Not acquired.
+     * The wait timed out in the queue. The lock was not acquired.
      */
     case Timeout(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+     * The server rejected the request because it reached a limit or is not the leader. The lock was
+     * not acquired, or not renewed.
      */
     case Busy(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+     * No connection became usable in time. An acquire was not sent, so the lock was not acquired; a
+     * renewal is unconfirmed.
      */
     case NotConnected(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The acquire was sent and its outcome is unknown. Do not enter the critical section;
-     * verifying the acquire can clear it up.
+     * The acquire was sent, but its outcome is unknown. Do not enter the critical section; call
+     * `verify` to resolve the outcome.
      */
     case Indeterminate(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The lock came with too little of its lease left, and was released.
+     * The lock was granted with too little lease time remaining and was released.
      */
     case InsufficientLease(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * Not held under that token: the lease ran out, or it was released before.
+     * The lock is not held with this token: the lease expired or the lock was already released.
      */
     case NotHeld(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The release was not confirmed in time. The lease will end the lock.
+     * The release was not confirmed in time. The lock is released at the latest when its lease
+     * expires.
      */
     case ReleaseUnconfirmed(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The server refused the client secret.
+     * The server rejected the client secret.
      */
     case Auth(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * TLS could not be set up, or the certificate is not trusted.
+     * TLS setup failed or the certificate is not trusted.
      */
     case Tls(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The server belongs to another fencing domain than the expected one.
+     * The server does not belong to the expected fencing domain.
      */
     case WrongDomain(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * An argument breaks a rule; nothing was sent.
+     * An argument is invalid; nothing was sent.
      */
     case InvalidInput(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * Too many requests are pending in this client; nothing was sent.
+     * This client has too many pending requests; nothing was sent.
      */
     case ClientCapacity(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The broker is closed.
+     * The client is closed.
      */
     case Closed(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
-     * The server does not speak the protocol extension that this needs.
+     * The server does not support the required protocol extension.
      */
     case Unsupported(
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */reason: String, 
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */key: String?, 
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */owner: UInt64?, 
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */token: UInt64?
     )
     /**
@@ -3130,50 +3151,51 @@ enum TicketError: Swift.Error, Equatable, Hashable, Foundation.LocalizedError {
      */
     case Cancelled(
         /**
-         * What happened where.
+         * The error message, including its context.
          */reason: String, 
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */key: String?, 
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */owner: UInt64?, 
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */token: UInt64?
     )
     /**
-     * It belongs to the process of which this one is a fork. Make a broker in each child.
+     * The object was inherited from the parent process across a fork. Create a new client in each
+     * child.
      */
     case Forked(
         /**
-         * What happened where.
+         * The error message, including its context.
          */reason: String, 
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */key: String?, 
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */owner: UInt64?, 
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */token: UInt64?
     )
     /**
-     * This library panicked, which is a mistake in it. The outcome of the request is unknown.
+     * This library panicked, which is a bug. The outcome of the request is unknown.
      */
     case Internal(
         /**
-         * What happened where.
+         * The error message, including its context.
          */reason: String, 
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */key: String?, 
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */owner: UInt64?, 
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */token: UInt64?
     )
 
@@ -3814,7 +3836,7 @@ fileprivate func uniffiFutureContinuationCallback(handle: UInt64, pollResult: In
     }
 }
 /**
- * The version of this library.
+ * Returns the version of this library.
  */
 public func version() -> String  {
     return try!  FfiConverterString.lift(try! rustCall() {
@@ -3839,124 +3861,124 @@ private let initializationResult: InitializationResult = {
     if bindings_contract_version != scaffolding_contract_version {
         return InitializationResult.contractVersionMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_func_version() != 61809) {
+    if (uniffi_ticketing_uniffi_checksum_func_version() != 40520) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquire_cancel() != 16712) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquire_cancel() != 14326) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquire_join() != 27166) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquire_join() != 405) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquire_place() != 12026) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquire_place() != 20455) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquire_ticket() != 35996) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquire_ticket() != 64727) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquire_verify() != 47781) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquire_verify() != 32412) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquireall_cancel() != 32954) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquireall_cancel() != 2452) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquireall_join() != 26674) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquireall_join() != 12241) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquireall_tickets() != 34254) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquireall_tickets() != 24162) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_acquireall_verify() != 17753) {
+    if (uniffi_ticketing_uniffi_checksum_method_acquireall_verify() != 56917) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire() != 44752) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire() != 9483) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire_all() != 56216) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire_all() != 54173) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_connections() != 945) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_connections() != 30934) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_release() != 50235) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_release() != 11814) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_shutdown() != 7638) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_shutdown() != 29490) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_try_acquire() != 48848) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_try_acquire() != 32199) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_wait_ready() != 17846) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticketbroker_wait_ready() != 9211) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_kept_is_lost() != 40359) {
+    if (uniffi_ticketing_uniffi_checksum_method_kept_is_lost() != 38641) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_kept_lost() != 42017) {
+    if (uniffi_ticketing_uniffi_checksum_method_kept_lost() != 13937) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_detach() != 6162) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_detach() != 26500) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_domain() != 9798) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_domain() != 60892) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_give_back() != 28531) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_give_back() != 33318) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_keep() != 29281) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_keep() != 46668) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_key() != 55580) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_key() != 20249) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_owner() != 29559) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_owner() != 1588) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_release() != 17806) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_release() != 62450) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_remaining() != 675) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_remaining() != 45269) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_renew() != 25470) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_renew() != 10269) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_ticket_token() != 29364) {
+    if (uniffi_ticketing_uniffi_checksum_method_ticket_token() != 18740) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_detach() != 58128) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_detach() != 21389) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_domain() != 9364) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_domain() != 36587) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_give_back() != 55556) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_give_back() != 19863) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_keep() != 43198) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_keep() != 13496) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_others() != 58830) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_others() != 31633) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_release() != 47885) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_release() != 34462) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_remaining() != 6500) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_remaining() != 48780) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_renew() != 45281) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_renew() != 52068) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_token() != 45559) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_token() != 57207) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_method_tickets_tokens() != 11508) {
+    if (uniffi_ticketing_uniffi_checksum_method_tickets_tokens() != 39713) {
         return InitializationResult.apiChecksumMismatch
     }
-    if (uniffi_ticketing_uniffi_checksum_constructor_ticketbroker_new() != 13715) {
+    if (uniffi_ticketing_uniffi_checksum_constructor_ticketbroker_new() != 44213) {
         return InitializationResult.apiChecksumMismatch
     }
 

@@ -1005,124 +1005,124 @@ private fun uniffiCheckContractApiVersion(lib: IntegrityCheckingUniffiLib) {
 }
 @Suppress("UNUSED_PARAMETER")
 private fun uniffiCheckApiChecksums(lib: IntegrityCheckingUniffiLib) {
-    if ((lib.uniffi_ticketing_uniffi_checksum_func_version() and 0xFFFF) != 61809) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_func_version() and 0xFFFF) != 40520) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_cancel() and 0xFFFF) != 16712) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_cancel() and 0xFFFF) != 14326) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_join() and 0xFFFF) != 27166) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_join() and 0xFFFF) != 405) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_place() and 0xFFFF) != 12026) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_place() and 0xFFFF) != 20455) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_ticket() and 0xFFFF) != 35996) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_ticket() and 0xFFFF) != 64727) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_verify() and 0xFFFF) != 47781) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquire_verify() and 0xFFFF) != 32412) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_cancel() and 0xFFFF) != 32954) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_cancel() and 0xFFFF) != 2452) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_join() and 0xFFFF) != 26674) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_join() and 0xFFFF) != 12241) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_tickets() and 0xFFFF) != 34254) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_tickets() and 0xFFFF) != 24162) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_verify() and 0xFFFF) != 17753) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_acquireall_verify() and 0xFFFF) != 56917) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire() and 0xFFFF) != 44752) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire() and 0xFFFF) != 9483) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire_all() and 0xFFFF) != 56216) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_acquire_all() and 0xFFFF) != 54173) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_connections() and 0xFFFF) != 945) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_connections() and 0xFFFF) != 30934) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_release() and 0xFFFF) != 50235) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_release() and 0xFFFF) != 11814) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_shutdown() and 0xFFFF) != 7638) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_shutdown() and 0xFFFF) != 29490) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_try_acquire() and 0xFFFF) != 48848) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_try_acquire() and 0xFFFF) != 32199) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_wait_ready() and 0xFFFF) != 17846) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticketbroker_wait_ready() and 0xFFFF) != 9211) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_kept_is_lost() and 0xFFFF) != 40359) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_kept_is_lost() and 0xFFFF) != 38641) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_kept_lost() and 0xFFFF) != 42017) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_kept_lost() and 0xFFFF) != 13937) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_detach() and 0xFFFF) != 6162) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_detach() and 0xFFFF) != 26500) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_domain() and 0xFFFF) != 9798) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_domain() and 0xFFFF) != 60892) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_give_back() and 0xFFFF) != 28531) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_give_back() and 0xFFFF) != 33318) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_keep() and 0xFFFF) != 29281) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_keep() and 0xFFFF) != 46668) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_key() and 0xFFFF) != 55580) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_key() and 0xFFFF) != 20249) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_owner() and 0xFFFF) != 29559) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_owner() and 0xFFFF) != 1588) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_release() and 0xFFFF) != 17806) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_release() and 0xFFFF) != 62450) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_remaining() and 0xFFFF) != 675) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_remaining() and 0xFFFF) != 45269) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_renew() and 0xFFFF) != 25470) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_renew() and 0xFFFF) != 10269) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_token() and 0xFFFF) != 29364) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_ticket_token() and 0xFFFF) != 18740) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_detach() and 0xFFFF) != 58128) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_detach() and 0xFFFF) != 21389) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_domain() and 0xFFFF) != 9364) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_domain() and 0xFFFF) != 36587) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_give_back() and 0xFFFF) != 55556) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_give_back() and 0xFFFF) != 19863) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_keep() and 0xFFFF) != 43198) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_keep() and 0xFFFF) != 13496) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_others() and 0xFFFF) != 58830) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_others() and 0xFFFF) != 31633) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_release() and 0xFFFF) != 47885) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_release() and 0xFFFF) != 34462) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_remaining() and 0xFFFF) != 6500) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_remaining() and 0xFFFF) != 48780) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_renew() and 0xFFFF) != 45281) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_renew() and 0xFFFF) != 52068) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_token() and 0xFFFF) != 45559) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_token() and 0xFFFF) != 57207) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_tokens() and 0xFFFF) != 11508) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_method_tickets_tokens() and 0xFFFF) != 39713) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
-    if ((lib.uniffi_ticketing_uniffi_checksum_constructor_ticketbroker_new() and 0xFFFF) != 13715) {
+    if ((lib.uniffi_ticketing_uniffi_checksum_constructor_ticketbroker_new() and 0xFFFF) != 44213) {
         throw RuntimeException("UniFFI API checksum mismatch: try cleaning and rebuilding your project")
     }
 }
@@ -1610,55 +1610,57 @@ public object FfiConverterByteArray: FfiConverterRustBuffer<ByteArray> {
 
 
 /**
- * An acquire under way: join it, then take its ticket.
+ * A pending acquire. Call `join` to wait for it, then `ticket` to get the result.
  *
- * One that is let go by everybody leaves the queue, and a grant that comes all the same is
- * given back. To stop waiting for it is not enough: it has its place until it is cancelled,
- * let go, or over.
+ * Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
+ * not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
  */
 public interface AcquireInterface {
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; a ticket that was
-     * not taken, or that comes all the same, is given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and an untaken ticket or a late
+     * grant is released. Otherwise this has no effect.
      */
     fun `cancel`()
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     suspend fun `join`()
     
     /**
-     * Asks the server where the acquire stands now.
+     * Queries the server for the current queue position.
      *
-     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` when no answer
-     * came within 5 s, with `ClientCapacity`, `Closed`, and the errors of configuration.
+     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
+     * within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
      */
     suspend fun `place`(): Place
     
     /**
-     * Takes the ticket of an acquire that is over, once.
+     * Takes the ticket from a completed acquire. The ticket can be taken only once.
      *
-     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`,
-     * `WrongDomain`, `InvalidInput`, `ClientCapacity` or `Closed` if it was certainly not
-     * acquired; with `Cancelled`; and with `Indeterminate` if it was sent and no answer came:
-     * it is never sent again by itself, the critical section is off limits, and `verify` clears
-     * it up. With `InvalidInput`, too, if it is not over, or the ticket was taken before.
+     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`, `WrongDomain`,
+     * `InvalidInput`, `ClientCapacity` or `Closed` if the lock was definitely not acquired, and with
+     * `Cancelled` if the acquire was cancelled. Also fails with `InvalidInput` if the acquire is still
+     * pending or the ticket was already taken.
      *
-     * A ticket that is taken so late that nothing is left of its lease, or less than was asked
-     * for, is given back: that is `InsufficientLease`, too.
+     * Fails with `Indeterminate` if the request was sent but no response arrived. The request is never
+     * retried automatically. Do not enter the critical section; call `verify` to resolve the outcome.
+     *
+     * If the lease has expired or has less than `min_remaining` left by the time of this call, the lock
+     * is released and the call fails with `InsufficientLease`.
      */
     fun `ticket`(): Ticket
     
     /**
-     * Clears an acquire up that ended as `Indeterminate`, for up to `timeout` seconds; protocol
-     * extension 1. True: the lock is held after all; take its `ticket`, which ends by the lease
-     * of the acquire. False: it was not acquired, and never will be.
+     * Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-     * there is nothing to clear up.
+     * Requires protocol extension 1. Returns true if the lock is held: call `ticket` to take it, with
+     * the lease of the original acquire. Returns false if the lock was not acquired and never will be.
+     *
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `InsufficientLease`, `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there
+     * is nothing to resolve.
      */
     suspend fun `verify`(`timeout`: kotlin.Double = 10.0): kotlin.Boolean
     
@@ -1666,11 +1668,10 @@ public interface AcquireInterface {
 }
 
 /**
- * An acquire under way: join it, then take its ticket.
+ * A pending acquire. Call `join` to wait for it, then `ticket` to get the result.
  *
- * One that is let go by everybody leaves the queue, and a grant that comes all the same is
- * given back. To stop waiting for it is not enough: it has its place until it is cancelled,
- * let go, or over.
+ * Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
+ * not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
  */
 open class Acquire: Disposable, AutoCloseable, AcquireInterface
 {
@@ -1775,8 +1776,8 @@ open class Acquire: Disposable, AutoCloseable, AcquireInterface
 
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; a ticket that was
-     * not taken, or that comes all the same, is given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and an untaken ticket or a late
+     * grant is released. Otherwise this has no effect.
      */
     @Throws(TicketException::class)override fun `cancel`()
         = 
@@ -1792,7 +1793,7 @@ open class Acquire: Disposable, AutoCloseable, AcquireInterface
 
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -1817,10 +1818,10 @@ open class Acquire: Disposable, AutoCloseable, AcquireInterface
 
     
     /**
-     * Asks the server where the acquire stands now.
+     * Queries the server for the current queue position.
      *
-     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` when no answer
-     * came within 5 s, with `ClientCapacity`, `Closed`, and the errors of configuration.
+     * Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
+     * within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -1844,16 +1845,18 @@ open class Acquire: Disposable, AutoCloseable, AcquireInterface
 
     
     /**
-     * Takes the ticket of an acquire that is over, once.
+     * Takes the ticket from a completed acquire. The ticket can be taken only once.
      *
-     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`,
-     * `WrongDomain`, `InvalidInput`, `ClientCapacity` or `Closed` if it was certainly not
-     * acquired; with `Cancelled`; and with `Indeterminate` if it was sent and no answer came:
-     * it is never sent again by itself, the critical section is off limits, and `verify` clears
-     * it up. With `InvalidInput`, too, if it is not over, or the ticket was taken before.
+     * Fails with `Timeout`, `Busy`, `NotConnected`, `InsufficientLease`, `Auth`, `Tls`, `WrongDomain`,
+     * `InvalidInput`, `ClientCapacity` or `Closed` if the lock was definitely not acquired, and with
+     * `Cancelled` if the acquire was cancelled. Also fails with `InvalidInput` if the acquire is still
+     * pending or the ticket was already taken.
      *
-     * A ticket that is taken so late that nothing is left of its lease, or less than was asked
-     * for, is given back: that is `InsufficientLease`, too.
+     * Fails with `Indeterminate` if the request was sent but no response arrived. The request is never
+     * retried automatically. Do not enter the critical section; call `verify` to resolve the outcome.
+     *
+     * If the lease has expired or has less than `min_remaining` left by the time of this call, the lock
+     * is released and the call fails with `InsufficientLease`.
      */
     @Throws(TicketException::class)override fun `ticket`(): Ticket {
             return FfiConverterTypeTicket.lift(
@@ -1870,13 +1873,14 @@ open class Acquire: Disposable, AutoCloseable, AcquireInterface
 
     
     /**
-     * Clears an acquire up that ended as `Indeterminate`, for up to `timeout` seconds; protocol
-     * extension 1. True: the lock is held after all; take its `ticket`, which ends by the lease
-     * of the acquire. False: it was not acquired, and never will be.
+     * Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where
-     * there is nothing to clear up.
+     * Requires protocol extension 1. Returns true if the lock is held: call `ticket` to take it, with
+     * the lease of the original acquire. Returns false if the lock was not acquired and never will be.
+     *
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `InsufficientLease`, `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there
+     * is nothing to resolve.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -2034,40 +2038,40 @@ public object FfiConverterTypeAcquire: FfiConverter<Acquire, Long> {
 
 
 /**
- * An acquire of several locks under way: join it, then take its tickets.
+ * A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
  *
- * One that is let go by everybody gives back what it has taken so far. To stop waiting for it is
- * not enough: it goes on until it is cancelled, let go, or over.
+ * Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
+ * acquire continues until it is cancelled, is dropped or completes.
  */
 public interface AcquireAllInterface {
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; what it has taken so
-     * far, and tickets that were not taken, are given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
+     * tickets are released. Otherwise this has no effect.
      */
     fun `cancel`()
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     suspend fun `join`()
     
     /**
-     * Takes the tickets of an acquire that is over, once.
+     * Takes the tickets from a completed acquire. They can be taken only once.
      *
-     * Fails as the `ticket` of an acquire of one lock does, and none is held then. The error names
-     * the lock that was not to be had. After `Indeterminate` that one may be held for a while: the
-     * client finds out by itself, and gives it back.
+     * Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
+     * key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
+     * until the client resolves the outcome in the background and releases it.
      */
     fun `tickets`(): Tickets
     
     /**
-     * Waits until it is certain that none of the locks is held, after an acquire that ended as
-     * `Indeterminate`, for up to `timeout` seconds; protocol extension 1.
+     * After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
+     * locks is held. Requires protocol extension 1.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where there is nothing to clear
-     * up.
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there is nothing to
+     * resolve.
      */
     suspend fun `verify`(`timeout`: kotlin.Double = 10.0)
     
@@ -2075,10 +2079,10 @@ public interface AcquireAllInterface {
 }
 
 /**
- * An acquire of several locks under way: join it, then take its tickets.
+ * A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
  *
- * One that is let go by everybody gives back what it has taken so far. To stop waiting for it is
- * not enough: it goes on until it is cancelled, let go, or over.
+ * Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
+ * acquire continues until it is cancelled, is dropped or completes.
  */
 open class AcquireAll: Disposable, AutoCloseable, AcquireAllInterface
 {
@@ -2183,8 +2187,8 @@ open class AcquireAll: Disposable, AutoCloseable, AcquireAllInterface
 
     
     /**
-     * Leaves the queue. If the acquire is not over yet, it ends as `Cancelled`; what it has taken so
-     * far, and tickets that were not taken, are given back. Otherwise it does nothing.
+     * Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
+     * tickets are released. Otherwise this has no effect.
      */
     @Throws(TicketException::class)override fun `cancel`()
         = 
@@ -2200,7 +2204,7 @@ open class AcquireAll: Disposable, AutoCloseable, AcquireAllInterface
 
     
     /**
-     * Waits until the acquire is over, however it ended. To stop waiting does not end it.
+     * Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -2225,11 +2229,11 @@ open class AcquireAll: Disposable, AutoCloseable, AcquireAllInterface
 
     
     /**
-     * Takes the tickets of an acquire that is over, once.
+     * Takes the tickets from a completed acquire. They can be taken only once.
      *
-     * Fails as the `ticket` of an acquire of one lock does, and none is held then. The error names
-     * the lock that was not to be had. After `Indeterminate` that one may be held for a while: the
-     * client finds out by itself, and gives it back.
+     * Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
+     * key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
+     * until the client resolves the outcome in the background and releases it.
      */
     @Throws(TicketException::class)override fun `tickets`(): Tickets {
             return FfiConverterTypeTickets.lift(
@@ -2246,12 +2250,12 @@ open class AcquireAll: Disposable, AutoCloseable, AcquireAllInterface
 
     
     /**
-     * Waits until it is certain that none of the locks is held, after an acquire that ended as
-     * `Indeterminate`, for up to `timeout` seconds; protocol extension 1.
+     * After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
+     * locks is held. Requires protocol extension 1.
      *
-     * Fails with `Indeterminate` again while nobody could say; ask again then. Otherwise with
-     * `Unsupported`, `ClientCapacity`, `Closed`, and `InvalidInput` where there is nothing to clear
-     * up.
+     * Fails with `Indeterminate` if the outcome is still unknown; retry in that case. Can also fail with
+     * `Unsupported`, `ClientCapacity` or `Closed`, or with `InvalidInput` if there is nothing to
+     * resolve.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -2410,23 +2414,23 @@ public object FfiConverterTypeAcquireAll: FfiConverter<AcquireAll, Long> {
 
 
 /**
- * A lock whose lease is renewed, as its ticket's `keep` returns it. It holds nothing by itself: the
- * lock is the ticket's.
+ * A handle for monitoring an auto-renewed lock, returned by `keep`. It does not own the lock; the ticket
+ * does.
  */
 public interface KeptInterface {
     
     /**
-     * Whether the lock is lost. A fork does not have it.
+     * Whether the lock is lost. Always true in a forked child.
      */
     fun `isLost`(): kotlin.Boolean
     
     /**
-     * Waits until the lock ends: true if it is lost, false if it was given back in order.
+     * Waits until the lock is lost (true) or released normally (false).
      *
-     * It is lost when somebody else may have it soon: its lease could not be renewed and is about
-     * to end, it has been held for as long as was asked for or the server allows, or the broker was
-     * closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what the
-     * lock protects.
+     * A lock counts as lost when another client may soon acquire it: renewal failed and the lease is
+     * about to expire, the requested or server-imposed maximum hold time was reached, or the client was
+     * closed. This returns ahead of lease expiry, by a fifth of the lease or 2 s. Stop the protected
+     * work when it does.
      */
     suspend fun `lost`(): kotlin.Boolean
     
@@ -2434,8 +2438,8 @@ public interface KeptInterface {
 }
 
 /**
- * A lock whose lease is renewed, as its ticket's `keep` returns it. It holds nothing by itself: the
- * lock is the ticket's.
+ * A handle for monitoring an auto-renewed lock, returned by `keep`. It does not own the lock; the ticket
+ * does.
  */
 open class Kept: Disposable, AutoCloseable, KeptInterface
 {
@@ -2540,7 +2544,7 @@ open class Kept: Disposable, AutoCloseable, KeptInterface
 
     
     /**
-     * Whether the lock is lost. A fork does not have it.
+     * Whether the lock is lost. Always true in a forked child.
      */override fun `isLost`(): kotlin.Boolean {
             return FfiConverterBoolean.lift(
     callWithHandle {
@@ -2556,12 +2560,12 @@ open class Kept: Disposable, AutoCloseable, KeptInterface
 
     
     /**
-     * Waits until the lock ends: true if it is lost, false if it was given back in order.
+     * Waits until the lock is lost (true) or released normally (false).
      *
-     * It is lost when somebody else may have it soon: its lease could not be renewed and is about
-     * to end, it has been held for as long as was asked for or the server allows, or the broker was
-     * closed. This returns before the end of the lease, by a fifth of it or 2 s, so stop what the
-     * lock protects.
+     * A lock counts as lost when another client may soon acquire it: renewal failed and the lease is
+     * about to expire, the requested or server-imposed maximum hold time was reached, or the client was
+     * closed. This returns ahead of lease expiry, by a fifth of the lease or 2 s. Stop the protected
+     * work when it does.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -2718,86 +2722,86 @@ public object FfiConverterTypeKept: FfiConverter<Kept, Long> {
 
 
 /**
- * A lock that is held.
+ * A held lock.
  *
- * Give it back with `release`, which says whether it was still held. A ticket that is let go
- * without that is given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports whether the lock was still held. A ticket dropped without it is released
+ * in the background, but the timing depends on the garbage collector.
  *
- * Holding a ticket proves little to a database: a process can sleep through the end of its
- * lease. Store the token with what the lock protects, and refuse writes with a smaller one, in
- * the same transaction.
+ * Holding a ticket does not by itself protect a database, because a process can be paused past its lease
+ * expiry. Store the fencing token with the protected data and, in the same transaction, reject writes
+ * with a smaller token.
  */
 public interface TicketInterface {
     
     /**
-     * Turns the ticket into plain data. Nothing releases it by itself then, but the end of its
-     * lease.
+     * Converts the ticket to plain data. The lock is then no longer released automatically, except by
+     * lease expiry.
      */
     fun `detach`(): Grant
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
     fun `domain`(): kotlin.String?
     
     /**
-     * Gives the lock back in the background, as well as that can be done within 5 s; the lease
-     * ends what fails. Does not wait. Does nothing if it was released, detached or given back.
+     * Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
+     * lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
     fun `giveBack`()
     
     /**
-     * Renews the lease in the background, each time a third of it is over, until the ticket is
-     * released, detached or given back, but for at most `up_to` seconds from now. What it returns
-     * tells when the lock is lost in spite of it, before that is so.
+     * Auto-renews the lease in the background, for at most `up_to` seconds from now.
      *
-     * Fails with `Unsupported` if the server renews no leases, with `InvalidInput` if the ticket is
-     * kept already, with `Closed`, and with `NotHeld` if it was released or detached before.
+     * Renews each time a third of the lease has elapsed, until `release`, `detach` or `give_back`. The
+     * returned handle gives advance notice when the lock is about to be lost.
+     *
+     * Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
+     * is already auto-renewed, with `NotHeld` if it was released or detached, or with `Closed`.
      */
     fun `keep`(`upTo`: kotlin.Double): Kept
     
     /**
-     * The lock's name.
+     * The lock's key.
      */
     fun `key`(): kotlin.String
     
     /**
-     * The owner number of the acquire, as the server knows it.
+     * The owner ID of the acquire, as known to the server.
      */
     fun `owner`(): kotlin.ULong
     
     /**
-     * Gives the lock back. Tried for up to 5 s; goes on in the background if nobody waits for it
-     * any more.
+     * Releases the lock. Retries for up to 5 s, and continues in the background if the caller stops
+     * waiting.
      *
-     * Fails with `NotHeld` if the lease had run out, so that somebody else may have had the lock
-     * since, or if the ticket was released or detached before; with `ReleaseUnconfirmed` if no
-     * word came within 5 s. And where nothing was sent: with `Closed`, `Auth`, `Tls` and
-     * `WrongDomain`, which leave the lock to its lease; with `ClientCapacity`.
+     * Fails with `NotHeld` if the lease had expired, so another client may have held the lock since, or
+     * if the ticket was already released or detached. Fails with `ReleaseUnconfirmed` if no response
+     * arrives within 5 s. With `Closed`, `Auth`, `Tls` or `WrongDomain`, nothing was sent and the lock
+     * stays held until its lease expires. With `ClientCapacity`, nothing was sent either.
      */
     suspend fun `release`()
     
     /**
-     * What is surely left of the lease, in seconds; 0 when nothing is, or when the ticket was
-     * released, detached or given back.
+     * A lower bound on the remaining lease time, in seconds. 0 once it has run down, or after `release`,
+     * `detach` or `give_back`.
      */
     fun `remaining`(): kotlin.Double
     
     /**
-     * Asks for a lease that lasts `lease` seconds from now on, 1 to 250; the token stays. Tried for
-     * up to 5 s. `remaining` tells what came of it, and never becomes less by that.
+     * Renews the lease for `lease` seconds from now (1 to 250). The token does not change. Retries for
+     * up to 5 s. `remaining` reflects the result; a renewal never reduces it.
      *
-     * If it fails, the lease ends as before. `NotHeld`: it is over already, and somebody else may
-     * have the lock. `NotConnected`: no answer came within 5 s. `Busy`: the server renews it no
-     * further, or not yet. `Unsupported`: the server is of an older version. And `InvalidInput`,
-     * `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+     * On failure the previous expiry still applies. `NotHeld`: the lease has already ended and another
+     * client may hold the lock. `NotConnected`: no response within 5 s. `Busy`: the server will not
+     * extend the lease further, or not yet. `Unsupported`: the server is too old. Can also fail with
+     * `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls` or `WrongDomain`.
      */
     suspend fun `renew`(`lease`: kotlin.Double)
     
     /**
-     * The fencing token: greater than that of every earlier grant in the domain, whatever the
-     * key.
+     * The fencing token. It is greater than the token of every earlier grant in the domain, for any key.
      */
     fun `token`(): kotlin.ULong
     
@@ -2805,14 +2809,14 @@ public interface TicketInterface {
 }
 
 /**
- * A lock that is held.
+ * A held lock.
  *
- * Give it back with `release`, which says whether it was still held. A ticket that is let go
- * without that is given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports whether the lock was still held. A ticket dropped without it is released
+ * in the background, but the timing depends on the garbage collector.
  *
- * Holding a ticket proves little to a database: a process can sleep through the end of its
- * lease. Store the token with what the lock protects, and refuse writes with a smaller one, in
- * the same transaction.
+ * Holding a ticket does not by itself protect a database, because a process can be paused past its lease
+ * expiry. Store the fencing token with the protected data and, in the same transaction, reject writes
+ * with a smaller token.
  */
 open class Ticket: Disposable, AutoCloseable, TicketInterface
 {
@@ -2917,8 +2921,8 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * Turns the ticket into plain data. Nothing releases it by itself then, but the end of its
-     * lease.
+     * Converts the ticket to plain data. The lock is then no longer released automatically, except by
+     * lease expiry.
      */
     @Throws(TicketException::class)override fun `detach`(): Grant {
             return FfiConverterTypeGrant.lift(
@@ -2935,8 +2939,8 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */override fun `domain`(): kotlin.String? {
             return FfiConverterOptionalString.lift(
     callWithHandle {
@@ -2952,8 +2956,8 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * Gives the lock back in the background, as well as that can be done within 5 s; the lease
-     * ends what fails. Does not wait. Does nothing if it was released, detached or given back.
+     * Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
+     * lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */override fun `giveBack`()
         = 
     callWithHandle {
@@ -2968,12 +2972,13 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * Renews the lease in the background, each time a third of it is over, until the ticket is
-     * released, detached or given back, but for at most `up_to` seconds from now. What it returns
-     * tells when the lock is lost in spite of it, before that is so.
+     * Auto-renews the lease in the background, for at most `up_to` seconds from now.
      *
-     * Fails with `Unsupported` if the server renews no leases, with `InvalidInput` if the ticket is
-     * kept already, with `Closed`, and with `NotHeld` if it was released or detached before.
+     * Renews each time a third of the lease has elapsed, until `release`, `detach` or `give_back`. The
+     * returned handle gives advance notice when the lock is about to be lost.
+     *
+     * Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
+     * is already auto-renewed, with `NotHeld` if it was released or detached, or with `Closed`.
      */
     @Throws(TicketException::class)override fun `keep`(`upTo`: kotlin.Double): Kept {
             return FfiConverterTypeKept.lift(
@@ -2991,7 +2996,7 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * The lock's name.
+     * The lock's key.
      */override fun `key`(): kotlin.String {
             return FfiConverterString.lift(
     callWithHandle {
@@ -3007,7 +3012,7 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * The owner number of the acquire, as the server knows it.
+     * The owner ID of the acquire, as known to the server.
      */override fun `owner`(): kotlin.ULong {
             return FfiConverterULong.lift(
     callWithHandle {
@@ -3023,13 +3028,13 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * Gives the lock back. Tried for up to 5 s; goes on in the background if nobody waits for it
-     * any more.
+     * Releases the lock. Retries for up to 5 s, and continues in the background if the caller stops
+     * waiting.
      *
-     * Fails with `NotHeld` if the lease had run out, so that somebody else may have had the lock
-     * since, or if the ticket was released or detached before; with `ReleaseUnconfirmed` if no
-     * word came within 5 s. And where nothing was sent: with `Closed`, `Auth`, `Tls` and
-     * `WrongDomain`, which leave the lock to its lease; with `ClientCapacity`.
+     * Fails with `NotHeld` if the lease had expired, so another client may have held the lock since, or
+     * if the ticket was already released or detached. Fails with `ReleaseUnconfirmed` if no response
+     * arrives within 5 s. With `Closed`, `Auth`, `Tls` or `WrongDomain`, nothing was sent and the lock
+     * stays held until its lease expires. With `ClientCapacity`, nothing was sent either.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -3054,8 +3059,8 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * What is surely left of the lease, in seconds; 0 when nothing is, or when the ticket was
-     * released, detached or given back.
+     * A lower bound on the remaining lease time, in seconds. 0 once it has run down, or after `release`,
+     * `detach` or `give_back`.
      */override fun `remaining`(): kotlin.Double {
             return FfiConverterDouble.lift(
     callWithHandle {
@@ -3071,13 +3076,13 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * Asks for a lease that lasts `lease` seconds from now on, 1 to 250; the token stays. Tried for
-     * up to 5 s. `remaining` tells what came of it, and never becomes less by that.
+     * Renews the lease for `lease` seconds from now (1 to 250). The token does not change. Retries for
+     * up to 5 s. `remaining` reflects the result; a renewal never reduces it.
      *
-     * If it fails, the lease ends as before. `NotHeld`: it is over already, and somebody else may
-     * have the lock. `NotConnected`: no answer came within 5 s. `Busy`: the server renews it no
-     * further, or not yet. `Unsupported`: the server is of an older version. And `InvalidInput`,
-     * `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+     * On failure the previous expiry still applies. `NotHeld`: the lease has already ended and another
+     * client may hold the lock. `NotConnected`: no response within 5 s. `Busy`: the server will not
+     * extend the lease further, or not yet. `Unsupported`: the server is too old. Can also fail with
+     * `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls` or `WrongDomain`.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -3103,8 +3108,7 @@ open class Ticket: Disposable, AutoCloseable, TicketInterface
 
     
     /**
-     * The fencing token: greater than that of every earlier grant in the domain, whatever the
-     * key.
+     * The fencing token. It is greater than the token of every earlier grant in the domain, for any key.
      */override fun `token`(): kotlin.ULong {
             return FfiConverterULong.lift(
     callWithHandle {
@@ -3253,70 +3257,74 @@ public object FfiConverterTypeTicket: FfiConverter<Ticket, Long> {
 
 
 /**
- * Keeps connections to all servers in the background and heals them by itself. Make one for
- * the whole program; any number of threads may use it.
+ * A Ticketing client. It maintains connections to all servers in the background and reconnects
+ * automatically. It is thread-safe; create one per process.
  */
 public interface TicketBrokerInterface {
     
     /**
-     * Begins to wait in the queue of a key. Acquires of one key queue in the order in which
-     * they are begun here.
+     * Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
      *
-     * Times are seconds; fractions are rounded up. `wait` is how long to wait: 0 (one immediate
-     * try) to 255, by default 30. `lease` is after how long the server takes the lock back by
-     * itself: 1 to 250, by default 60. `min_remaining` is the least time that must be left of
-     * the lease when the lock is granted; with less it is given back, as `InsufficientLease`.
+     * Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
+     * single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+     * the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
+     * remain when the lock is granted; with less, the lock is released and the acquire fails with
+     * `InsufficientLease`.
      *
-     * The lock is not re-entrant: its holder queues like anybody else. Fails at once for what
-     * is no length of time; everything else is told by the acquire.
+     * The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+     * immediately; all other errors are reported by the returned acquire.
      */
     fun `acquire`(`key`: kotlin.String, `wait`: kotlin.Double? = null, `lease`: kotlin.Double? = null, `minRemaining`: kotlin.Double? = null): Acquire
     
     /**
-     * Begins to acquire 2 to 32 locks: all of them, or none. They are taken one after the other, and by
-     * everybody in the same order, so calls that name the same keys in another order do not block each
-     * other for ever.
+     * Starts acquiring 2 to 32 locks, all or nothing.
      *
-     * The options are those of `acquire`; the wait is one for all. What is taken is renewed until the
-     * last one comes. `min_remaining` is the least time that must be left of every lease then.
+     * All clients acquire the locks sequentially in the same order, so calls that list the same keys in
+     * different orders cannot deadlock.
      *
-     * Fails at once for what is no length of time; everything else is told by the acquire.
+     * The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
+     * acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
+     * point.
+     *
+     * An invalid duration fails immediately; all other errors are reported by the returned acquire.
      */
     fun `acquireAll`(`keys`: List<kotlin.String>, `wait`: kotlin.Double? = null, `lease`: kotlin.Double? = null, `minRemaining`: kotlin.Double? = null): AcquireAll
     
     /**
-     * How the connections stand, in the order of the addresses.
+     * Returns the status of each connection, in address order.
      */
     fun `connections`(): List<Connection>
     
     /**
-     * Gives back the lock that was granted under exactly this token.
+     * Releases the lock that was granted with exactly this fencing token.
      *
-     * Fails as the release of a ticket does.
+     * Fails with the same errors as `Ticket.release`.
      */
     suspend fun `release`(`key`: kotlin.String, `token`: kotlin.ULong)
     
     /**
-     * Ends the broker in order: no acquire begins any more, those that wait end (`Closed`, or
-     * `Indeterminate` where that cannot be known), and every lock that a ticket still holds is
-     * given back: what shall outlive the broker is detached before. Takes up to 5 s, and up to
-     * 2 s where no server answers. Doing it twice does no harm.
+     * Shuts the client down gracefully.
      *
-     * A broker that is let go without it ends, too, when its last ticket is gone.
+     * New acquires are rejected, and pending ones fail with `Closed`, or with `Indeterminate` if their
+     * outcome is unknown. Every lock still held by a ticket is released, so first detach any ticket
+     * whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
+     * Idempotent.
+     *
+     * A client that is dropped without this call shuts down once its last ticket is gone.
      */
     suspend fun `shutdown`()
     
     /**
-     * One immediate try that never enters the queue: `Timeout` if the lock is held. The lease is
-     * that of `acquire`.
+     * Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
+     * held. `lease` is the same as for `acquire`.
      */
     fun `tryAcquire`(`key`: kotlin.String, `lease`: kotlin.Double? = null): Acquire
     
     /**
-     * Waits until a session is open that can be asked for locks, for up to `timeout` seconds.
+     * Waits up to `timeout` seconds for an open session that can serve acquires.
      *
-     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that
-     * reason, with `NotConnected` when the time is over, with `Closed`.
+     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that reason, with
+     * `NotConnected` on timeout, or with `Closed`.
      */
     suspend fun `waitReady`(`timeout`: kotlin.Double = 10.0)
     
@@ -3324,8 +3332,8 @@ public interface TicketBrokerInterface {
 }
 
 /**
- * Keeps connections to all servers in the background and heals them by itself. Make one for
- * the whole program; any number of threads may use it.
+ * A Ticketing client. It maintains connections to all servers in the background and reconnects
+ * automatically. It is thread-safe; create one per process.
  */
 open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 {
@@ -3352,11 +3360,11 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
         this.cleanable = null
     }
     /**
-     * Starts a broker. Returns at once and connects in the background; a server that is not
-     * there yet is found when it comes.
+     * Creates a client. Returns immediately and connects in the background, retrying servers that are
+     * not yet reachable.
      *
-     * Fails with `InvalidInput` for settings that make no sense, with `Tls` for certificates
-     * or names that cannot be used.
+     * Fails with `InvalidInput` for invalid settings, or with `Tls` for unusable certificates or server
+     * names.
      */
     constructor(`settings`: BrokerSettings) :
         this(UniffiWithHandle, 
@@ -3446,16 +3454,16 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * Begins to wait in the queue of a key. Acquires of one key queue in the order in which
-     * they are begun here.
+     * Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
      *
-     * Times are seconds; fractions are rounded up. `wait` is how long to wait: 0 (one immediate
-     * try) to 255, by default 30. `lease` is after how long the server takes the lock back by
-     * itself: 1 to 250, by default 60. `min_remaining` is the least time that must be left of
-     * the lease when the lock is granted; with less it is given back, as `InsufficientLease`.
+     * Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
+     * single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+     * the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
+     * remain when the lock is granted; with less, the lock is released and the acquire fails with
+     * `InsufficientLease`.
      *
-     * The lock is not re-entrant: its holder queues like anybody else. Fails at once for what
-     * is no length of time; everything else is told by the acquire.
+     * The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+     * immediately; all other errors are reported by the returned acquire.
      */
     @Throws(TicketException::class)override fun `acquire`(`key`: kotlin.String, `wait`: kotlin.Double?, `lease`: kotlin.Double?, `minRemaining`: kotlin.Double?): Acquire {
             return FfiConverterTypeAcquire.lift(
@@ -3476,14 +3484,16 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * Begins to acquire 2 to 32 locks: all of them, or none. They are taken one after the other, and by
-     * everybody in the same order, so calls that name the same keys in another order do not block each
-     * other for ever.
+     * Starts acquiring 2 to 32 locks, all or nothing.
      *
-     * The options are those of `acquire`; the wait is one for all. What is taken is renewed until the
-     * last one comes. `min_remaining` is the least time that must be left of every lease then.
+     * All clients acquire the locks sequentially in the same order, so calls that list the same keys in
+     * different orders cannot deadlock.
      *
-     * Fails at once for what is no length of time; everything else is told by the acquire.
+     * The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
+     * acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
+     * point.
+     *
+     * An invalid duration fails immediately; all other errors are reported by the returned acquire.
      */
     @Throws(TicketException::class)override fun `acquireAll`(`keys`: List<kotlin.String>, `wait`: kotlin.Double?, `lease`: kotlin.Double?, `minRemaining`: kotlin.Double?): AcquireAll {
             return FfiConverterTypeAcquireAll.lift(
@@ -3504,7 +3514,7 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * How the connections stand, in the order of the addresses.
+     * Returns the status of each connection, in address order.
      */
     @Throws(TicketException::class)override fun `connections`(): List<Connection> {
             return FfiConverterSequenceTypeConnection.lift(
@@ -3521,9 +3531,9 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * Gives back the lock that was granted under exactly this token.
+     * Releases the lock that was granted with exactly this fencing token.
      *
-     * Fails as the release of a ticket does.
+     * Fails with the same errors as `Ticket.release`.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -3550,12 +3560,14 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * Ends the broker in order: no acquire begins any more, those that wait end (`Closed`, or
-     * `Indeterminate` where that cannot be known), and every lock that a ticket still holds is
-     * given back: what shall outlive the broker is detached before. Takes up to 5 s, and up to
-     * 2 s where no server answers. Doing it twice does no harm.
+     * Shuts the client down gracefully.
      *
-     * A broker that is let go without it ends, too, when its last ticket is gone.
+     * New acquires are rejected, and pending ones fail with `Closed`, or with `Indeterminate` if their
+     * outcome is unknown. Every lock still held by a ticket is released, so first detach any ticket
+     * whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
+     * Idempotent.
+     *
+     * A client that is dropped without this call shuts down once its last ticket is gone.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -3580,8 +3592,8 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * One immediate try that never enters the queue: `Timeout` if the lock is held. The lease is
-     * that of `acquire`.
+     * Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
+     * held. `lease` is the same as for `acquire`.
      */
     @Throws(TicketException::class)override fun `tryAcquire`(`key`: kotlin.String, `lease`: kotlin.Double?): Acquire {
             return FfiConverterTypeAcquire.lift(
@@ -3600,10 +3612,10 @@ open class TicketBroker: Disposable, AutoCloseable, TicketBrokerInterface
 
     
     /**
-     * Waits until a session is open that can be asked for locks, for up to `timeout` seconds.
+     * Waits up to `timeout` seconds for an open session that can serve acquires.
      *
-     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that
-     * reason, with `NotConnected` when the time is over, with `Closed`.
+     * Fails with `Auth`, `Tls` or `WrongDomain` as soon as every connection fails for that reason, with
+     * `NotConnected` on timeout, or with `Closed`.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -3762,80 +3774,81 @@ public object FfiConverterTypeTicketBroker: FfiConverter<TicketBroker, Long> {
 
 
 /**
- * Several locks that are held, acquired together; they are used as a `Ticket` is.
+ * A set of held locks that were acquired together. Used like a `Ticket`.
  *
- * Give them back with `release`, which says which of them were not held any more. If they are let go
- * without that, they are given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports any locks that were no longer held. Tickets dropped without it are
+ * released in the background, but the timing depends on the garbage collector.
  *
- * Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and
- * is written only where neither stored one is greater.
+ * Each lock has its own fencing token. A resource protected by two locks must store both tokens and
+ * accept a write only if neither stored token is greater than the writer's.
  */
 public interface TicketsInterface {
     
     /**
-     * Turns the tickets into plain data, in the order of `tokens`. Nothing releases the locks by
-     * itself then, but the end of their leases.
+     * Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
+     * released automatically, except by lease expiry.
      */
     fun `detach`(): List<Grant>
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */
     fun `domain`(): kotlin.String?
     
     /**
-     * Gives all locks back in the background, as well as that can be done within 5 s; the leases
-     * end what fails. Does not wait. Does nothing if they were released, detached or given back.
+     * Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
+     * release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */
     fun `giveBack`()
     
     /**
-     * Renews all leases in the background, until the tickets are released, detached or given back,
-     * but for at most `up_to` seconds from now. What it returns tells when the first of the locks is
-     * lost in spite of it, before that is so.
+     * Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+     * `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
+     * to be lost.
      *
-     * Fails as that of one ticket does.
+     * Fails with the same errors as `Ticket.keep`.
      */
     fun `keep`(`upTo`: kotlin.Double): Kept
     
     /**
-     * What went wrong with other locks in the last `renew` or `release` that failed. Each error names
-     * its key.
+     * Returns the errors for the other locks in the last failed `renew` or `release`. Each error
+     * includes its key.
      */
     fun `others`(): List<TicketException>
     
     /**
-     * Gives all locks back, at the same time. Tried for up to 5 s; goes on in the background if
-     * nobody waits for it any more.
+     * Releases all locks concurrently. Retries for up to 5 s, and continues in the background if the
+     * caller stops waiting.
      *
-     * Fails as the release of one ticket does, for one of the locks, and with `NotHeld` before all
-     * others; `others` has the rest. What is in neither was released.
+     * Fails with the same errors as `Ticket.release`. The error describes one lock, with `NotHeld`
+     * taking precedence; `others` returns the errors for the rest. Locks reported in neither were
+     * released.
      */
     suspend fun `release`()
     
     /**
-     * What is surely left of all leases, in seconds: the least of what is left of each. 0 when
-     * nothing is, or when the tickets were released, detached or given back.
+     * A lower bound on the shortest remaining lease, in seconds. 0 once it has run down, or after
+     * `release`, `detach` or `give_back`.
      */
     fun `remaining`(): kotlin.Double
     
     /**
-     * Asks for leases that last `lease` seconds from now on, 1 to 250, all at the same time; the
-     * tokens stay. Tried for up to 5 s.
+     * Renews all leases concurrently for `lease` seconds from now (1 to 250). The tokens do not change.
+     * Retries for up to 5 s.
      *
-     * Fails as the renewal of one ticket does, for one of the locks; `others` has the rest.
+     * Fails with the same errors as `Ticket.renew`. The error describes one lock; `others` returns the
+     * errors for the rest.
      */
     suspend fun `renew`(`lease`: kotlin.Double)
     
     /**
-     * The fencing token of one of the locks; nothing if it is not among them.
+     * Returns the fencing token for `key`, or no value if the key is not in this set.
      */
     fun `token`(`key`: kotlin.String): kotlin.ULong?
     
     /**
-     * The name and the fencing token of each lock, in the order in which they were taken: that of the
-     * bytes of their names.
+     * Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
      */
     fun `tokens`(): List<LockToken>
     
@@ -3843,13 +3856,13 @@ public interface TicketsInterface {
 }
 
 /**
- * Several locks that are held, acquired together; they are used as a `Ticket` is.
+ * A set of held locks that were acquired together. Used like a `Ticket`.
  *
- * Give them back with `release`, which says which of them were not held any more. If they are let go
- * without that, they are given back, too, in the background; when a collector does so is up to it.
+ * Call `release`, which reports any locks that were no longer held. Tickets dropped without it are
+ * released in the background, but the timing depends on the garbage collector.
  *
- * Each lock has a fencing token of its own. What is protected by two of them stores both tokens, and
- * is written only where neither stored one is greater.
+ * Each lock has its own fencing token. A resource protected by two locks must store both tokens and
+ * accept a write only if neither stored token is greater than the writer's.
  */
 open class Tickets: Disposable, AutoCloseable, TicketsInterface
 {
@@ -3954,8 +3967,8 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * Turns the tickets into plain data, in the order of `tokens`. Nothing releases the locks by
-     * itself then, but the end of their leases.
+     * Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
+     * released automatically, except by lease expiry.
      */
     @Throws(TicketException::class)override fun `detach`(): List<Grant> {
             return FfiConverterSequenceTypeGrant.lift(
@@ -3972,8 +3985,8 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * The fencing domain, within which tokens compare, where the server named one: 32
-     * hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
+     * within a domain.
      */override fun `domain`(): kotlin.String? {
             return FfiConverterOptionalString.lift(
     callWithHandle {
@@ -3989,8 +4002,8 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * Gives all locks back in the background, as well as that can be done within 5 s; the leases
-     * end what fails. Does not wait. Does nothing if they were released, detached or given back.
+     * Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
+     * release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
      */override fun `giveBack`()
         = 
     callWithHandle {
@@ -4005,11 +4018,11 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * Renews all leases in the background, until the tickets are released, detached or given back,
-     * but for at most `up_to` seconds from now. What it returns tells when the first of the locks is
-     * lost in spite of it, before that is so.
+     * Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+     * `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
+     * to be lost.
      *
-     * Fails as that of one ticket does.
+     * Fails with the same errors as `Ticket.keep`.
      */
     @Throws(TicketException::class)override fun `keep`(`upTo`: kotlin.Double): Kept {
             return FfiConverterTypeKept.lift(
@@ -4027,8 +4040,8 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * What went wrong with other locks in the last `renew` or `release` that failed. Each error names
-     * its key.
+     * Returns the errors for the other locks in the last failed `renew` or `release`. Each error
+     * includes its key.
      */override fun `others`(): List<TicketException> {
             return FfiConverterSequenceTypeTicketError.lift(
     callWithHandle {
@@ -4044,11 +4057,12 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * Gives all locks back, at the same time. Tried for up to 5 s; goes on in the background if
-     * nobody waits for it any more.
+     * Releases all locks concurrently. Retries for up to 5 s, and continues in the background if the
+     * caller stops waiting.
      *
-     * Fails as the release of one ticket does, for one of the locks, and with `NotHeld` before all
-     * others; `others` has the rest. What is in neither was released.
+     * Fails with the same errors as `Ticket.release`. The error describes one lock, with `NotHeld`
+     * taking precedence; `others` returns the errors for the rest. Locks reported in neither were
+     * released.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -4073,8 +4087,8 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * What is surely left of all leases, in seconds: the least of what is left of each. 0 when
-     * nothing is, or when the tickets were released, detached or given back.
+     * A lower bound on the shortest remaining lease, in seconds. 0 once it has run down, or after
+     * `release`, `detach` or `give_back`.
      */override fun `remaining`(): kotlin.Double {
             return FfiConverterDouble.lift(
     callWithHandle {
@@ -4090,10 +4104,11 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * Asks for leases that last `lease` seconds from now on, 1 to 250, all at the same time; the
-     * tokens stay. Tried for up to 5 s.
+     * Renews all leases concurrently for `lease` seconds from now (1 to 250). The tokens do not change.
+     * Retries for up to 5 s.
      *
-     * Fails as the renewal of one ticket does, for one of the locks; `others` has the rest.
+     * Fails with the same errors as `Ticket.renew`. The error describes one lock; `others` returns the
+     * errors for the rest.
      */
     @Throws(TicketException::class)
     @Suppress("ASSIGNED_BUT_NEVER_ACCESSED_VARIABLE")
@@ -4119,7 +4134,7 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * The fencing token of one of the locks; nothing if it is not among them.
+     * Returns the fencing token for `key`, or no value if the key is not in this set.
      */override fun `token`(`key`: kotlin.String): kotlin.ULong? {
             return FfiConverterOptionalULong.lift(
     callWithHandle {
@@ -4136,8 +4151,7 @@ open class Tickets: Disposable, AutoCloseable, TicketsInterface
 
     
     /**
-     * The name and the fencing token of each lock, in the order in which they were taken: that of the
-     * bytes of their names.
+     * Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
      */override fun `tokens`(): List<LockToken> {
             return FfiConverterSequenceTypeLockToken.lift(
     callWithHandle {
@@ -4192,48 +4206,50 @@ public object FfiConverterTypeTickets: FfiConverter<Tickets, Long> {
 
 
 /**
- * The settings of a broker.
+ * Client settings.
  */
 data class BrokerSettings (
     /**
-     * Where the servers are, as `host:port`: all nodes of a cluster.
+     * The addresses of all cluster nodes, as `host:port`.
      */
     var `addresses`: List<kotlin.String>
     , 
     /**
-     * The older name of `secret`. Give one of the two.
+     * Legacy alias of `secret`. Set only one of the two.
      */
     var `token`: kotlin.ByteArray? = null 
     , 
     /**
-     * Speaks TLS. Default: plain TCP.
+     * Enables TLS. Default: plain TCP.
      */
     var `tls`: TlsSettings? = null 
     , 
     /**
-     * Talks only to servers of this fencing domain: 32 hexadecimal digits. Default: any.
+     * Restricts the client to servers in this fencing domain (32 hexadecimal digits). Default: any
+     * domain.
      */
     var `expectDomain`: kotlin.String? = null 
     , 
     /**
-     * How many acquires, and how many releases, may be pending at once. Default: 16,384.
+     * The maximum number of pending acquires and, separately, of pending releases. Default: 16,384.
      */
     var `maxPending`: kotlin.UInt? = null 
     , 
     /**
-     * Dials these addresses alone. By default a leader that a server names is dialled too.
+     * Connects only to `addresses`. By default the client also connects to a leader advertised by a
+     * server.
      */
     var `onlyConfigured`: kotlin.Boolean = false 
     , 
     /**
-     * What operators see beside the locks that this broker holds; the first 48 bytes count. Default:
-     * program and host, such as `payroll.rb@db3`; empty: no name.
+     * The name shown to operators for this client's locks, truncated to 48 bytes. Default: program and
+     * host, such as `payroll.rb@db3`. An empty string means no name.
      */
     var `clientName`: kotlin.String? = null 
     , 
     /**
-     * The secret shared with the servers, as bytes, which nothing prints by accident. It never
-     * crosses the wire. Default: none.
+     * The secret shared with the servers. It is passed as bytes to avoid accidental printing, and is
+     * never sent over the network. Default: none.
      */
     var `secret`: kotlin.ByteArray? = null 
     
@@ -4289,7 +4305,7 @@ public object FfiConverterTypeBrokerSettings: FfiConverterRustBuffer<BrokerSetti
 
 
 /**
- * How one connection stands.
+ * The status of one connection.
  */
 data class Connection (
     /**
@@ -4308,22 +4324,22 @@ data class Connection (
     var `domain`: kotlin.String?
     , 
     /**
-     * The server's node id.
+     * The server's node ID.
      */
     var `node`: kotlin.ULong?
     , 
     /**
-     * Whether that node leads.
+     * Whether the node is the leader.
      */
     var `leads`: kotlin.Boolean?
     , 
     /**
-     * Whether protocol extension 1 is spoken.
+     * Whether protocol extension 1 is in use.
      */
     var `extension`: kotlin.Boolean
     , 
     /**
-     * Why there is no session.
+     * The reason no session is open.
      */
     var `lastError`: kotlin.String?
     
@@ -4376,11 +4392,11 @@ public object FfiConverterTypeConnection: FfiConverterRustBuffer<Connection> {
 
 
 /**
- * A held lock as plain data; nothing releases it by itself. It is released by its key and token.
+ * A held lock as plain data. It is not released on drop; release it by key and token.
  */
 data class Grant (
     /**
-     * The lock's name.
+     * The lock's key.
      */
     var `key`: kotlin.String
     , 
@@ -4390,17 +4406,17 @@ data class Grant (
     var `token`: kotlin.ULong
     , 
     /**
-     * The owner number of the acquire.
+     * The owner ID of the acquire.
      */
     var `owner`: kotlin.ULong
     , 
     /**
-     * The fencing domain, where the server named one: 32 hexadecimal digits.
+     * The fencing domain (32 hexadecimal digits), if the server reported one.
      */
     var `domain`: kotlin.String?
     , 
     /**
-     * What was surely left of the lease when the ticket was detached, in seconds.
+     * A lower bound on the remaining lease time when the ticket was detached, in seconds.
      */
     var `remaining`: kotlin.Double
     
@@ -4447,16 +4463,16 @@ public object FfiConverterTypeGrant: FfiConverterRustBuffer<Grant> {
 
 
 /**
- * One of several locks that are held.
+ * The key and fencing token of one lock in a set.
  */
 data class LockToken (
     /**
-     * The lock's name.
+     * The lock's key.
      */
     var `key`: kotlin.String
     , 
     /**
-     * Its fencing token.
+     * The lock's fencing token.
      */
     var `token`: kotlin.ULong
     
@@ -4494,17 +4510,17 @@ public object FfiConverterTypeLockToken: FfiConverterRustBuffer<LockToken> {
 
 
 /**
- * Where an acquire stands in the queue of its key.
+ * The position of an acquire in its key's queue.
  */
 data class Place (
     /**
-     * 1 is the head of the queue. 0: not in the queue, because the acquire was not sent yet, or
-     * is over.
+     * The queue position; 1 is the head. 0 means not queued: the acquire has not been sent yet or has
+     * completed.
      */
     var `place`: kotlin.UInt
     , 
     /**
-     * How many wait for the key.
+     * The number of waiters for the key.
      */
     var `waiters`: kotlin.UInt
     
@@ -4542,30 +4558,30 @@ public object FfiConverterTypePlace: FfiConverterRustBuffer<Place> {
 
 
 /**
- * How a server's certificate is verified.
+ * Server certificate verification settings.
  *
- * By default the operating system's own verifier and roots check the chain, and the host
- * part of each address is the name that the certificate must have.
+ * By default the chain is checked with the operating system's verifier and root certificates, and the
+ * certificate must match the host part of each address.
  */
 data class TlsSettings (
     /**
-     * A PEM file with the certificates to trust, in place of the system's.
+     * A PEM file of certificates to trust instead of the system roots.
      */
     var `caFile`: kotlin.String? = null 
     , 
     /**
-     * The same as bytes; both may be given.
+     * Trusted certificates as PEM bytes. Can be combined with `ca_file`.
      */
     var `caPem`: kotlin.ByteArray? = null 
     , 
     /**
-     * The name that the certificate must have, in place of each address's host.
+     * The name that the certificate must match, instead of each address's host.
      */
     var `serverName`: kotlin.String? = null 
     , 
     /**
-     * Turns every check of the certificate off: anyone on the path can then read and change
-     * all that is said, and hand out locks. For experiments only.
+     * Disables all certificate verification. An on-path attacker can then read and modify all traffic
+     * and forge grants. For testing only.
      */
     var `dangerouslyAcceptAnyCertificate`: kotlin.Boolean = false 
     
@@ -4611,32 +4627,32 @@ public object FfiConverterTypeTlsSettings: FfiConverterRustBuffer<TlsSettings> {
 
 
 /**
- * Why a request did not end as asked: one case for each next step that a caller may take.
+ * A failed request. Each variant calls for a different reaction from the caller.
  */
 sealed class TicketException: kotlin.Exception() {
     
     /**
-     * The wait ran out in the queue. Not acquired.
+     * The wait timed out in the queue. The lock was not acquired.
      */
     class Timeout(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4645,27 +4661,28 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The server said no: it is at a limit, or does not lead now. Not acquired, or not renewed.
+     * The server rejected the request because it reached a limit or is not the leader. The lock was
+     * not acquired, or not renewed.
      */
     class Busy(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4674,27 +4691,28 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * No usable connection in time. Not acquired: nothing was sent. Or not known to be renewed.
+     * No connection became usable in time. An acquire was not sent, so the lock was not acquired; a
+     * renewal is unconfirmed.
      */
     class NotConnected(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4703,28 +4721,28 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The acquire was sent and its outcome is unknown. Do not enter the critical section;
-     * verifying the acquire can clear it up.
+     * The acquire was sent, but its outcome is unknown. Do not enter the critical section; call
+     * `verify` to resolve the outcome.
      */
     class Indeterminate(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4733,27 +4751,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The lock came with too little of its lease left, and was released.
+     * The lock was granted with too little lease time remaining and was released.
      */
     class InsufficientLease(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4762,27 +4780,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * Not held under that token: the lease ran out, or it was released before.
+     * The lock is not held with this token: the lease expired or the lock was already released.
      */
     class NotHeld(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4791,27 +4809,28 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The release was not confirmed in time. The lease will end the lock.
+     * The release was not confirmed in time. The lock is released at the latest when its lease
+     * expires.
      */
     class ReleaseUnconfirmed(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4820,27 +4839,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The server refused the client secret.
+     * The server rejected the client secret.
      */
     class Auth(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4849,27 +4868,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * TLS could not be set up, or the certificate is not trusted.
+     * TLS setup failed or the certificate is not trusted.
      */
     class Tls(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4878,27 +4897,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The server belongs to another fencing domain than the expected one.
+     * The server does not belong to the expected fencing domain.
      */
     class WrongDomain(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4907,27 +4926,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * An argument breaks a rule; nothing was sent.
+     * An argument is invalid; nothing was sent.
      */
     class InvalidInput(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4936,27 +4955,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * Too many requests are pending in this client; nothing was sent.
+     * This client has too many pending requests; nothing was sent.
      */
     class ClientCapacity(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4965,27 +4984,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The broker is closed.
+     * The client is closed.
      */
     class Closed(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -4994,27 +5013,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * The server does not speak the protocol extension that this needs.
+     * The server does not support the required protocol extension.
      */
     class Unsupported(
         
         /**
-         * What happened where, with each cause.
+         * The error message, including its context and causes.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, if it was a legal one.
+         * The requested key, if it was valid.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, as the server knows it.
+         * The owner ID of the acquire, as known to the server.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token that a renewal or a release named.
+         * The fencing token passed to the renewal or release.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -5028,22 +5047,22 @@ sealed class TicketException: kotlin.Exception() {
     class Cancelled(
         
         /**
-         * What happened where.
+         * The error message, including its context.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -5052,27 +5071,28 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * It belongs to the process of which this one is a fork. Make a broker in each child.
+     * The object was inherited from the parent process across a fork. Create a new client in each
+     * child.
      */
     class Forked(
         
         /**
-         * What happened where.
+         * The error message, including its context.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -5081,27 +5101,27 @@ sealed class TicketException: kotlin.Exception() {
     }
     
     /**
-     * This library panicked, which is a mistake in it. The outcome of the request is unknown.
+     * This library panicked, which is a bug. The outcome of the request is unknown.
      */
     class Internal(
         
         /**
-         * What happened where.
+         * The error message, including its context.
          */
         val `reason`: kotlin.String, 
         
         /**
-         * The key that was asked for, where that is known.
+         * The requested key, if known.
          */
         val `key`: kotlin.String?, 
         
         /**
-         * The owner number of the acquire, where that is known.
+         * The owner ID of the acquire, if known.
          */
         val `owner`: kotlin.ULong?, 
         
         /**
-         * The fencing token, where there is one.
+         * The fencing token, if any.
          */
         val `token`: kotlin.ULong?
         ) : TicketException() {
@@ -5890,7 +5910,7 @@ public object FfiConverterSequenceTypeTicketError: FfiConverterRustBuffer<List<T
 
 
         /**
-         * The version of this library.
+         * Returns the version of this library.
          */ fun `version`(): kotlin.String {
             return FfiConverterString.lift(
     uniffiRustCall() { _status ->
