@@ -65,12 +65,13 @@ async fn start(args: &Args) -> Result<Server> {
     }
     let options = Options { listen: Some(args.listen), admin: Some(args.admin), ..Options::default() };
     Server::start(Config::new(options, Secrets::default())?).await.map_err(|error| {
-        if let StartError::Listen { setting, address, source } = &error
+        if let StartError::Listen { address, source, .. } = &error
             && source.kind() == ErrorKind::AddrInUse
         {
+            // Both flags, because another demo or server usually holds both ports.
             return anyhow!(
-                "{address} is already in use. Stop the program that listens there, or let the demo pick a free \
-                 port:\n\n    cargo run -p ticketing-demo -- --{setting} 127.0.0.1:0"
+                "{address} is already in use. Stop the program that listens there, or let the demo pick free \
+                 ports:\n\n    cargo run -p ticketing-demo -- --listen 127.0.0.1:0 --admin 127.0.0.1:0"
             );
         }
         anyhow!("{error}")

@@ -52,13 +52,14 @@ fn prints_the_output_in_the_readme_and_keeps_serving() {
 }
 
 #[test]
-fn names_the_flag_to_change_when_a_port_is_in_use() {
+fn advises_free_ports_for_both_listeners_when_either_is_in_use() {
     let listener = TcpListener::bind(ANY_PORT).unwrap();
     let taken = listener.local_addr().unwrap().to_string();
-    for (flag, mut demo) in [("--listen", demo(&taken, ANY_PORT)), ("--admin", demo(ANY_PORT, &taken))] {
+    for mut demo in [demo(&taken, ANY_PORT), demo(ANY_PORT, &taken)] {
         let output = demo.output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{stderr}");
-        assert!(stderr.contains(&taken) && stderr.contains(&format!("-- {flag} {ANY_PORT}")), "{stderr}");
+        let advice = format!("-- --listen {ANY_PORT} --admin {ANY_PORT}");
+        assert!(stderr.contains(&taken) && stderr.contains(&advice), "{stderr}");
     }
 }
