@@ -45,7 +45,7 @@ use crate::broker::{Phase, Shared};
 use crate::connection_error::chain;
 use crate::input::Invalid;
 pub use crate::input::MULTI_LOCK_KEYS;
-#[doc(hidden)]
+/// Alias of `MULTI_LOCK_KEYS`.
 pub use crate::input::MULTI_LOCK_KEYS as TOGETHER;
 pub use crate::threads::{block_on, without_signals};
 use crate::{Builder, Ticket, TicketBroker, TicketError};
