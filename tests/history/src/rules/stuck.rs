@@ -13,13 +13,20 @@ type Span = (Nanos, Nanos);
 pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
     let Some(late) = facts.rules.late_answer else { return };
     let mut rejected: HashMap<&str, Vec<Span>> = HashMap::new();
+    let mut timed_out: HashMap<&str, Vec<Span>> = HashMap::new();
     if facts.rules.busy {
         // A grant that was lost with its leader before it committed blocked other acquires meanwhile.
         for op in &facts.history.ops {
-            if let (Call::Acquire { .. }, Some(Returned { at, outcome: Outcome::Busy })) =
-                (&op.call, op.returned)
-            {
+            let (Call::Acquire { wait_secs, .. }, Some(Returned { at, outcome })) = (&op.call, op.returned)
+            else {
+                continue;
+            };
+            if outcome == Outcome::Busy {
                 rejected.entry(&op.key).or_default().push((op.invoked, at));
+            } else if outcome == Outcome::TimedOut && *wait_secs > 0 {
+                // Its wait may have elapsed during the failover. This excuses only tries, so that
+                // stuck waiters cannot excuse each other.
+                timed_out.entry(&op.key).or_default().push((op.invoked, at));
             }
         }
     }
@@ -47,7 +54,10 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if *wait_secs == 0 {
             let begun = held.partition_point(|&(from, _)| from <= returned.at);
             let last = begun.checked_sub(1).and_then(|last| held.get(last));
-            if last.is_none_or(|&(_, to)| to < op.invoked) {
+            let mut lost = timed_out.get(&*op.key).into_iter().flatten();
+            if last.is_none_or(|&(_, to)| to < op.invoked)
+                && !lost.any(|&(from, to)| from <= returned.at && op.invoked <= to)
+            {
                 found.add(Rule::Stuck, &[op], "timed out although the key was free".to_owned());
             }
             continue;

@@ -355,24 +355,28 @@ fn a_failed_try_on_a_free_key() {
 /// A grant that was lost with its leader explains only the acquires that overlap it.
 #[test]
 fn a_failed_try_during_an_uncommitted_grant() {
-    let acquire = |id, invoked, outcome| Op {
+    let acquire = |id, wait_secs: u8, invoked, outcome| Op {
         id,
         process: id,
         sent: None,
         key: "key".to_owned(),
-        call: Call::acquire(0, 1),
+        call: Call::acquire(wait_secs, 1),
         invoked,
-        returned: Some(Returned { at: invoked + 2 * MS, outcome }),
+        returned: Some(Returned { at: invoked + u64::from(wait_secs) * SECOND + 2 * MS, outcome }),
     };
-    let rules = Rules { busy: true, ..Rules::default() };
-    for (refused_at, broken) in [(SECOND + MS, false), (SECOND + 3 * MS, true)] {
-        let ops = vec![acquire(1, SECOND, Outcome::Busy), acquire(2, refused_at, Outcome::TimedOut)];
-        let violations = check(&History { ops, notes: Vec::new() }, &rules);
-        assert_eq!(
-            violations.iter().any(|violation| violation.rule == Rule::Stuck),
-            broken,
-            "{violations:?}"
-        );
+    // The client reports the lost grant as `Busy`, or as a timeout if its wait has elapsed by then.
+    for (wait_secs, outcome) in [(0, Outcome::Busy), (1, Outcome::TimedOut)] {
+        let after = SECOND + u64::from(wait_secs) * SECOND + 3 * MS;
+        for (busy, tried_at, broken) in
+            [(true, SECOND + MS, false), (true, after, true), (false, SECOND + MS, true)]
+        {
+            let ops =
+                vec![acquire(1, wait_secs, SECOND, outcome), acquire(2, 0, tried_at, Outcome::TimedOut)];
+            let rules = Rules { busy, late_answer: Some(SECOND), ..Rules::default() };
+            let violations = check(&History { ops, notes: Vec::new() }, &rules);
+            let is_stuck = violations.iter().any(|violation| violation.rule == Rule::Stuck);
+            assert_eq!(is_stuck, broken, "{outcome:?}: {violations:?}");
+        }
     }
 }
 
