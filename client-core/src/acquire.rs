@@ -40,7 +40,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 ///
 /// The future can be dropped at any time without affecting other requests. An unsent request is never sent. A
 /// sent request is removed from the server's queue (with protocol extension 1). If a grant still arrives, the
-/// client releases it immediately, however many acquires are dropped at once.
+/// client releases it immediately, however many acquires are dropped at once. If the response is lost, the
+/// client verifies the acquire in the background and releases any grant.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
@@ -277,6 +278,7 @@ impl Acquire {
             | Response::NotRenewed
             | Response::Released
             | Response::NotHeld
+            | Response::Stalled(_)
             | Response::Place { .. } => Err(self.runtime_gone()),
         })
     }
@@ -339,9 +341,7 @@ impl Acquire {
     fn no_session_error(&mut self, no_session: NoSession) -> Cause {
         match (self.lost.take(), no_session) {
             (Some(lost), _) => self.indeterminate(lost.unanswered),
-            (None, NoSession::Closed) => Cause::Closed,
-            (None, NoSession::Refused(error)) => Cause::Refused(error),
-            (None, NoSession::Late(error)) => Cause::NotConnected(error),
+            (None, no_session) => no_session.into(),
         }
     }
 
@@ -436,15 +436,25 @@ impl Future for Acquire {
 
 impl Drop for Acquire {
     fn drop(&mut self) {
-        let Step::Sent(response) = &mut self.step else { return };
-        // Closing the channel prevents further responses. One that already arrived is dropped here, which
-        // releases its grant.
-        response.close();
-        if response.try_recv().is_err()
-            && let Some(handle) = &self.handle
-        {
-            // If the session is closed, there is nothing to cancel.
-            let _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
+        // While reattaching, no session tracks the original request.
+        let mut is_orphan =
+            matches!(self.step, Step::Verify(..)) || self.lost.is_some() && !matches!(self.step, Step::Done);
+        if let Step::Sent(response) = &mut self.step {
+            // Closing the channel prevents further responses. One that already arrived is dropped here,
+            // which releases its grant.
+            response.close();
+            match (response.try_recv(), &self.handle) {
+                (Ok(Response::Granted { .. } | Response::TimedOut | Response::Busy), _) => is_orphan = false,
+                (Ok(response), _) => is_orphan |= response.is_unresolved(),
+                // If the session is closed, there is nothing to cancel.
+                (Err(_), Some(handle)) => {
+                    _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
+                }
+                (Err(_), None) => {}
+            }
+        }
+        if is_orphan {
+            self.broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
         }
     }
 }

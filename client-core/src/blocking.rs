@@ -45,7 +45,7 @@ pub struct Ticket(crate::Ticket);
 #[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets(crate::Tickets);
 
-/// A handle that monitors an auto-renewed lock. See [`Ticket::keep`].
+/// A handle that reports the loss of a lock. See [`Ticket::keep`] and [`Ticket::enter`].
 #[derive(Clone, Debug)]
 pub struct Kept(crate::Kept);
 
@@ -156,7 +156,7 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_with(key, options)).map(Ticket)
     }
 
-    /// Acquires 2 to 32 locks, all or nothing, without deadlocks.
+    /// Acquires 1 to 32 locks, all or nothing, without deadlocks.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -194,6 +194,22 @@ impl TicketBroker {
         options: AcquireOptions,
     ) -> Result<Tickets, TicketError> {
         block_on(self.0.broker().acquire_all_with(keys, options)).map(Tickets)
+    }
+
+    /// Takes over a detached lock, and renews it for `lease` from now.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
+    pub fn adopt(&self, grant: &Grant, lease: Duration) -> Result<Ticket, TicketError> {
+        block_on(self.0.broker().adopt(grant, lease)).map(Ticket)
+    }
+
+    /// Takes over 1 to 32 detached locks, all or nothing.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
+    pub fn adopt_all(&self, grants: &[Grant], lease: Duration) -> Result<Tickets, TicketError> {
+        block_on(self.0.broker().adopt_all(grants, lease)).map(Tickets)
     }
 
     /// Releases the lock if it is held under `token`.
@@ -275,8 +291,8 @@ impl Ticket {
         block_on(self.0.renew(lease))
     }
 
-    /// Auto-renews the lease on the client's thread for at most `up_to` from now, until the ticket is
-    /// released, detached or dropped.
+    /// Auto-renews the lease on the client's thread until the ticket is released, detached or dropped, or
+    /// `up_to` has elapsed.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -301,6 +317,30 @@ impl Ticket {
     /// See [`Ticket::keep`](crate::Ticket::keep).
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         self.0.keep(up_to).map(Kept)
+    }
+
+    /// Marks the start of the critical section. The returned handle reports when the work must stop.
+    ///
+    /// # Errors
+    /// See [`Ticket::enter`](crate::Ticket::enter).
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.0.enter().map(Kept)
+    }
+
+    /// Ends the critical section and releases the lock. After a loss, the lease is left to expire instead.
+    ///
+    /// # Errors
+    /// See [`Ticket::exit`](crate::Ticket::exit).
+    pub fn exit(self) -> Result<(), TicketError> {
+        block_on(self.0.exit())
+    }
+
+    /// Delays the release of the lock until `duration` (at most 250 s) after the grant.
+    ///
+    /// # Errors
+    /// See [`Ticket::hold_at_least`](crate::Ticket::hold_at_least).
+    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        block_on(self.0.hold_at_least(duration))
     }
 
     /// Releases the lock, and reports whether it was still held.
@@ -351,13 +391,37 @@ impl Tickets {
         block_on(self.0.renew(lease))
     }
 
-    /// Auto-renews all leases for at most `up_to` from now. The returned handle reports when any lock is
+    /// Auto-renews all leases until `up_to` has elapsed. The returned handle reports when any lock is
     /// lost.
     ///
     /// # Errors
     /// See [`Tickets::keep`](crate::Tickets::keep).
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         self.0.keep(up_to).map(Kept)
+    }
+
+    /// Marks the start of the critical section. The returned handle reports when the work must stop.
+    ///
+    /// # Errors
+    /// See [`Tickets::enter`](crate::Tickets::enter).
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.0.enter().map(Kept)
+    }
+
+    /// Ends the critical section and releases all locks. After a loss, the lease is left to expire instead.
+    ///
+    /// # Errors
+    /// See [`Tickets::exit`](crate::Tickets::exit).
+    pub fn exit(self) -> Result<(), TicketError> {
+        block_on(self.0.exit())
+    }
+
+    /// Delays the release of all locks until `duration` (at most 250 s) after the grant.
+    ///
+    /// # Errors
+    /// See [`Tickets::hold_at_least`](crate::Tickets::hold_at_least).
+    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        block_on(self.0.hold_at_least(duration))
     }
 
     /// Releases all locks, and reports those that were no longer held.
@@ -393,5 +457,11 @@ impl Kept {
     #[must_use]
     pub fn loss_reason(&self) -> Option<crate::LossReason> {
         self.0.loss_reason()
+    }
+
+    /// See [`Kept::warning`](crate::Kept::warning).
+    #[must_use]
+    pub fn warning(&self) -> Option<&str> {
+        self.0.warning()
     }
 }

@@ -6,15 +6,18 @@ use std::time::Duration;
 use tracing::Instrument as _;
 
 use crate::acquire::Acquire;
-use crate::broker::{BrokerRef, ConnectionStatus, NoSession, Phase, Shared};
+use crate::adopt::adopt;
+use crate::broker::{BrokerRef, ConnectionStatus, Phase, Shared};
 use crate::clock::nanos;
 use crate::error::{Cause, TicketError};
+use crate::grant::Grant;
 use crate::held_locks::Lock;
-use crate::input::check_key;
-use crate::multi_lock::AcquireAll;
+use crate::input::{Invalid, check_key};
+use crate::multi_lock::{AcquireAll, Tickets};
 use crate::options::AcquireOptions;
 use crate::quota::QuotaClass;
 use crate::release::ExplicitRelease;
+use crate::ticket::Ticket;
 
 /// The client. It acquires and releases locks, and manages its own connections.
 ///
@@ -78,12 +81,12 @@ impl TicketBroker {
         Acquire::new(Arc::clone(&self.0), key, &options)
     }
 
-    /// Acquires 2 to 32 locks, all or nothing. Waits up to `wait` in total, then holds each lock for at most
-    /// `lease`.
+    /// Acquires 1 to 32 locks, all or nothing. Waits up to `wait` in total, then holds each lock for at most
+    /// `lease`. Duplicate keys are ignored.
     ///
     /// The locks are acquired sequentially in bytewise key order, regardless of the order of `keys`, so
     /// multi-lock acquires cannot deadlock with each other. Locks already held are
-    /// [renewed](crate::Ticket::renew) while the call waits, and once more after the last grant. If the
+    /// [renewed](Ticket::renew) while the call waits, and once more after the last grant. If the
     /// server does not support renewal, their leases keep running down.
     ///
     /// ```
@@ -111,7 +114,6 @@ impl TicketBroker {
     ///   is [closed](TicketBroker::close) first. [`TicketError::verify`] waits for a definite outcome, but
     ///   never returns the lock.
     /// - `InsufficientLease`: at the last grant, this lock's lease had expired or had too little time left.
-    /// - `InvalidInput`: also for a duplicate key.
     /// - `Timeout`: can be up to 1 s late, because servers count whole seconds.
     pub fn acquire_all<K: AsRef<str>>(
         &self,
@@ -135,11 +137,55 @@ impl TicketBroker {
         AcquireAll::new(Arc::clone(&self.0), keys, options)
     }
 
-    /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a
-    /// [`Grant`](crate::Grant); a ticket releases its own lock.
+    /// Takes over a [detached](Ticket::detach) lock, whichever client acquired it. The server confirms the
+    /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change.
+    ///
+    /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that. A grant
+    /// carries no exclusive claim, so hand it to only one process.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # use std::time::Duration;
+    /// # use ticketing::{Grant, TicketBroker};
+    /// # let (web, worker) = (TicketBroker::connect([&address])?, TicketBroker::connect([&address])?);
+    /// let lease = Duration::from_secs(30);
+    /// let message = web.try_acquire("order:7", lease).await?.detach().to_json();
+    ///
+    /// let ticket = worker.adopt(&Grant::from_json(&message)?, lease).await?;
+    /// ticket.renew(lease * 2).await?;
+    /// ticket.release().await?;
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     ///
     /// # Errors
-    /// The errors of [`Ticket::release`](crate::Ticket::release), and `InvalidInput`. After `ClientCapacity`
+    /// After an error or a cancellation, the lock is still detached.
+    ///
+    /// - `NotHeld`: the lease has expired, the lock was released, or the grant was never issued.
+    /// - `WrongDomain`: the grant comes from another fencing domain.
+    /// - The other errors of [`Ticket::renew`].
+    pub async fn adopt(&self, grant: &Grant, lease: Duration) -> Result<Ticket, TicketError> {
+        let (mut tickets, _) = adopt(&self.0, std::slice::from_ref(grant), lease).await?;
+        tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
+    }
+
+    /// Takes over 1 to 32 detached locks, all or nothing.
+    ///
+    /// # Errors
+    /// See [`adopt`](TicketBroker::adopt).
+    pub async fn adopt_all(&self, grants: &[Grant], lease: Duration) -> Result<Tickets, TicketError> {
+        let (tickets, lease_secs) = adopt(&self.0, grants, lease).await?;
+        Ok(Tickets::new(tickets, Arc::clone(&self.0), lease_secs))
+    }
+
+    /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a
+    /// [`Grant`]; a ticket releases its own lock.
+    ///
+    /// # Errors
+    /// The errors of [`Ticket::release`], and `InvalidInput`. After `ClientCapacity`
     /// there is no background release, so retry the call.
     pub async fn release(&self, key: &str, token: u64) -> Result<(), TicketError> {
         check_key(key)?;
@@ -160,11 +206,7 @@ impl TicketBroker {
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), TicketError> {
         let until = self.0.0.now().saturating_add(nanos(timeout));
         let ready = Arc::clone(&self.0.0).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
-        Ok(ready.map(drop).map_err(|no_session| match no_session {
-            NoSession::Closed => Cause::Closed,
-            NoSession::Refused(error) => Cause::Refused(error),
-            NoSession::Late(error) => Cause::NotConnected(error),
-        })?)
+        Ok(ready.map(drop).map_err(Cause::from)?)
     }
 
     /// Returns the state shared with the tasks. Holding it does not keep the client running.
@@ -183,13 +225,20 @@ impl TicketBroker {
     /// New acquires are rejected, and pending ones fail with `Closed`, or `Indeterminate` if their outcome is
     /// unknown. Every lock that a ticket still holds is released, and then all tasks exit.
     ///
-    /// Those tickets report zero [remaining](crate::Ticket::remaining) time, and releasing them returns
-    /// `Closed`. To let a lock outlive the client, [detach](crate::Ticket::detach) it first.
+    /// Those tickets report zero [remaining](Ticket::remaining) time, and releasing them returns
+    /// `Closed`. To let a lock outlive the client, [detach](Ticket::detach) it first.
     ///
-    /// Returns within 5 s, or within 2 s if no server responds. A lock whose release is unconfirmed by then
+    /// A [running section](Ticket::enter) is notified instead, and has 5 s to end. Otherwise its lease is
+    /// left to expire, as is that of a lock within its [minimum hold](Ticket::hold_at_least).
+    ///
+    /// The rest takes at most 5 s, or 2 s if no server responds. A lock whose release is unconfirmed by then
     /// is left to expire. Shutdown continues if the future is dropped, and `close` is idempotent.
     pub async fn close(&self) {
-        self.0.0.directory.advance(Phase::Draining);
+        self.start_close();
         self.0.0.reached(Phase::Done).await;
+    }
+
+    pub(crate) fn start_close(&self) {
+        self.0.0.directory.advance(Phase::Draining);
     }
 }

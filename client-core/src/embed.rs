@@ -1,7 +1,7 @@
-//! A client with a dedicated thread, on which the language bindings and [`blocking`](crate::blocking)
-//! are built.
+//! A client with a dedicated thread, on which [`bridge`](crate::bridge) and [`blocking`](crate::blocking) are
+//! built. A language binding should use the former.
 //!
-//! A language without a Rust runtime starts an [`Embedded`] client, submits futures created from its
+//! A program without a Rust runtime starts an [`Embedded`] client, submits futures created from its
 //! [`broker`](Embedded::broker), and receives callbacks.
 //!
 //! ```
@@ -39,7 +39,8 @@ use futures_util::FutureExt as _;
 use tokio::task::AbortHandle;
 
 pub use self::batch::after_batch;
-use self::intake::{Intake, WakePolicy};
+use self::intake::Intake;
+pub(crate) use self::intake::WakePolicy;
 pub use self::locks::Locks;
 use crate::broker::{Phase, Shared};
 use crate::connection_error::chain;
@@ -67,7 +68,7 @@ struct BrokerThread {
     thread: Mutex<Option<JoinHandle<()>>>,
     process: u32,
     /// The number of in-flight submissions.
-    under_way: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
     intake: Arc<Intake<Job>>,
 }
 
@@ -77,7 +78,7 @@ type Job = Box<dyn FnOnce(&Here) + Send>;
 /// The context passed to a [job](Embedded::run) that runs on the client thread.
 #[derive(Debug)]
 pub struct Here {
-    under_way: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
 }
 
 /// A handle to a future that a job started.
@@ -101,19 +102,19 @@ impl Embedded {
     /// # Errors
     /// The errors of [`Builder::build`], or `InvalidInput` if the thread cannot be started.
     pub fn start(builder: Builder) -> Result<Self, TicketError> {
-        let (answer, started) = mpsc::channel();
-        let under_way = Arc::new(AtomicUsize::new(0));
+        let (report, started) = mpsc::channel();
+        let in_flight = Arc::new(AtomicUsize::new(0));
         let intake = Arc::new(Intake::new());
-        let (submissions, jobs) = (Arc::clone(&under_way), Arc::clone(&intake));
-        let life = move || run(builder, &answer, &Here { under_way: submissions }, &jobs);
+        let (submissions, jobs) = (Arc::clone(&in_flight), Arc::clone(&intake));
+        let main = move || run(builder, &report, &Here { in_flight: submissions }, &jobs);
         let thread = thread::Builder::new().name("ticketing".to_owned());
-        let thread = without_signals(|| thread.spawn(life)).map_err(Invalid::NoThread)?;
+        let thread = without_signals(|| thread.spawn(main)).map_err(Invalid::NoThread)?;
         // The thread reports its startup result before doing anything else.
         let gone = |_| Invalid::NoThread(std::io::ErrorKind::BrokenPipe.into());
         let broker = started.recv().map_err(gone)??;
         let id = thread.thread().id();
         let (thread, process) = (Mutex::new(Some(thread)), std::process::id());
-        let thread = BrokerThread { id, thread, process, under_way, intake };
+        let thread = BrokerThread { id, thread, process, in_flight, intake };
         Ok(Self { broker, thread: Arc::new(thread) })
     }
 
@@ -173,15 +174,15 @@ impl Embedded {
         self.thread.intake.wake();
     }
 
-    fn submit_by<F, D>(&self, future: F, done: D, ring: WakePolicy) -> Submission
+    fn submit_by<F, D>(&self, future: F, done: D, policy: WakePolicy) -> Submission
     where
         F: Future<Output: Send> + Send + 'static,
         D: FnOnce(Option<F::Output>) + Send + 'static,
     {
-        let told = Told::new(&self.thread.under_way, done);
+        let callback = CallOnce::new(&self.thread.in_flight, done);
         let task = Arc::new(OnceLock::new());
         let begun = Arc::clone(&task);
-        self.thread.intake.push(Box::new(move |_| _ = begun.set(spawn(future, told))), ring);
+        self.thread.intake.push(Box::new(move |_| _ = begun.set(spawn(future, callback))), policy);
         Submission { thread: Arc::clone(&self.thread), task }
     }
 
@@ -212,6 +213,11 @@ impl Embedded {
         self.thread.intake.push(Box::new(job), WakePolicy::Now);
     }
 
+    /// Like [`run`](Self::run), but returns the job if the thread has exited.
+    pub(crate) fn try_run(&self, job: Job, policy: WakePolicy) -> Result<(), Job> {
+        self.thread.intake.try_push(job, policy)
+    }
+
     /// Whether the current thread is the client thread, on which `done` is called and nothing may block
     /// on the client.
     #[must_use]
@@ -236,11 +242,10 @@ impl Embedded {
         if self.is_inherited() {
             return;
         }
+        self.broker.start_close();
         if self.is_own_thread() {
-            self.broker.shared().directory.advance(Phase::Draining);
             return;
         }
-        self.broker.shared().directory.advance(Phase::Draining);
         // A second caller blocks on the mutex, and so also waits for the thread to exit. No future is
         // awaited, because this must also work while the calling thread is exiting.
         let mut thread = self.thread.thread.lock().unwrap_or_else(PoisonError::into_inner);
@@ -269,7 +274,7 @@ impl Here {
         F: Future<Output: Send> + Send + 'static,
         D: FnOnce(Option<F::Output>) + Send + 'static,
     {
-        Begun(spawn(future, Told::new(&self.under_way, done)))
+        Begun(spawn(future, CallOnce::new(&self.in_flight, done)))
     }
 }
 
@@ -280,13 +285,13 @@ impl Begun {
     }
 }
 
-fn spawn<F, D>(future: F, mut told: Told<F::Output, D>) -> AbortHandle
+fn spawn<F, D>(future: F, mut callback: CallOnce<F::Output, D>) -> AbortHandle
 where
     F: Future<Output: Send> + Send + 'static,
     D: FnOnce(Option<F::Output>) + Send + 'static,
 {
     // An async block would store the future twice, and the whole task is copied several times.
-    tokio::spawn(future.map(move |outcome| told.tell(Some(outcome)))).abort_handle()
+    tokio::spawn(future.map(move |outcome| callback.call(Some(outcome)))).abort_handle()
 }
 
 impl Submission {
@@ -349,11 +354,11 @@ pub fn message(error: &TicketError) -> String {
 const LAST_POLLS: usize = 64;
 
 /// The main function of the client thread.
-fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &Intake<Job>) {
+fn run(builder: Builder, report: &mpsc::Sender<Started>, here: &Here, intake: &Intake<Job>) {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = answer.send(Err(Invalid::NoThread(error).into()));
+            let _ = report.send(Err(Invalid::NoThread(error).into()));
             return;
         }
     };
@@ -361,7 +366,7 @@ fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &I
         let built = builder.build();
         let shared: Option<Arc<Shared>> = built.as_ref().ok().map(TicketBroker::shared);
         // If the caller is gone, the client is dropped, which shuts it down.
-        let _ = answer.send(built);
+        let _ = report.send(built);
         if let Some(shared) = shared {
             tokio::select! {
                 () = shared.reached(Phase::Done) => {}
@@ -370,7 +375,7 @@ fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &I
         }
         intake.close(|job| here.run(job));
         for _ in 0..LAST_POLLS {
-            if here.under_way.load(Ordering::Acquire) == 0 {
+            if here.in_flight.load(Ordering::Acquire) == 0 {
                 break;
             }
             tokio::task::yield_now().await;
@@ -381,43 +386,43 @@ fn run(builder: Builder, answer: &mpsc::Sender<Started>, here: &Here, intake: &I
 }
 
 /// Invokes the callback exactly once, whether the task completes or is dropped.
-struct Told<T, D: FnOnce(Option<T>)> {
+struct CallOnce<T, D: FnOnce(Option<T>)> {
     done: Option<D>,
     outcome: PhantomData<fn(T)>,
     /// Dropped after the callback.
-    _under_way: UnderWay,
+    _in_flight: InFlight,
 }
 
 /// Counts a submission as in flight until dropped.
-struct UnderWay(Arc<AtomicUsize>);
+struct InFlight(Arc<AtomicUsize>);
 
-impl UnderWay {
-    fn begin(count: &Arc<AtomicUsize>) -> Self {
+impl InFlight {
+    fn new(count: &Arc<AtomicUsize>) -> Self {
         count.fetch_add(1, Ordering::AcqRel);
         Self(Arc::clone(count))
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
-impl<T, D: FnOnce(Option<T>)> Told<T, D> {
-    fn new(under_way: &Arc<AtomicUsize>, done: D) -> Self {
-        Self { done: Some(done), outcome: PhantomData, _under_way: UnderWay::begin(under_way) }
+impl<T, D: FnOnce(Option<T>)> CallOnce<T, D> {
+    fn new(in_flight: &Arc<AtomicUsize>, done: D) -> Self {
+        Self { done: Some(done), outcome: PhantomData, _in_flight: InFlight::new(in_flight) }
     }
 
-    fn tell(&mut self, outcome: Option<T>) {
+    fn call(&mut self, outcome: Option<T>) {
         if let Some(done) = self.done.take() {
             done(outcome);
         }
     }
 }
 
-impl<T, D: FnOnce(Option<T>)> Drop for Told<T, D> {
+impl<T, D: FnOnce(Option<T>)> Drop for CallOnce<T, D> {
     fn drop(&mut self) {
-        self.tell(None);
+        self.call(None);
     }
 }

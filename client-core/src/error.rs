@@ -6,11 +6,14 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::broker::BrokerRef;
+use ticketing_protocol::handshake::Domain;
+
+use crate::broker::{BrokerRef, NoSession};
 use crate::connection::{Claim, SessionHandle};
-use crate::connection_error::{At, ConnectionError, chain};
+use crate::connection_error::{At, ConnectionError, DomainText, chain};
 use crate::error_kind::ErrorKind;
 use crate::input::{AcquireParams, Invalid, secs};
+use crate::loss_reason::LossReason;
 use crate::tls::BadTls;
 
 /// The error returned by all client operations.
@@ -59,6 +62,15 @@ pub(crate) struct IndeterminateAcquire {
     pub(crate) is_disowned: bool,
 }
 
+impl IndeterminateAcquire {
+    /// Verifies the acquire in the background, and releases the lock if it was granted.
+    pub(crate) fn abandon(&self) {
+        if let Some(broker_ref) = self.broker_ref.upgrade() {
+            broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
+        }
+    }
+}
+
 /// The detailed cause of a [`TicketError`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Cause {
@@ -91,6 +103,10 @@ pub(crate) enum Cause {
     InsufficientLease { left: Duration, wanted: Duration },
     #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
+    #[error("lost before the critical section ended: {0}")]
+    Lost(LossReason),
+    #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
+    ForeignGrant { expected: Domain, found: DomainText },
     #[error("release not confirmed within 5 s; at worst the lock is held until its lease expires")]
     ReleaseUnconfirmed {
         #[source]
@@ -137,7 +153,8 @@ impl Cause {
             Self::NotConnected(_) | Self::RenewalUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
             Self::InsufficientLease { .. } => ErrorKind::InsufficientLease,
-            Self::NotHeld => ErrorKind::NotHeld,
+            Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
+            Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
             Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
             Self::BadTls(_) => ErrorKind::Tls,
@@ -173,6 +190,16 @@ impl From<Cause> for TicketError {
     }
 }
 
+impl From<NoSession> for Cause {
+    fn from(no_session: NoSession) -> Self {
+        match no_session {
+            NoSession::Closed => Self::Closed,
+            NoSession::Refused(error) => Self::Refused(error),
+            NoSession::Late(error) => Self::NotConnected(error),
+        }
+    }
+}
+
 impl From<Invalid> for TicketError {
     fn from(invalid: Invalid) -> Self {
         Cause::Invalid(invalid).into()
@@ -195,6 +222,18 @@ impl TicketError {
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.cause.kind()
+    }
+
+    /// Returns `true` if the same call may succeed later. See [`ErrorKind::is_transient`].
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.kind().is_transient()
+    }
+
+    /// Returns why the lock was lost, for an error of [`Ticket::exit`](crate::Ticket::exit).
+    #[must_use]
+    pub const fn loss_reason(&self) -> Option<LossReason> {
+        if let Cause::Lost(reason) = self.0.cause { Some(reason) } else { None }
     }
 
     /// Returns the requested key, if it was valid.
@@ -270,26 +309,7 @@ impl TicketError {
 
     /// Returns the state needed for verification, if the acquire is indeterminate.
     pub(crate) fn unresolved(&self) -> Option<&IndeterminateAcquire> {
-        match &self.0.cause {
-            Cause::Indeterminate { unresolved, .. } => Some(unresolved),
-            Cause::Timeout
-            | Cause::Busy
-            | Cause::PositionLost
-            | Cause::NotConnected(_)
-            | Cause::InsufficientLease { .. }
-            | Cause::NotHeld
-            | Cause::NotRenewed
-            | Cause::RenewalUnconfirmed(_)
-            | Cause::ReleaseUnconfirmed { .. }
-            | Cause::ReleasedOrExpired
-            | Cause::Refused(_)
-            | Cause::BadTls(_)
-            | Cause::Invalid(_)
-            | Cause::ClientCapacity(_)
-            | Cause::Closed
-            | Cause::Unsupported
-            | Cause::RenewalUnsupported => None,
-        }
+        if let Cause::Indeterminate { unresolved, .. } = &self.0.cause { Some(unresolved) } else { None }
     }
 }
 

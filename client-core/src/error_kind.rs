@@ -58,6 +58,32 @@ impl ErrorKind {
         Self::Unsupported,
     ];
 
+    /// Returns `true` if the same call may succeed later without a change to the program or its configuration.
+    ///
+    /// ```
+    /// use ticketing::ErrorKind;
+    /// assert!(ErrorKind::Busy.is_transient() && !ErrorKind::Auth.is_transient());
+    /// ```
+    #[must_use]
+    pub const fn is_transient(self) -> bool {
+        match self {
+            Self::Timeout
+            | Self::Busy
+            | Self::NotConnected
+            | Self::Indeterminate
+            | Self::InsufficientLease
+            | Self::ReleaseUnconfirmed
+            | Self::ClientCapacity => true,
+            Self::NotHeld
+            | Self::Auth
+            | Self::Tls
+            | Self::WrongDomain
+            | Self::InvalidInput
+            | Self::Closed
+            | Self::Unsupported => false,
+        }
+    }
+
     /// Returns the name of the kind, which is the same in every language.
     ///
     /// ```

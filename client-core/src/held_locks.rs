@@ -4,7 +4,6 @@
 //! registers its tickets in its own shard, whose mutex stays uncontended and in that core's cache: about
 //! 50 ns per acquire-release cycle. Threads contend only when a ticket moves between them.
 
-use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -32,11 +31,21 @@ pub(crate) struct HeldLocks {
 #[repr(align(128))]
 struct Shard(Mutex<Locks>);
 
+#[derive(Debug, Default)]
+struct Locks {
+    holds: Slab<Hold>,
+    /// Shutdown has started, so no lock is added and no section starts.
+    is_closed: bool,
+}
+
+/// A registered lock, with the conditions that delay its release.
 #[derive(Debug)]
-enum Locks {
-    Open(Slab<Lock>),
-    /// Shutdown has taken the locks.
-    Closed,
+pub(crate) struct Hold {
+    pub(crate) lock: Lock,
+    /// The end of the minimum hold, or 0.
+    pub(crate) not_before: u64,
+    /// Whether a critical section is running under the lock.
+    pub(crate) is_running: bool,
 }
 
 /// The key and token needed to release a lock.
@@ -53,38 +62,44 @@ pub(crate) struct Entry {
     index: usize,
 }
 
-impl Default for Locks {
-    fn default() -> Self {
-        Self::Open(Slab::new())
-    }
-}
-
 impl HeldLocks {
-    /// Registers a lock. Returns `None` after shutdown has taken the locks.
+    /// Registers a lock. Returns `None` after shutdown has started.
     pub(crate) fn register(&self, lock: Lock) -> Option<Entry> {
         let shard = SHARD.with(|shard| *shard);
-        match &mut *self.shards.get(shard)?.lock() {
-            Locks::Open(locks) => Some(Entry { shard, index: locks.insert(lock) }),
-            Locks::Closed => None,
-        }
+        let mut locks = self.shards.get(shard)?.lock();
+        let hold = Hold { lock, not_before: 0, is_running: false };
+        (!locks.is_closed).then(|| Entry { shard, index: locks.holds.insert(hold) })
+    }
+
+    /// Changes the release conditions of a lock. Returns `None` if shutdown has taken it.
+    pub(crate) fn update(&self, entry: &Entry, change: impl FnOnce(&mut Hold)) -> Option<()> {
+        self.shards.get(entry.shard)?.lock().holds.get_mut(entry.index).map(change)
     }
 
     /// Removes a lock for release. Returns `None` if shutdown has taken it.
-    pub(crate) fn take(&self, entry: &Entry) -> Option<Lock> {
-        match &mut *self.shards.get(entry.shard)?.lock() {
-            Locks::Open(locks) => locks.try_remove(entry.index),
-            Locks::Closed => None,
-        }
+    pub(crate) fn take(&self, entry: &Entry) -> Option<Hold> {
+        self.shards.get(entry.shard)?.lock().holds.try_remove(entry.index)
     }
 
-    /// Closes the registry and removes all locks for release. No ticket owns a lock afterwards.
-    pub(crate) fn take_all(&self) -> Vec<Lock> {
+    /// Closes the registry and removes the locks that match. Their tickets no longer own them.
+    pub(crate) fn close(&self, matches: impl Fn(&Hold) -> bool) -> Vec<Hold> {
         self.closed.store(true, Ordering::Release);
-        let all = self.shards.iter().map(|shard| mem::replace(&mut *shard.lock(), Locks::Closed));
-        all.flat_map(Locks::into_iter).collect()
+        let mut taken = Vec::new();
+        for shard in &self.shards {
+            let mut locks = shard.lock();
+            locks.is_closed = true;
+            let indices = locks.holds.iter().filter(|(_, hold)| matches(hold)).map(|(index, _)| index);
+            let indices: Vec<usize> = indices.collect();
+            taken.extend(indices.into_iter().filter_map(|index| locks.holds.try_remove(index)));
+        }
+        taken
     }
 
-    /// Whether shutdown has taken the locks.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.shards.iter().all(|shard| shard.lock().holds.is_empty())
+    }
+
+    /// Whether shutdown has taken the locks that have no running section.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
@@ -94,16 +109,6 @@ impl Shard {
     fn lock(&self) -> MutexGuard<'_, Locks> {
         // No critical section can panic midway through an update.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Locks {
-    fn into_iter(self) -> impl Iterator<Item = Lock> {
-        let locks = match self {
-            Self::Open(locks) => locks,
-            Self::Closed => Slab::new(),
-        };
-        locks.into_iter().map(|(_, lock)| lock)
     }
 }
 
@@ -142,14 +147,14 @@ mod tests {
                 while registered.load(Ordering::Relaxed) < 100 {
                     thread::yield_now();
                 }
-                taken = held.take_all();
+                taken = held.close(|_| true);
                 taken.extend(threads.into_iter().flat_map(|thread| thread.join().unwrap()));
             });
-            let mut tokens: Vec<u64> = taken.iter().map(|lock| lock.token).collect();
+            let mut tokens: Vec<u64> = taken.iter().map(|hold| hold.lock.token).collect();
             tokens.sort_unstable();
             tokens.dedup();
             assert_eq!((tokens.len(), taken.len()), (registered.into_inner(), tokens.len()));
-            assert!(held.is_closed() && held.register(lock(0)).is_none() && held.take_all().is_empty());
+            assert!(held.is_closed() && held.register(lock(0)).is_none() && held.close(|_| true).is_empty());
         }
     }
 }

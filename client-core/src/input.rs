@@ -2,7 +2,6 @@
 //! rounded up because the wire protocol uses whole seconds.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS};
@@ -20,8 +19,9 @@ pub(crate) enum Invalid {
     #[error("{0}")]
     Key(InvalidKey),
     #[error(
-        "invalid lease of {} s: must be {} s to {} s",
-        .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end()
+        "invalid lease of {} s: must be {} s to {} s{}",
+        .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end(),
+        if .0.is_zero() { "" } else { "; use keep to hold a lock for longer" }
     )]
     Lease(Duration),
     #[error("invalid wait of {} s: must be at most {MAX_WAIT_SECS} s", .0.as_secs_f64())]
@@ -52,19 +52,25 @@ pub(crate) enum Invalid {
     #[error("keep was already called on this ticket; the first time limit stands")]
     AlreadyKept,
     #[error(
-        "a multi-lock acquire takes {} to {} keys, got {}{}",
-        MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(),
-        if .0 > MULTI_LOCK_KEYS.end() { "at least " } else { "" }, .0
+        "invalid {}: expected {} to {} distinct locks, got {}",
+        .0, MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(), if *.1 == 0 { "none" } else { "more" }
     )]
-    KeyCount(usize),
+    KeyCount(&'static str, usize),
+    #[error("invalid keys: the list has more than {MAX_KEY_LIST} elements")]
+    KeyList,
     #[error("key {0} of the multi-lock acquire: {1}")]
     KeyAt(usize, InvalidKey),
-    #[error("duplicate key {0:?}: the acquire would deadlock")]
-    DuplicateKey(Arc<str>),
+    #[error("invalid grant: {0}")]
+    Grant(String),
+    #[error("invalid hold_at_least of {} s: must be at most {} s, the longest lease", .0.as_secs_f64(), LEASE_SECS.end())]
+    MinHold(Duration),
 }
 
-/// The number of keys that a multi-lock acquire accepts.
-pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 2..=32;
+/// The number of distinct keys that a multi-lock acquire accepts.
+pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=32;
+
+/// The length limit of a key list, including duplicates.
+pub const MAX_KEY_LIST: usize = 4096;
 
 /// Validated acquire options, in wire units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +103,11 @@ impl AcquireParams {
 /// Validates a lease and converts it to whole seconds.
 pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
     whole_secs(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
+}
+
+/// Validates a minimum hold, and returns the lease in seconds that covers it.
+pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
+    whole_secs(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or(Invalid::MinHold(hold))
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), Invalid> {
@@ -149,7 +160,10 @@ mod tests {
             assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
         }
         let message = params(1.0, 250.000_000_1).unwrap_err().to_string();
-        assert_eq!(message, "invalid lease of 250.0000001 s: must be 1 s to 250 s");
+        assert_eq!(
+            message,
+            "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer"
+        );
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
         assert!(matches!(AcquireParams::check(&longest), Err(Invalid::Wait(_))));
         // The 0.5% drift margin applies to the lease after rounding up.

@@ -22,10 +22,11 @@
 //! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`] queries its queue position.
 //! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.
 //! * [`Tickets`] is a set of locks acquired together, without deadlocks.
+//! * [`Grant`] is a held lock as data, which another process can adopt. [`key_for`] maps any name to a key.
 //! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
 //! * `fencing` enforces fencing tokens in your database. Each database has a Cargo feature
 //!   (`fencing-postgres`, `fencing-mysql`, `fencing-sqlite`).
-//! * [`blocking`] is the synchronous API. [`embed`] is the API for language bindings.
+//! * [`blocking`] is the synchronous API. [`bridge`] is the API for language bindings.
 //!
 //! # Guarantees
 //! An acquire has exactly one outcome. The client retries it only if none of its bytes were written to a
@@ -44,8 +45,10 @@ mod clock;
 mod connection_error;
 mod environment;
 mod error_kind;
+mod fork;
 mod held_locks;
 mod input;
+mod key;
 mod loss_reason;
 mod options;
 mod quota;
@@ -61,13 +64,19 @@ mod connection;
 mod broker;
 
 // Client operations.
-mod acquire;
 mod error;
+mod orphan;
 mod placement;
 mod retry;
 
+mod grant;
+mod lease;
+mod monitor;
 mod release;
 mod renewal;
+
+mod acquire;
+mod adopt;
 mod ticket;
 mod verify;
 
@@ -80,6 +89,7 @@ mod builder;
 
 // Adapters for threads, language bindings, databases and simulations.
 pub mod blocking;
+pub mod bridge;
 pub mod embed;
 #[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
 pub mod fencing;
@@ -92,15 +102,17 @@ pub use builder::Builder;
 pub use client::TicketBroker;
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
+pub use grant::Grant;
+pub use key::key_for;
 pub use loss_reason::LossReason;
+pub use monitor::Kept;
 pub use multi_lock::{AcquireAll, Tickets};
 /// Legacy alias of [`Secret`].
 #[doc(hidden)]
 pub use options::Secret as Token;
 pub use options::{AcquireOptions, Secret, TlsOptions};
 pub use placement::{Place, Placement};
-pub use renewal::Kept;
-pub use ticket::{Grant, Ticket};
+pub use ticket::Ticket;
 pub use ticketing_protocol::handshake::Domain;
 pub use verify::Verdict;
 

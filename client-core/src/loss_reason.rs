@@ -1,8 +1,8 @@
-//! Why an auto-renewed lock was lost.
+//! Why a lock was lost.
 
 use std::fmt;
 
-/// Why an auto-renewed lock was lost. See [`Kept::loss_reason`](crate::Kept::loss_reason).
+/// Why a lock was lost. See [`Kept::loss_reason`](crate::Kept::loss_reason).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LossReason {
@@ -16,6 +16,23 @@ pub enum LossReason {
     NotHeld,
     /// The client was closed.
     Closed,
+    /// The lease is about to expire, and is not auto-renewed.
+    LeaseExpiring,
+}
+
+impl LossReason {
+    /// Returns the name of the reason, which is the same in every language.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::TimeLimit => "time_limit",
+            Self::RenewalRejected => "renewal_rejected",
+            Self::RenewalUnconfirmed => "renewal_unconfirmed",
+            Self::NotHeld => "not_held",
+            Self::Closed => "closed",
+            Self::LeaseExpiring => "lease_expiring",
+        }
+    }
 }
 
 impl fmt::Display for LossReason {
@@ -26,6 +43,9 @@ impl fmt::Display for LossReason {
             Self::RenewalUnconfirmed => "no renewal was confirmed in time",
             Self::NotHeld => "the server reported that the lock is no longer held",
             Self::Closed => "the client was closed",
+            Self::LeaseExpiring => {
+                "the lease is expiring and is not auto-renewed; use keep or a longer lease"
+            }
         })
     }
 }

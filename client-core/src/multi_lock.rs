@@ -3,10 +3,11 @@
 //! Every client acquires the locks sequentially in bytewise key order, which is the same in every language.
 //! If the requests were sent concurrently, those of two clients could interleave and deadlock.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -19,10 +20,12 @@ use crate::acquire::Acquire;
 use crate::broker::BrokerRef;
 use crate::clock::SECOND;
 use crate::error::{Cause, TicketError};
-use crate::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_lease};
+use crate::grant::Grant;
+use crate::input::{AcquireParams, Invalid, MAX_KEY_LIST, MULTI_LOCK_KEYS, check_lease, check_min_hold};
+use crate::monitor::Kept;
 use crate::options::AcquireOptions;
-use crate::renewal::{self, AutoRenewal, Kept};
-use crate::ticket::{Grant, Ticket};
+use crate::renewal::{self, Monitors};
+use crate::ticket::Ticket;
 
 /// Timeout for verifying an indeterminate acquire in the background.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,8 +67,8 @@ type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>
 /// ```
 #[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets {
-    /// The renewal task, if any. Declared first so that it is dropped before the tickets.
-    auto_renewal: OnceLock<AutoRenewal>,
+    /// Declared first, so that the tickets know of a loss when they are dropped.
+    monitors: Monitors,
     /// In acquisition order.
     tickets: Vec<Ticket>,
     broker_ref: Arc<BrokerRef>,
@@ -103,30 +106,32 @@ impl fmt::Debug for AcquireAll {
     }
 }
 
-/// Validates the keys and sorts them into the global lock order.
-fn sorted_keys<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<Vec<Arc<str>>, Invalid> {
-    // The iterator may be unbounded.
-    let keys: Vec<K> = keys.into_iter().take(MULTI_LOCK_KEYS.end() + 1).collect();
-    if !MULTI_LOCK_KEYS.contains(&keys.len()) {
-        return Err(Invalid::KeyCount(keys.len()));
-    }
-    for (number, key) in keys.iter().enumerate() {
-        Key::new(key.as_ref()).map_err(|invalid| Invalid::KeyAt(number + 1, invalid))?;
-    }
-    let mut keys: Vec<Arc<str>> = keys.iter().map(|key| key.as_ref().into()).collect();
+/// Validates the keys, removes duplicates, and sorts them into the global lock order.
+fn sorted_keys<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<BTreeSet<Arc<str>>, Invalid> {
     // Strings compare bytewise.
-    keys.sort_unstable();
-    let duplicate = keys.iter().zip(keys.iter().skip(1)).find(|(one, next)| one == next);
-    match duplicate {
-        Some((key, _)) => Err(Invalid::DuplicateKey(Arc::clone(key))),
-        None => Ok(keys),
+    let mut sorted = BTreeSet::new();
+    for (number, key) in (1..).zip(keys) {
+        let key = Key::new(key.as_ref()).map_err(|invalid| Invalid::KeyAt(number, invalid))?;
+        sorted.insert(key.as_str().into());
+        // The iterator may be unbounded.
+        if sorted.len() > *MULTI_LOCK_KEYS.end() {
+            break;
+        }
+        if number > MAX_KEY_LIST {
+            return Err(Invalid::KeyList);
+        }
+    }
+    if MULTI_LOCK_KEYS.contains(&sorted.len()) {
+        Ok(sorted)
+    } else {
+        Err(Invalid::KeyCount("keys", sorted.len()))
     }
 }
 
 /// Acquires the locks sequentially. An error or cancellation drops the tickets, which releases the locks.
 async fn acquire(
     broker_ref: Arc<BrokerRef>,
-    keys: Vec<Arc<str>>,
+    keys: BTreeSet<Arc<str>>,
     options: AcquireOptions,
     params: AcquireParams,
 ) -> Result<Tickets, TicketError> {
@@ -164,7 +169,7 @@ async fn acquire(
             }
         }
     }
-    let tickets = Tickets { auto_renewal: OnceLock::new(), tickets, broker_ref, lease_secs };
+    let tickets = Tickets::new(tickets, broker_ref, lease_secs);
     tickets.each().iter().try_for_each(Ticket::check_lease)?;
     Ok(tickets)
 }
@@ -172,7 +177,7 @@ async fn acquire(
 /// Renews the held locks for as long as the future is polled. Returns the first one that is lost anyway.
 async fn first_lost(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
     let hold = |ticket| async move {
-        Ticket::lease(ticket).hold(lease_secs).await;
+        renewal::hold(Ticket::lease(ticket), lease_secs).await;
         ticket
     };
     match tickets.iter().map(hold).collect::<FuturesUnordered<_>>().next().await {
@@ -198,6 +203,21 @@ fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
 }
 
 impl Tickets {
+    pub(crate) fn new(tickets: Vec<Ticket>, broker_ref: Arc<BrokerRef>, lease_secs: u8) -> Self {
+        Self { monitors: Monitors::default(), tickets, broker_ref, lease_secs }
+    }
+
+    pub(crate) fn monitor(&self) -> Kept {
+        let leases: Vec<_> = self.tickets.iter().map(Ticket::lease).collect();
+        self.monitors.section(&self.broker_ref.0, &leases, self.lease_secs)
+    }
+
+    /// Stops the monitors and returns the tickets.
+    fn into_tickets(self) -> impl Iterator<Item = Ticket> {
+        drop(self.monitors);
+        self.tickets.into_iter()
+    }
+
     pub(crate) fn each(&self) -> &[Ticket] {
         &self.tickets
     }
@@ -239,7 +259,7 @@ impl Tickets {
         }
     }
 
-    /// Auto-renews all leases for at most `up_to` from now. The returned handle reports when any lock is
+    /// Auto-renews all leases until `up_to` has elapsed. The returned handle reports when any lock is
     /// lost. See [`Ticket::keep`].
     ///
     /// ```
@@ -265,17 +285,34 @@ impl Tickets {
     /// # Errors
     /// See [`Ticket::keep`].
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.broker_ref.0.held.is_closed() {
-            return Err(Cause::Closed.into());
-        }
-        renewal::check_renewal_support(&self.broker_ref.0, self.lease_secs, up_to)?;
-        let mut is_new = false;
-        let auto_renewal = self.auto_renewal.get_or_init(|| {
-            is_new = true;
-            let leases = self.tickets.iter().map(Ticket::lease).collect();
-            renewal::keep(&self.broker_ref.0, leases, self.lease_secs, up_to)
-        });
-        if is_new { Ok(auto_renewal.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
+        let leases = self.tickets.iter().map(Ticket::lease).collect();
+        Ok(self.monitors.keep(&self.broker_ref.0, leases, self.lease_secs, up_to)?)
+    }
+
+    /// Marks the start of the critical section. The returned handle reports when any lock is lost.
+    ///
+    /// # Errors
+    /// See [`Ticket::enter`].
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.tickets.iter().try_for_each(Ticket::start_section).map(|()| self.monitor())
+    }
+
+    /// Ends the critical section and releases all locks. After a loss of any lock, all leases are left to
+    /// expire.
+    ///
+    /// # Errors
+    /// See [`Ticket::exit`] and [`release`](Tickets::release).
+    pub async fn exit(self) -> Result<(), TicketError> {
+        TicketError::merge(join_all(self.into_tickets().map(Ticket::exit)).await)
+    }
+
+    /// Keeps all locks held until `duration` after their grants, even if they are released earlier.
+    ///
+    /// # Errors
+    /// See [`Ticket::hold_at_least`].
+    pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        check_min_hold(duration)?;
+        TicketError::merge(join_all(self.tickets.iter().map(|ticket| ticket.hold_at_least(duration))).await)
     }
 
     /// Releases all locks concurrently, and reports those that were no longer held.
@@ -304,18 +341,14 @@ impl Tickets {
     /// See [`Ticket::release`]. If several releases fail, a `NotHeld` error takes precedence and
     /// [`others`](TicketError::others) has the rest. Locks without an error were released.
     pub async fn release(self) -> Result<(), TicketError> {
-        let Self { auto_renewal, tickets, .. } = self;
-        drop(auto_renewal);
-        TicketError::merge(join_all(tickets.into_iter().map(Ticket::release)).await)
+        TicketError::merge(join_all(self.into_tickets().map(Ticket::release)).await)
     }
 
     /// Converts the tickets into plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
     /// until they are released explicitly or their leases expire.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
-        let Self { auto_renewal, tickets, .. } = self;
-        drop(auto_renewal);
-        tickets.into_iter().map(Ticket::detach).collect()
+        self.into_tickets().map(Ticket::detach).collect()
     }
 }
 

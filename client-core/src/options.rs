@@ -55,9 +55,9 @@ impl Secret {
     }
 
     /// Keeps only the first secret. Servers read one secret per line, so a value from a file or environment
-    /// variable may have a trailing newline, or two secrets during rotation.
+    /// variable may have a line ending, or two secrets during rotation.
     pub(crate) fn into_first_line(self) -> Self {
-        if !self.0.contains(&b'\n') {
+        if !self.0.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
             return self;
         }
         let first = ticketing_inputs::secrets(&self.0).ok().and_then(|secrets| secrets.into_iter().next());

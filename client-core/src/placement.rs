@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ticketing_protocol::Extensions;
 
-use crate::broker::{NoSession, Phase, Route, Shared};
+use crate::broker::{Phase, Route, Shared};
 use crate::clock::SECOND;
 use crate::connection::{Caller, Command, Response, SessionHandle};
 use crate::error::{Cause, TicketError};
@@ -96,7 +96,7 @@ impl Placement {
                         | Response::Released
                         | Response::NotHeld,
                     )
-                    | Ok(Response::Elsewhere | Response::Unknown)
+                    | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
                     | Err(_) => None,
                 },
             };
@@ -110,10 +110,6 @@ impl Placement {
     async fn any_session(&self, until: u64) -> Result<Arc<SessionHandle>, Cause> {
         let choose = |route: &Route| route.pick(self.shared.next_turn(route)).cloned();
         let handle = Arc::clone(&self.shared).session(until, Phase::Open, choose).await;
-        handle.map_err(|no_session| match no_session {
-            NoSession::Closed => Cause::Closed,
-            NoSession::Refused(error) => Cause::Refused(error),
-            NoSession::Late(error) => Cause::NotConnected(error),
-        })
+        handle.map_err(Cause::from)
     }
 }

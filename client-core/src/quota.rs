@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::clock::SECOND;
 use crate::held_locks::Lock;
 
-/// Maximum number of dropped tickets awaiting release.
+/// Maximum number of dropped tickets awaiting release and, separately, of deferred releases.
 const MAX_DROPPED: usize = 16_384;
 
 /// Total timeout across all attempts, independent of the remaining lease time.
@@ -30,13 +30,15 @@ pub(crate) enum QuotaClass {
     Renewal,
     /// The release of a dropped ticket.
     Dropped,
+    /// A release that waits for the end of a minimum hold.
+    Deferred,
 }
 
 /// A client's request limits and current usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     max_pending: usize,
-    pending: [AtomicUsize; 5],
+    pending: [AtomicUsize; 6],
     compensations: mpsc::UnboundedSender<Compensation>,
     now: fn() -> u64,
 }
@@ -58,7 +60,16 @@ pub(crate) struct Release {
 pub(crate) enum Compensation {
     New(Release),
     /// An in-flight release whose caller dropped the future.
-    UnderWay(Lock, Background),
+    InFlight(Lock, Background),
+    Orphan(Orphan),
+}
+
+/// A cancelled acquire whose outcome is unknown.
+pub(crate) struct Orphan {
+    pub(crate) key: Arc<str>,
+    pub(crate) owner: u64,
+    pub(crate) permit: Permit,
+    pub(crate) until: u64,
 }
 
 /// A release future that only logs its outcome.
@@ -94,7 +105,7 @@ impl Quotas {
             QuotaClass::Late | QuotaClass::Release | QuotaClass::Renewal => {
                 (self.pending(class), self.max_pending)
             }
-            QuotaClass::Dropped => (self.pending(class), MAX_DROPPED),
+            QuotaClass::Dropped | QuotaClass::Deferred => (self.pending(class), MAX_DROPPED),
         };
         (pending <= limit).then_some(permit)
     }
@@ -111,13 +122,14 @@ impl Quotas {
     }
 
     const fn count(&self, class: QuotaClass) -> &AtomicUsize {
-        let [acquires, late, releases, renewals, dropped] = &self.pending;
+        let [acquires, late, releases, renewals, dropped, deferred] = &self.pending;
         match class {
             QuotaClass::Acquire => acquires,
             QuotaClass::Late => late,
             QuotaClass::Release => releases,
             QuotaClass::Renewal => renewals,
             QuotaClass::Dropped => dropped,
+            QuotaClass::Deferred => deferred,
         }
     }
 
@@ -134,17 +146,26 @@ impl Quotas {
     }
 
     /// Releases the locks of all tickets. No limit applies: the number of tickets bounds the work.
-    pub(crate) fn release_all(self: &Arc<Self>, locks: Vec<Lock>) {
+    pub(crate) fn release_all(self: &Arc<Self>, locks: impl IntoIterator<Item = Lock>) {
         for lock in locks {
             let permit = self.admit_unbounded(QuotaClass::Dropped);
             self.compensate(Compensation::New(Release::new(permit, lock)));
         }
     }
 
+    /// Verifies a cancelled acquire in the background, and releases any grant. It takes the place of that
+    /// acquire in the quota, so no limit applies.
+    pub(crate) fn resolve_orphan(self: &Arc<Self>, key: &Arc<str>, owner: u64) {
+        let (permit, until) =
+            (self.admit_unbounded(QuotaClass::Late), (self.now)().saturating_add(RELEASE_TIMEOUT));
+        self.compensate(Compensation::Orphan(Orphan { key: Arc::clone(key), owner, permit, until }));
+    }
+
     /// Queues a background release. If the client is closed, the lock stays held until its lease expires.
     pub(crate) fn compensate(&self, compensation: Compensation) {
-        if let Err(unsent) = self.compensations.send(compensation) {
-            let (Compensation::New(Release { lock, .. }) | Compensation::UnderWay(lock, _)) = &unsent.0;
+        if let Err(unsent) = self.compensations.send(compensation)
+            && let Compensation::New(Release { lock, .. }) | Compensation::InFlight(lock, _) = &unsent.0
+        {
             tracing::warn!(
                 key = &*lock.key,
                 token = lock.token,
@@ -155,6 +176,10 @@ impl Quotas {
 }
 
 impl Permit {
+    pub(crate) fn quotas(&self) -> Arc<Quotas> {
+        Arc::clone(&self.quotas)
+    }
+
     /// Releases an unclaimed grant, reusing the permit of its acquire.
     pub(crate) fn release_in_background(mut self, lock: Lock) {
         let quotas = Arc::clone(&self.quotas);

@@ -15,7 +15,8 @@ use crate::broker::{Phase, Shared};
 use crate::connection::Response;
 use crate::error::{Cause, TicketError};
 use crate::held_locks::Lock;
-use crate::quota::{Background, Compensation, Permit, Quotas, Release};
+use crate::orphan::resolve;
+use crate::quota::{Background, Compensation, Permit, QuotaClass, Quotas, Release};
 use crate::retry::{NoResponse, Retry};
 
 /// Maximum number of background releases in flight.
@@ -83,9 +84,31 @@ impl Drop for ExplicitRelease {
             job.retry.move_to_another_task();
             let quotas = Arc::clone(&job.quotas);
             let lock = Lock { key: Arc::clone(&job.key), token: job.token };
-            quotas.compensate(Compensation::UnderWay(lock, Box::pin(in_background(job))));
+            quotas.compensate(Compensation::InFlight(lock, Box::pin(in_background(job))));
         }
     }
+}
+
+/// Releases a lock in the background at the end of its minimum hold. Its lease covers that time, so if the
+/// client closes first, the lease simply expires.
+pub(crate) fn release_at(shared: &Arc<Shared>, lock: Lock, at: u64) {
+    let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
+        let (key, token) = (&*lock.key, lock.token);
+        return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");
+    };
+    let client = Arc::clone(shared);
+    shared.spawn(async move {
+        tokio::select! {
+            biased;
+            () = client.reached(Phase::Draining) => tracing::info!(
+                key = &*lock.key,
+                token = lock.token,
+                "client closed during a minimum hold; lock stays held until its lease expires"
+            ),
+            () = client.pause(client.left(at)) => client.quotas.release_in_background(lock),
+        }
+        drop(permit);
+    });
 }
 
 /// The task that runs background releases.
@@ -99,7 +122,8 @@ pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedRe
             Some(compensation) = queue.recv(), if in_flight.len() < MAX_BACKGROUND_RELEASES => {
                 in_flight.push(match compensation {
                     Compensation::New(release) => Box::pin(in_background(ReleaseJob::new(&shared, release))),
-                    Compensation::UnderWay(_, job) => job,
+                    Compensation::InFlight(_, job) => job,
+                    Compensation::Orphan(orphan) => Box::pin(resolve(Arc::clone(&shared), orphan)),
                 });
             }
         }

@@ -1,6 +1,7 @@
 //! Retries a release or renewal on any session until an absolute deadline.
 //!
-//! These requests are safe to send twice because they carry the token.
+//! These requests are safe to send twice because they carry the token. If a response is slow, the request is
+//! also sent on another session with the leader, because its own connection may have stalled.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 
-use crate::broker::{NoSession, Phase, Shared};
+use crate::broker::{NoSession, Phase, Route, Shared};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
 use crate::held_locks::Lock;
@@ -31,12 +32,23 @@ pub(crate) struct Retry {
     step: Step,
     /// Why the last sent attempt got no response.
     lost: Option<UnansweredReason>,
+    /// Earlier attempts whose responses are slow, at most one per session.
+    stalled: Vec<Attempt>,
+    /// Whether one of several concurrent attempts found the lock not held.
+    saw_not_held: bool,
+}
+
+struct Attempt {
+    session: Arc<SessionHandle>,
+    response: oneshot::Receiver<Response>,
 }
 
 enum Step {
     Choose,
     Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
-    Sent(oneshot::Receiver<Response>),
+    Sent(Attempt),
+    /// No further attempt is made.
+    Settle,
 }
 
 /// Why a request got no response.
@@ -76,7 +88,17 @@ impl Retry {
 
     fn new(shared: &Arc<Shared>, key: Arc<str>, kind: Kind, permit: Permit, until: u64) -> Self {
         let shared = Arc::clone(shared);
-        Self { shared, key, kind, until, permit: Some(permit), step: Step::Choose, lost: None }
+        Self {
+            shared,
+            key,
+            kind,
+            until,
+            permit: Some(permit),
+            step: Step::Choose,
+            lost: None,
+            stalled: Vec::new(),
+            saw_not_held: false,
+        }
     }
 
     /// Whether an earlier attempt was sent and its response lost.
@@ -115,14 +137,14 @@ impl Retry {
             if !handle.server_info.extensions.has(self.requirements().1) {
                 return Err(NoResponse::Unsupported);
             }
-            // The fallback is not expected to run: every path to this point restores the permit.
+            // A stalled attempt keeps its permit.
             let permit =
                 self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_unbounded(self.class()));
             let (caller, response) = Caller::new(permit);
             let request = Request { key: Arc::clone(&self.key), kind: self.kind, until: self.until };
             match handle.send(Command::Submit(request, caller)) {
                 Ok(()) => {
-                    self.step = Step::Sent(response);
+                    self.step = Step::Sent(Attempt { session: handle, response });
                     return Ok(());
                 }
                 Err(Command::Submit(_, caller)) => self.permit = caller.into_permit(),
@@ -135,10 +157,16 @@ impl Retry {
 
     fn wait(&mut self, pause: Duration) {
         let (shared, until, last_phase) = (Arc::clone(&self.shared), self.until, self.requirements().0);
+        let stalled: Vec<_> = self.stalled.iter().map(|attempt| Arc::clone(&attempt.session)).collect();
         self.step = Step::Wait(Box::pin(async move {
             shared.pause(pause).await;
-            let chooser = Arc::clone(&shared);
-            shared.session(until, last_phase, |route| route.pick(chooser.next_turn(route)).cloned()).await
+            let is_unused =
+                |handle: &Arc<SessionHandle>| !stalled.iter().any(|used| Arc::ptr_eq(used, handle));
+            let choose = |route: &Route| {
+                let handle = route.pick_where(shared.next_turn(route), is_unused);
+                handle.filter(|_| stalled.is_empty() || route.leads).cloned()
+            };
+            Arc::clone(&shared).session(until, last_phase, choose).await
         }));
     }
 
@@ -175,31 +203,59 @@ impl Retry {
         }
     }
 
-    fn late(&mut self, error: Option<Arc<At<ConnectionError>>>) -> NoResponse {
-        let sent = self.lost.is_some();
-        let why = match self.lost.take() {
-            Some(UnansweredReason::Lost(error)) => Some(error),
+    fn late(&self, error: Option<Arc<At<ConnectionError>>>) -> NoResponse {
+        let why = match &self.lost {
+            Some(UnansweredReason::Lost(error)) => Some(Arc::clone(error)),
             Some(UnansweredReason::Overdue | UnansweredReason::Moved) | None => error,
         };
-        NoResponse::Late { why, sent }
+        NoResponse::Late { why, sent: self.lost.is_some() }
     }
-}
 
-impl Future for Retry {
-    type Output = Result<Response, NoResponse>;
+    /// Polls the stalled attempts, and returns the response of one that has succeeded.
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Option<Response> {
+        for mut attempt in std::mem::take(&mut self.stalled) {
+            match Pin::new(&mut attempt.response).poll(cx) {
+                Poll::Pending => {
+                    self.stalled.push(attempt);
+                    continue;
+                }
+                Poll::Ready(Ok(Response::NotHeld)) => self.saw_not_held = true,
+                Poll::Ready(Ok(Response::Unanswered(Unanswered { why, .. }))) => self.lost = Some(why),
+                Poll::Ready(Ok(Response::Moved(_)) | Err(_)) => self.lost = Some(UnansweredReason::Moved),
+                Poll::Ready(Ok(response)) => return Some(response),
+            }
+            // Shutdown waits only for requests that hold a permit.
+            if self.permit.is_none() {
+                self.permit = Some(self.shared.quotas.admit_unbounded(self.class()));
+            }
+            if matches!(self.step, Step::Wait(_)) {
+                self.step = if self.saw_not_held { Step::Settle } else { Step::Choose };
+            }
+        }
+        None
+    }
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+    /// Makes attempts until one has a response or no more can be made.
+    fn poll_attempts(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response, NoResponse>> {
         loop {
             match &mut self.step {
-                Step::Choose => {
-                    let handle = self.shared.pick();
-                    self.submit(handle)?;
+                Step::Choose if self.lost.is_some() && self.shared.now() >= self.until => {
+                    return Poll::Ready(Err(self.late(None)));
                 }
+                Step::Choose if self.stalled.is_empty() => self.submit(self.shared.pick())?,
+                Step::Choose => self.wait(Duration::ZERO),
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
                     Ok(handle) => self.submit(Some(handle))?,
                     Err(no_session) => return Poll::Ready(Err(self.no_session(no_session))),
                 },
-                Step::Sent(response) => match ready!(Pin::new(response).poll(cx)) {
+                Step::Sent(Attempt { session, response }) => match ready!(Pin::new(response).poll(cx)) {
+                    Ok(Response::Stalled(response)) => {
+                        self.stalled.push(Attempt { session: Arc::clone(session), response });
+                        self.step = Step::Choose;
+                        // The new receiver has not been polled yet.
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
+                    }
                     Ok(Response::Unsent(permit)) => {
                         self.permit = Some(permit);
                         self.step = Step::Choose;
@@ -217,7 +273,30 @@ impl Future for Retry {
                     // The runtime dropped the session task before it responded.
                     Err(_) => return Poll::Ready(Err(NoResponse::Late { why: None, sent: true })),
                 },
+                Step::Settle => return Poll::Ready(Err(self.late(None))),
             }
         }
+    }
+}
+
+impl Future for Retry {
+    type Output = Result<Response, NoResponse>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some(response) = self.poll_stalled(cx) {
+            return Poll::Ready(Ok(response));
+        }
+        let outcome = match ready!(self.poll_attempts(cx)) {
+            // A stalled release may be the reason why the lock is not held, so wait for its response.
+            Ok(Response::NotHeld) if !self.is_renewal() => {
+                self.saw_not_held = true;
+                Ok(Response::NotHeld)
+            }
+            Ok(response) => return Poll::Ready(Ok(response)),
+            Err(_) if self.saw_not_held => Ok(Response::NotHeld),
+            Err(error) => Err(error),
+        };
+        self.step = Step::Settle;
+        if self.stalled.is_empty() { Poll::Ready(outcome) } else { Poll::Pending }
     }
 }

@@ -2,20 +2,26 @@
 
 use std::fmt;
 use std::future::Future;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ticketing_protocol::handshake::Domain;
 use tracing::Instrument as _;
 
 use crate::broker::BrokerRef;
+use crate::clock::nanos;
 use crate::connection::GrantGuard;
 use crate::error::{Cause, TicketError};
-use crate::held_locks::{Entry, Lock};
-use crate::input::{AcquireParams, Invalid, check_lease};
+use crate::grant::Grant;
+use crate::held_locks::{Entry, Hold, Lock};
+use crate::input::{AcquireParams, check_lease, check_min_hold};
+use crate::lease::{Lease, LeaseState, loss_notice};
+use crate::loss_reason::LossReason;
+use crate::monitor::Kept;
 use crate::quota::QuotaClass;
-use crate::release::ExplicitRelease;
-use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseExpiry};
+use crate::release::{ExplicitRelease, release_at};
+use crate::renewal::Monitors;
 
 /// A handle to a held lock.
 ///
@@ -24,6 +30,7 @@ use crate::renewal::{self, AutoRenewal, Kept, Lease, LeaseExpiry};
 /// dropped tickets can await release. Beyond that, the client logs a warning and lets the lease expire.
 ///
 /// [`close`](crate::TicketBroker::close) releases every ticket that was not [detached](Ticket::detach).
+/// If another task may close the client, mark the critical section with [`enter`](Ticket::enter).
 ///
 /// A ticket alone does not protect a database, because a process can be paused past its lease expiry. Store
 /// the [`token`](Ticket::token) with the protected data, and reject writes with a smaller token in the same
@@ -60,29 +67,12 @@ pub struct Ticket {
     broker_ref: Arc<BrokerRef>,
     owner: u64,
     domain: Option<Domain>,
-    end: LeaseExpiry,
+    lease: Arc<LeaseState>,
+    granted_at: u64,
     /// The parameters of the acquire.
     params: AcquireParams,
-    /// The renewal task, if any.
-    auto_renewal: OnceLock<AutoRenewal>,
-}
-
-/// A held lock as plain data. Dropping it does not release the lock.
-///
-/// Use it to hand a lock to another process, which releases it by key and token with
-/// [`TicketBroker::release`](crate::TicketBroker::release).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Grant {
-    /// The lock key.
-    pub key: String,
-    /// The fencing token.
-    pub token: u64,
-    /// The owner ID of the acquire.
-    pub owner: u64,
-    /// The fencing domain, if the server reported one.
-    pub domain: Option<Domain>,
-    /// A lower bound on the remaining lease time when the ticket was detached.
-    pub remaining: Duration,
+    is_entered: AtomicBool,
+    monitors: Monitors,
 }
 
 impl Ticket {
@@ -95,37 +85,115 @@ impl Ticket {
         ends_at: u64,
         params: AcquireParams,
     ) -> Result<Self, Cause> {
-        check_remaining(broker_ref.0.left(ends_at), params.min_remaining)?;
-        let Lock { key, token } = hold.lock();
-        let entry = broker_ref.0.held.register(hold.lock()).ok_or(Cause::Closed)?;
+        let now = broker_ref.0.now();
+        check_remaining(Duration::from_nanos(ends_at.saturating_sub(now)), params.min_remaining)?;
+        let lease = (hold.lock(), LeaseState::new(ends_at), now);
+        let ticket = Self::register(lease, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         hold.take();
-        Ok(Self {
+        Ok(ticket)
+    }
+
+    /// Takes ownership of a lock, given its lease and the time of its grant. `None` if the client is closed.
+    pub(crate) fn register(
+        (Lock { key, token }, lease, granted_at): (Lock, Arc<LeaseState>, u64),
+        broker_ref: Arc<BrokerRef>,
+        owner: u64,
+        domain: Option<Domain>,
+        params: AcquireParams,
+    ) -> Option<Self> {
+        let entry = Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token })?);
+        let (is_entered, monitors) = Default::default();
+        Some(Self {
             key,
             token,
-            entry: Some(entry),
+            entry,
             broker_ref,
             owner,
             domain,
-            end: LeaseExpiry::new(ends_at),
+            lease,
+            granted_at,
             params,
-            auto_renewal: OnceLock::new(),
+            is_entered,
+            monitors,
         })
     }
 
-    /// Takes ownership of the lock, to release or detach it. `None` if shutdown already released it.
-    fn take(&mut self) -> Option<Lock> {
-        drop(self.auto_renewal.take());
+    /// Takes ownership of the lock, to release or detach it. `None` if shutdown already took it.
+    fn take(&mut self) -> Option<Hold> {
+        self.monitors = Monitors::default();
         self.entry.take().and_then(|entry| self.broker_ref.0.held.take(&entry))
+    }
+
+    /// Returns the lock if it can be released now, and otherwise schedules its release.
+    fn unless_deferred(&self, Hold { lock, not_before, .. }: Hold) -> Option<Lock> {
+        if not_before == 0 || not_before <= self.broker_ref.0.now() || self.lease.expiry() == 0 {
+            return Some(lock);
+        }
+        release_at(&self.broker_ref.0, lock, not_before);
+        None
+    }
+
+    /// The loss that forbids a release at the end of the critical section: work that the section started may
+    /// still be using the time that the notification promised.
+    fn pending_loss(&mut self) -> Option<LossReason> {
+        if !*self.is_entered.get_mut() {
+            return None;
+        }
+        self.monitors = Monitors::default();
+        // After a manual renewal, the lock would stay held for much longer than that.
+        let is_renewed = || self.remaining() > loss_notice(self.params.lease_secs);
+        let is_moot =
+            |reason| reason == LossReason::Closed || reason == LossReason::LeaseExpiring && is_renewed();
+        self.lease.declared_loss().filter(|&reason| !is_moot(reason))
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Hold)) -> Result<(), TicketError> {
+        let updated = self.entry.as_ref().and_then(|entry| self.broker_ref.0.held.update(entry, change));
+        updated.ok_or_else(|| self.error(Cause::Closed))
+    }
+
+    fn error(&self, cause: Cause) -> TicketError {
+        cause.for_token(&self.key, self.token)
+    }
+
+    /// Whether shutdown has released the lock.
+    fn is_closed(&self) -> bool {
+        self.broker_ref.0.held.is_closed() && !self.is_entered.load(Ordering::Acquire)
     }
 
     /// See [`embed::check_lease`](crate::embed::check_lease).
     pub(crate) fn check_lease(&self) -> Result<(), TicketError> {
-        let checked = if self.broker_ref.0.held.is_closed() {
+        self.check_remaining(self.params.min_remaining)
+    }
+
+    fn check_remaining(&self, min_remaining: u64) -> Result<(), TicketError> {
+        let checked = if self.is_closed() {
             Err(Cause::Closed)
         } else {
-            check_remaining(self.broker_ref.0.left(self.end.at()), self.params.min_remaining)
+            check_remaining(self.remaining(), min_remaining)
         };
         checked.map_err(|cause| cause.for_acquire(&self.key, self.owner))
+    }
+
+    /// [`enter`](Self::enter) without the monitor, which most sections never need.
+    pub(crate) fn start_section(&self) -> Result<(), TicketError> {
+        self.check_remaining(0)?;
+        self.update(|hold| hold.is_running = true)?;
+        self.is_entered.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(crate) fn monitor(&self) -> Kept {
+        self.monitors.section(&self.broker_ref.0, &[self.lease()], self.params.lease_secs)
+    }
+
+    /// Sets a minimum hold, counted from the grant, that the lease is known to cover.
+    pub(crate) fn set_min_hold(&self, duration: Duration) -> Result<(), TicketError> {
+        self.update(|hold| hold.not_before = self.granted_at.saturating_add(nanos(duration)))
+    }
+
+    pub(crate) fn shared_key(&self) -> Arc<str> {
+        Arc::clone(&self.key)
     }
 
     /// The lock key.
@@ -153,17 +221,14 @@ impl Ticket {
         self.domain
     }
 
-    /// A lower bound on the remaining lease time. Zero after expiry or once the client is closed.
+    /// A lower bound on the remaining lease time. Zero after expiry, or once closing the client has
+    /// released the lock.
     ///
     /// Measured from before the request was sent, minus 0.5% for clock drift, on a clock that advances during
     /// suspend (Linux).
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.broker_ref.0.held.is_closed() {
-            Duration::ZERO
-        } else {
-            self.broker_ref.0.left(self.end.at())
-        }
+        if self.is_closed() { Duration::ZERO } else { self.broker_ref.0.left(self.lease.expiry()) }
     }
 
     /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
@@ -202,11 +267,12 @@ impl Ticket {
         async move { held.renew(checked?).await }.instrument(span)
     }
 
-    /// Auto-renews the lease for at most `up_to` from now, until the ticket is released, detached or dropped.
+    /// Auto-renews the lease until the ticket is released, detached or dropped, or `up_to` has elapsed.
     ///
     /// The lease is renewed whenever a third of it has elapsed. Renewal runs on the client's tasks, so a busy
     /// caller does not lose the lock. If the lock is about to be lost anyway, the returned handle reports it
-    /// in advance.
+    /// in advance. The time limit is reported no earlier than `up_to`, and the lease expires a few seconds
+    /// after that.
     ///
     /// # Errors
     /// - `Unsupported`: the server does not support renewal, so the lock cannot last for `up_to`. This is
@@ -214,24 +280,79 @@ impl Ticket {
     /// - `InvalidInput`: `keep` was already called on this ticket.
     /// - `Closed`: the client is closed.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        if self.broker_ref.0.held.is_closed() {
-            return Err(Cause::Closed.for_token(&self.key, self.token));
+        let kept = self.monitors.keep(&self.broker_ref.0, vec![self.lease()], self.params.lease_secs, up_to);
+        kept.map_err(|cause| self.error(cause))
+    }
+
+    /// Marks the start of the critical section, which lasts until [`exit`](Ticket::exit) or until the ticket
+    /// is released, detached or dropped. The returned handle reports when the work must stop: the lease is
+    /// about to expire, or the client is closing.
+    ///
+    /// [`close`](crate::TicketBroker::close) never releases the lock of a running section. It waits up to 5 s
+    /// for the section, and then lets the lease expire.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # async fn sell(_token: u64) {}
+    /// # use std::time::Duration;
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let ticket = broker.acquire("seat:12", Duration::ZERO, Duration::from_secs(30)).await?;
+    /// let section = ticket.enter()?;
+    /// tokio::select! {
+    ///     () = sell(ticket.token()) => {}
+    ///     _ = section.lost() => println!("stopped: {:?}", section.loss_reason()),
+    /// }
+    /// ticket.exit().await?;
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `InsufficientLease` if the lease has expired, or `Closed`. Do not start the work.
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.start_section().map(|()| self.monitor())
+    }
+
+    /// Ends the critical section and [releases](Ticket::release) the lock.
+    ///
+    /// If the lock was reported as lost, for any reason other than a close, this returns immediately and lets
+    /// the lease expire: work that the section started may still be stopping. Dropping the ticket follows the
+    /// same rule.
+    ///
+    /// # Errors
+    /// `NotHeld`, with the [reason](TicketError::loss_reason), if the lost lease expired before the section
+    /// ended. Otherwise the errors of [`release`](Ticket::release).
+    pub async fn exit(mut self) -> Result<(), TicketError> {
+        let Some(reason) = self.pending_loss() else { return self.release().await };
+        drop(self.take());
+        if self.remaining().is_zero() { Err(self.error(Cause::Lost(reason))) } else { Ok(()) }
+    }
+
+    /// Keeps the lock held until `duration` (at most 250 s) after its grant, even if it is released earlier.
+    /// This stops a host with a late clock from repeating a short scheduled job.
+    ///
+    /// An earlier release returns immediately and takes effect at the end of the minimum hold. If the client
+    /// is closed before that, the lock stays held until its lease expires, so a process that exits should use
+    /// a lease close to `duration`. A shorter lease is renewed here.
+    ///
+    /// # Errors
+    /// `InvalidInput`, `Closed`, or the errors of [`renew`](Ticket::renew).
+    pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        let needs_renewal = check_min_hold(duration)? > self.params.lease_secs;
+        let left = self.broker_ref.0.left(self.granted_at.saturating_add(nanos(duration)));
+        if needs_renewal && left > self.remaining() {
+            self.renew(left).await?;
         }
-        let lease_secs = self.params.lease_secs;
-        renewal::check_renewal_support(&self.broker_ref.0, lease_secs, up_to)
-            .map_err(|cause| cause.for_token(&self.key, self.token))?;
-        let mut is_new = false;
-        let auto_renewal = self.auto_renewal.get_or_init(|| {
-            is_new = true;
-            renewal::keep(&self.broker_ref.0, vec![self.lease()], lease_secs, up_to)
-        });
-        if is_new { Ok(auto_renewal.kept.clone()) } else { Err(Invalid::AlreadyKept.into()) }
+        self.set_min_hold(duration)
     }
 
     /// Returns a handle for renewing the lease.
     pub(crate) fn lease(&self) -> Lease {
         let (shared, key) = (Arc::clone(&self.broker_ref.0), Arc::clone(&self.key));
-        Lease { shared, key, token: self.token, end: self.end.clone() }
+        Lease { shared, key, token: self.token, state: Arc::clone(&self.lease) }
     }
 
     /// Releases the lock, and reports whether it was still held.
@@ -249,21 +370,19 @@ impl Ticket {
     pub async fn release(mut self) -> Result<(), TicketError> {
         let shared = &self.broker_ref.0;
         let Some(permit) = shared.quotas.admit(QuotaClass::Release) else {
-            let full = Cause::ClientCapacity(shared.quotas.max_pending());
-            return Err(full.for_token(&self.key, self.token));
+            return Err(self.error(Cause::ClientCapacity(shared.quotas.max_pending())));
         };
-        let Some(lock) = self.take() else {
-            return Err(Cause::Closed.for_token(&self.key, self.token));
-        };
+        let hold = self.take().ok_or_else(|| self.error(Cause::Closed))?;
+        let Some(lock) = self.unless_deferred(hold) else { return Ok(()) };
         let span = tracing::debug_span!("release", key = &*self.key, token = self.token);
         ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await
     }
 
     /// Converts the ticket into plain data. The lock stays held, even after the client is closed, until it is
-    /// released explicitly or its lease expires.
+    /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
     #[must_use]
     pub fn detach(mut self) -> Grant {
-        let remaining = self.take().map_or(Duration::ZERO, |_lock| self.broker_ref.0.left(self.end.at()));
+        let remaining = self.take().map_or(Duration::ZERO, |_| self.broker_ref.0.left(self.lease.expiry()));
         Grant {
             key: self.key().to_owned(),
             token: self.token,
@@ -276,7 +395,14 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if let Some(lock) = self.take() {
+        if self.entry.is_none() {
+            return;
+        }
+        let is_lost = self.pending_loss().is_some();
+        // A shutdown that is waiting for this section must not finish before the release is queued.
+        let _permit =
+            self.is_entered.get_mut().then(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Late));
+        if let Some(lock) = self.take().filter(|_| !is_lost).and_then(|hold| self.unless_deferred(hold)) {
             self.broker_ref.0.quotas.release_in_background(lock);
         }
     }

@@ -66,7 +66,9 @@ impl IndeterminateAcquire {
         let until = shared.now().saturating_add(nanos(timeout));
         while shared.now() < until {
             let choose = |route: &Route| {
-                let handle = route.pick_except(shared.next_turn(route), self.pending_on.as_ref());
+                let handle = route.pick_where(shared.next_turn(route), |handle| {
+                    !self.pending_on.as_ref().is_some_and(|pending_on| Arc::ptr_eq(pending_on, handle))
+                });
                 handle.filter(|_| route.leads).cloned()
             };
             let handle = match Arc::clone(shared).session(until, Phase::Open, choose).await {
@@ -110,7 +112,7 @@ impl IndeterminateAcquire {
                 Ok(Response::Unanswered(_) | Response::Unsent(_))
                 | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
                 | Ok(Response::Moved(_) | Response::Renewed { .. } | Response::NotRenewed)
-                | Ok(Response::Elsewhere | Response::Unknown)
+                | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
                 | Err(_) => shared.pause(RETRY_DELAY).await,
             }
         }

@@ -240,6 +240,38 @@ pub fn wants_acks(greeting: &[u8]) -> bool {
     offered(greeting).has(Extensions::PLACES) && fields(greeting).any(|field| field == b"ack=1")
 }
 
+/// Adds the server's maximum hold time, in seconds, to an encoded greeting. The field is informational, so
+/// it is omitted if the line has no room for it.
+///
+/// ```
+/// use ticketing_protocol::handshake::{announce_max_hold, max_hold};
+/// let mut greeting = b"TICKETING/1;ext=1;ext=3 aB3dEf_g\n".to_vec();
+/// assert_eq!(max_hold(&greeting), None);
+/// announce_max_hold(&mut greeting, 3600);
+/// assert_eq!(greeting, b"TICKETING/1;ext=1;ext=3;hold=3600 aB3dEf_g\n");
+/// assert_eq!(max_hold(&greeting), Some(3600));
+///
+/// let mut full = format!("TICKETING/1 {}\n", "n".repeat(240)).into_bytes();
+/// announce_max_hold(&mut full, 3600);
+/// assert_eq!(max_hold(&full), None);
+/// ```
+pub fn announce_max_hold(greeting: &mut Vec<u8>, secs: u32) {
+    let field = format!(";hold={secs}");
+    // The limit excludes the LF.
+    if greeting.len() + field.len() <= MAX_GREETING_BYTES + 1
+        && let Some(end) = greeting.iter().position(|&byte| byte == b' ')
+    {
+        greeting.splice(end..end, field.bytes());
+    }
+}
+
+/// Returns the maximum hold time in seconds, if a greeting [announces](announce_max_hold) it.
+#[must_use]
+pub fn max_hold(greeting: &[u8]) -> Option<u32> {
+    let value = fields(greeting).find_map(|field| field.strip_prefix(b"hold="))?;
+    decimal(std::str::from_utf8(value).ok()?)?.try_into().ok()
+}
+
 fn hexadecimal(value: &[u8]) -> Option<u32> {
     // `from_str_radix` alone would accept a sign.
     let digits = std::str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_hexdigit))?;

@@ -36,6 +36,8 @@ pub(crate) struct Shared {
     pub(crate) rejection_log: RejectionLog,
     /// The protocol extensions that clients may request.
     pub(crate) offered: Extensions,
+    /// Announced to clients, which warn of an auto-renewal that would outlast it.
+    pub(crate) max_hold_secs: u32,
     /// A random ID that distinguishes this standalone server process from all others.
     pub(crate) run: Option<u32>,
     pub(crate) senders: Senders,
@@ -77,6 +79,7 @@ impl Shared {
             addresses: ClientAddresses::default(),
             rejection_log: RejectionLog::default(),
             offered: offered(config),
+            max_hold_secs: config.max_hold_secs,
             run,
             senders: Senders::default(),
         };

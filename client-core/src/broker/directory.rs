@@ -45,20 +45,25 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Picks an eligible session.
+    /// Picks an eligible session, preferably one that is not stalled.
     pub(crate) fn pick(&self, turn: usize) -> Option<&Arc<SessionHandle>> {
-        self.pick_except(turn, None)
+        self.pick_where(turn, |_| true)
     }
 
-    /// Picks an eligible session other than `not`.
-    pub(crate) fn pick_except(
+    /// Like [`pick`](Self::pick), among the sessions that match.
+    pub(crate) fn pick_where(
         &self,
         turn: usize,
-        not: Option<&Arc<SessionHandle>>,
+        matches: impl Fn(&Arc<SessionHandle>) -> bool,
     ) -> Option<&Arc<SessionHandle>> {
-        let handles = self.handles.len();
-        let mut turns = (0..handles).filter_map(|step| self.handles.get((turn % handles + step) % handles));
-        turns.find(|handle| not.is_none_or(|not| !Arc::ptr_eq(handle, not)))
+        let (before, after) = self.handles.split_at(turn.checked_rem(self.handles.len())?);
+        let mut handles = after.iter().chain(before).filter(|handle| matches(handle));
+        let first = handles.next()?;
+        Some(if first.is_stalled() {
+            handles.find(|handle| !handle.is_stalled()).unwrap_or(first)
+        } else {
+            first
+        })
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
 
 use super::shared::Shared;
-use crate::connection::{Caller, Command, SessionHandle};
+use crate::connection::{Caller, Command, SessionHandle, TcpSocket};
 use crate::connection_error::{At, ConnectionError};
 use crate::environment::ByteStream;
 use crate::session::{Outcome, Reply as _, Session};
@@ -40,7 +40,7 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {
     const FAILED_WRITE_MAY_LEAK: bool;
 }
 
-impl Socket for tokio::net::TcpStream {
+impl Socket for TcpSocket {
     const FAILED_WRITE_MAY_LEAK: bool = false;
 }
 
@@ -127,6 +127,7 @@ impl<S: Socket> Driver<S> {
                 return Ok(());
             }
             self.session.handle_timeout(now)?;
+            self.handle.set_stalled(self.session.is_stalled(now));
             progress |= self.write(cx, now)?;
             if self.retiring && self.session.is_idle() {
                 return Err(ConnectionError::Retired);

@@ -13,10 +13,14 @@ use super::shared::Shared;
 use super::supervise::supervise;
 use crate::address::Address;
 use crate::connection_error::{At, ConnectionError};
+use crate::held_locks::Hold;
 use crate::quota::QuotaClass;
 
-/// How long to wait for in-flight releases. This keeps a close under 5 s, including closing the
-/// sessions. A lock whose release is unconfirmed by then expires with its lease.
+/// How long to wait for running critical sections.
+const SECTIONS_DRAIN: Duration = Duration::from_secs(5);
+
+/// How long to wait for in-flight releases. This keeps the rest of a close under 5 s, including closing
+/// the sessions. A lock whose release is unconfirmed by then expires with its lease.
 const RELEASES_DRAIN: Duration = Duration::from_millis(4750);
 
 /// Stop waiting if no release completes for this long, so that a close takes under 2 s when no server
@@ -55,11 +59,28 @@ pub(crate) async fn keep(
             Some(_) = tasks.join_next() => {}
         }
     }
-    shared.quotas.release_all(shared.held.take_all());
+    release_held_locks(&shared).await;
     drain(&shared).await;
     shared.directory.advance(Phase::Stopping);
     while tasks.join_next().await.is_some() {}
     drop(done);
+}
+
+/// Releases the locks of idle tickets, and gives running critical sections time to release their own.
+async fn release_held_locks(shared: &Shared) {
+    let (started, now) = (Instant::now(), shared.now());
+    let idle = shared.held.close(|hold| !hold.is_running).into_iter();
+    shared.quotas.release_all(idle.filter(|hold| hold.not_before <= now).map(|hold| hold.lock));
+    while !shared.held.is_empty() && started.elapsed() < SECTIONS_DRAIN {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    for Hold { lock, .. } in shared.held.close(|_| true) {
+        tracing::warn!(
+            key = &*lock.key,
+            token = lock.token,
+            "client closed during a critical section; lock stays held until its lease expires"
+        );
+    }
 }
 
 /// Waits for in-flight requests to complete.

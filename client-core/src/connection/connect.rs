@@ -1,18 +1,16 @@
 //! Connection setup: name resolution, TCP, TLS and handshake, within 5 s.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
 use ticketing_protocol::handshake::{Domain, Introduction, owner_prefix};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
 use super::handshake::{ServerInfo, handshake};
-use super::unvectored::Unvectored;
+use super::race::first_success;
+use super::socket::TcpSocket;
 use crate::address::Address;
 use crate::connection_error::{ConnectionError, Stage};
 use crate::environment::{ByteStream, Environment};
@@ -21,13 +19,6 @@ use crate::tls::{Tls, Unverified};
 
 /// For connect, TLS and handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// TCP keep-alive settings that detect a dead peer within about 10 s.
-const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEP_ALIVE_PROBES: u32 = 3;
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings shared by all connections of a client.
 #[derive(Debug)]
@@ -45,8 +36,8 @@ pub(crate) struct Config {
 
 /// A connected socket.
 pub(crate) enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<Unvectored>>),
+    Plain(TcpSocket),
+    Tls(Box<TlsStream<TcpSocket>>),
     Simulated(Box<dyn ByteStream>),
 }
 
@@ -62,70 +53,35 @@ pub(crate) async fn connect(
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
 ) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
-    let deadline = Instant::now() + CONNECT_TIMEOUT;
     let introduction = Introduction {
         name: Some(&config.client_name),
         owner_prefix: Some(owner_prefix(config.first_owner)),
     };
-    let opening = async {
-        if let Some(connect) = config.environment.connect {
-            let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
-            let (server_info, rest) =
-                handshake(&mut stream, (&config.secret, introduction), expected, stage).await?;
-            return Ok((Stream::Simulated(stream), server_info, rest));
-        }
-        let tcp = dial(address, deadline).await?;
+    let credentials = (&config.secret, introduction);
+    let attempt = |candidate| async move {
+        let mut tcp = TcpSocket::connect(candidate).await.map_err(ConnectionError::Connect)?;
         let Some(tls) = &config.tls else {
-            let mut tcp = tcp;
-            let (server_info, rest) =
-                handshake(&mut tcp, (&config.secret, introduction), expected, stage).await?;
+            let (server_info, rest) = handshake(&mut tcp, credentials, expected, stage).await?;
             return Ok((Stream::Plain(tcp), server_info, rest));
         };
         stage.send_replace(Stage::Tls);
-        let mut stream = Box::new(tls.connect(&address.host, Unvectored(tcp)).await.map_err(tls_error)?);
-        let (server_info, rest) =
-            handshake(&mut *stream, (&config.secret, introduction), expected, stage).await?;
+        let mut stream = Box::new(tls.connect(&address.host, tcp).await.map_err(tls_error)?);
+        let (server_info, rest) = handshake(&mut *stream, credentials, expected, stage).await?;
         Ok((Stream::Tls(stream), server_info, rest))
     };
-    match timeout_at(deadline, opening).await {
+    let opening = async {
+        if let Some(connect) = config.environment.connect {
+            let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
+            let (server_info, rest) = handshake(&mut stream, credentials, expected, stage).await?;
+            return Ok((Stream::Simulated(stream), server_info, rest));
+        }
+        let resolved = tokio::net::lookup_host((&*address.host, address.port)).await;
+        first_success(resolved.map_err(ConnectionError::Resolve)?.map(attempt)).await
+    };
+    match timeout(CONNECT_TIMEOUT, opening).await {
         Ok(outcome) => outcome,
         Err(_elapsed) => Err(ConnectionError::Late(*stage.borrow())),
     }
-}
-
-/// Tries each resolved address in turn with a share of the remaining time, so that one that drops
-/// packets does not use up the timeout.
-async fn dial(address: &Address, deadline: Instant) -> Result<TcpStream, ConnectionError> {
-    let resolved =
-        tokio::net::lookup_host((&*address.host, address.port)).await.map_err(ConnectionError::Resolve)?;
-    let candidates = resolved.collect::<Vec<SocketAddr>>();
-    let mut last = ConnectionError::NoAddress;
-    for (tried, candidate) in candidates.iter().enumerate() {
-        let left = u32::try_from(candidates.len() - tried).unwrap_or(u32::MAX);
-        let share = deadline.saturating_duration_since(Instant::now()) / left;
-        match timeout(share, TcpStream::connect(candidate)).await {
-            Ok(Ok(socket)) => {
-                tune(&socket).map_err(ConnectionError::Connect)?;
-                return Ok(socket);
-            }
-            Ok(Err(error)) => last = ConnectionError::Connect(error),
-            Err(_elapsed) => last = ConnectionError::Late(Stage::Connection),
-        }
-    }
-    Err(last)
-}
-
-fn tune(socket: &TcpStream) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    let socket = SockRef::from(socket);
-    let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE_IDLE).with_interval(KEEP_ALIVE_INTERVAL);
-    socket
-        .set_tcp_keepalive(&keep_alive.clone().with_retries(KEEP_ALIVE_PROBES))
-        // Wine and Windows before 2017 cannot set the probe count, and send ten.
-        .or_else(|_| socket.set_tcp_keepalive(&keep_alive))?;
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
-    Ok(())
 }
 
 /// Separates certificate and protocol errors, which are permanent, from IO errors during the handshake,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ticketing_inputs::invisible;
 use ticketing_protocol::Extensions;
 use ticketing_protocol::handshake::{
-    Domain, Greeting, Introduction, encode_response_wanting, offered, run, wants_acks,
+    Domain, Greeting, Introduction, encode_response_wanting, max_hold, offered, run, wants_acks,
 };
 use ticketing_protocol::limits::{FIRST_FRAME_TIMEOUT, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -30,6 +30,8 @@ pub(crate) struct ServerInfo {
     /// The server expects each leader notice to be acknowledged, and sends one as soon as it becomes
     /// the leader.
     pub(crate) wants_acks: bool,
+    /// The server's limit on the total hold time of a lock.
+    pub(crate) max_hold_secs: Option<u32>,
 }
 
 /// Authenticates to the server. Returns its greeting and any bytes received after the handshake.
@@ -57,6 +59,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         run: run(line),
         extensions: offered(line),
         wants_acks: wants_acks(line),
+        max_hold_secs: max_hold(line),
     };
     if let Some(expected) = expected
         && server_info.domain != Some(expected)

@@ -2,10 +2,12 @@
 
 mod connect;
 mod handshake;
+mod race;
 mod reply;
-mod unvectored;
+mod socket;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::mpsc;
 
@@ -14,6 +16,7 @@ use crate::session::{Leadership, Request};
 pub(crate) use connect::{Config, Stream, connect};
 pub(crate) use handshake::ServerInfo;
 pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};
+pub(crate) use socket::TcpSocket;
 
 /// A handle to an open session.
 #[derive(Debug)]
@@ -23,6 +26,7 @@ pub(crate) struct SessionHandle {
     pub(crate) address: Arc<str>,
     pub(crate) server_info: ServerInfo,
     commands: mpsc::UnboundedSender<Command>,
+    is_stalled: AtomicBool,
 }
 
 /// A command for the task that owns the socket.
@@ -49,7 +53,22 @@ impl SessionHandle {
         server_info: ServerInfo,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Command>) {
         let (commands, queue) = mpsc::unbounded_channel();
-        (Arc::new(Self { connection, address, server_info, commands }), queue)
+        (
+            Arc::new(Self { connection, address, server_info, commands, is_stalled: AtomicBool::new(false) }),
+            queue,
+        )
+    }
+
+    /// Whether the session is open but has stopped responding.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stalled(&self, is_stalled: bool) {
+        // Every request reads the flag, so avoid invalidating its cache line.
+        if self.is_stalled() != is_stalled {
+            self.is_stalled.store(is_stalled, Ordering::Relaxed);
+        }
     }
 
     /// Sends a command to the task.

@@ -41,6 +41,15 @@ pub(crate) enum Response {
     /// For a release or renewal: retry on another server, with the returned permit.
     Moved(Permit),
     Unanswered(Unanswered),
+    /// For a release or renewal: the response is slow, and will be delivered to this receiver.
+    Stalled(oneshot::Receiver<Self>),
+}
+
+impl Response {
+    /// Whether an acquire with this response may still be queued or granted.
+    pub(crate) const fn is_unresolved(&self) -> bool {
+        matches!(self, Self::Unanswered(_) | Self::Elsewhere)
+    }
 }
 
 /// Releases a grant on drop, unless it has been taken.
@@ -153,6 +162,17 @@ impl Caller {
         self.send(response);
     }
 
+    /// Sends a final response that leaves an acquire unresolved. If the caller has cancelled it, the client
+    /// resolves it instead.
+    fn end_unresolved(&mut self, request: &Request, response: Response) {
+        let quotas = self.permit.take().map(|permit| permit.quotas());
+        if self.sender.take().is_some_and(|sender| sender.send(response).is_err())
+            && let (Kind::Acquire { owner, .. }, Some(quotas)) = (request.kind, quotas)
+        {
+            quotas.resolve_orphan(&request.key, owner);
+        }
+    }
+
     fn granted(&mut self, request: &Request, token: u64, ends_at: u64) {
         if let Some(claim) = &self.claim {
             let verify = matches!(request.kind, Kind::Verify { .. }) && self.sender.is_some();
@@ -179,7 +199,7 @@ impl Reply for Caller {
             Outcome::NotRenewed => self.end(Response::NotRenewed),
             Outcome::Released => self.end(Response::Released),
             Outcome::NotHeld => self.end(Response::NotHeld),
-            Outcome::Elsewhere => self.end(Response::Elsewhere),
+            Outcome::Elsewhere => self.end_unresolved(request, Response::Elsewhere),
             Outcome::Unknown => self.end(Response::Unknown),
             Outcome::Unsent => {
                 if let Some(permit) = self.permit.take() {
@@ -197,8 +217,23 @@ impl Reply for Caller {
                 let has_tombstone = !matches!(why, UnansweredReason::Lost(_));
                 let response = Response::Unanswered(Unanswered { sent_at, why, claim });
                 // A late response may still arrive, so the tombstone keeps the permit.
-                if has_tombstone { self.send(response) } else { self.end(response) }
+                if has_tombstone { self.send(response) } else { self.end_unresolved(request, response) }
             }
+        }
+    }
+
+    fn stalled(&mut self) {
+        let (sender, receiver) = oneshot::channel();
+        self.send(Response::Stalled(receiver));
+        self.sender = Some(sender);
+    }
+
+    fn orphaned(&mut self, request: &Request) {
+        // After an overdue response there is no sender, and the caller decides whether to verify.
+        if let (Kind::Acquire { owner, .. }, Some(_), Some(permit)) =
+            (request.kind, &self.sender, &self.permit)
+        {
+            permit.quotas().resolve_orphan(&request.key, owner);
         }
     }
 }

@@ -42,22 +42,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_wakes_behind_what_is_ready_and_when_the_thread_ends() {
-        let (tell, told) = mpsc::channel();
-        let say = |what: &'static str| {
-            let tell = tell.clone();
-            move || tell.send(what).unwrap()
+    fn wakes_after_ready_tasks_and_on_runtime_shutdown() {
+        let (sender, receiver) = mpsc::channel();
+        let report = |what: &'static str| {
+            let sender = sender.clone();
+            move || sender.send(what).unwrap()
         };
         let runtime = Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
-            let ready = say("ready");
+            let ready = report("ready");
             tokio::spawn(async move { ready() });
-            after_batch(say("woken"));
+            after_batch(report("woken"));
             tokio::spawn(async {}).await.unwrap();
-            after_batch(say("at the end"));
+            after_batch(report("at the end"));
         });
-        assert_eq!(told.try_iter().collect::<Vec<_>>(), ["ready", "woken"]);
+        assert_eq!(receiver.try_iter().collect::<Vec<_>>(), ["ready", "woken"]);
         drop(runtime);
-        assert_eq!(told.try_iter().collect::<Vec<_>>(), ["at the end"]);
+        assert_eq!(receiver.try_iter().collect::<Vec<_>>(), ["at the end"]);
     }
 }

@@ -8,16 +8,16 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// The interval at which the thread polls for deferred jobs.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The number of jobs that justifies a system call.
-const MANY: usize = 32;
+const MAX_DEFERRED: usize = 32;
 
 /// When the thread is woken for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WakePolicy {
+pub(crate) enum WakePolicy {
     Now,
-    /// On an explicit [wake](Intake::wake), once [`MANY`] jobs are queued, or at the next poll.
+    /// On an explicit [wake](Intake::wake), once [`MAX_DEFERRED`] jobs are queued, or at the next poll.
     Soon,
 }
 
@@ -25,59 +25,64 @@ pub(super) enum WakePolicy {
 pub(super) struct Intake<J> {
     /// `None` once the thread has exited.
     jobs: Mutex<Option<Jobs<J>>>,
-    bell: Notify,
+    notify: Notify,
 }
 
 struct Jobs<J> {
     list: Vec<J>,
     /// Whether a deferred job has arrived since the last poll.
-    has_soon: bool,
-    /// Whether the thread will poll after [`LOOK_AGAIN`] without being woken.
-    is_watched: bool,
+    has_deferred: bool,
+    /// Whether the thread will poll after [`POLL_INTERVAL`] without being woken.
+    is_polling: bool,
 }
 
 impl<J> Intake<J> {
     pub(super) fn new() -> Self {
-        let jobs = Jobs { list: Vec::new(), has_soon: false, is_watched: false };
-        Self { jobs: Mutex::new(Some(jobs)), bell: Notify::new() }
+        let jobs = Jobs { list: Vec::new(), has_deferred: false, is_polling: false };
+        Self { jobs: Mutex::new(Some(jobs)), notify: Notify::new() }
     }
 
     /// Drops the job if the thread has exited.
-    pub(super) fn push(&self, job: J, ring: WakePolicy) {
-        let (late, is_quiet) = match &mut *self.lock() {
+    pub(super) fn push(&self, job: J, policy: WakePolicy) {
+        // Dropped outside the mutex, because this may invoke a callback that pushes again.
+        drop(self.try_push(job, policy));
+    }
+
+    /// Returns the job if the thread has exited.
+    pub(super) fn try_push(&self, job: J, policy: WakePolicy) -> Result<(), J> {
+        let is_deferred = match &mut *self.lock() {
             Some(jobs) => {
                 jobs.list.push(job);
-                jobs.has_soon |= ring == WakePolicy::Soon;
-                (None, ring == WakePolicy::Soon && jobs.is_watched && jobs.list.len() % MANY != 0)
+                jobs.has_deferred |= policy == WakePolicy::Soon;
+                policy == WakePolicy::Soon && jobs.is_polling && jobs.list.len() % MAX_DEFERRED != 0
             }
-            None => (Some(job), true),
+            None => return Err(job),
         };
-        if !is_quiet {
-            self.bell.notify_one();
+        if !is_deferred {
+            self.notify.notify_one();
         }
-        // Dropped outside the mutex, because this may invoke a callback that pushes again.
-        drop(late);
+        Ok(())
     }
 
     pub(super) fn wake(&self) {
         if self.lock().as_ref().is_some_and(|jobs| !jobs.list.is_empty()) {
-            self.bell.notify_one();
+            self.notify.notify_one();
         }
     }
 
     /// Runs jobs as they arrive. Never returns.
     pub(super) async fn serve(&self, run: impl Fn(J)) {
-        let mut is_watched = false;
+        let mut is_polling = false;
         loop {
-            if is_watched {
-                let _ = timeout(LOOK_AGAIN, self.bell.notified()).await;
+            if is_polling {
+                let _ = timeout(POLL_INTERVAL, self.notify.notified()).await;
             } else {
-                self.bell.notified().await;
+                self.notify.notified().await;
             }
             let jobs = self.lock().as_mut().map(|jobs| {
                 // A caller that deferred a job is likely to defer another.
-                is_watched = std::mem::take(&mut jobs.has_soon);
-                jobs.is_watched = is_watched;
+                is_polling = std::mem::take(&mut jobs.has_deferred);
+                jobs.is_polling = is_polling;
                 std::mem::take(&mut jobs.list)
             });
             jobs.into_iter().flatten().for_each(&run);

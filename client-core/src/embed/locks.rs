@@ -119,6 +119,20 @@ impl Locks {
         }
     }
 
+    pub(crate) fn exit(self) -> impl Future<Output = Result<(), TicketError>> + Send {
+        match self.0 {
+            Held::One(ticket) => Either::Left(ticket.exit()),
+            Held::All(tickets) => Either::Right(Box::pin(tickets.exit())),
+        }
+    }
+
+    pub(crate) fn monitor(&self) -> Kept {
+        match &self.0 {
+            Held::One(ticket) => ticket.monitor(),
+            Held::All(tickets) => tickets.monitor(),
+        }
+    }
+
     /// See [`Ticket::detach`] and [`Tickets::detach`]. Grants are in the order of
     /// [`tickets`](Locks::tickets).
     #[must_use]

@@ -48,6 +48,8 @@ pub(super) struct Keepalive {
     /// Whether the server sends keep-alives: it has sent one, or it supports reattach, which implies
     /// them. Otherwise silence does not indicate a failure.
     server_sends_keep_alives: bool,
+    /// Whether nothing has been read since a request whose response is slow.
+    has_missed_response: bool,
     /// When the outstanding probe started.
     probe_started_at: Option<u64>,
     leadership: Leadership,
@@ -66,6 +68,7 @@ impl Keepalive {
             keepalive_sent: false,
             blocked_since: None,
             server_sends_keep_alives: supports_reattach,
+            has_missed_response: false,
             probe_started_at: None,
             leadership: Leadership::Undisputed,
             leadership_since: now,
@@ -75,8 +78,20 @@ impl Keepalive {
 
     pub(super) const fn on_read(&mut self, now: u64, keep_alive: bool) {
         self.last_read_at = now;
+        self.has_missed_response = false;
         self.probe_started_at = None;
         self.server_sends_keep_alives |= keep_alive;
+    }
+
+    /// Records that the response to a request sent at `sent_at` is slow.
+    pub(super) const fn missed_response(&mut self, sent_at: u64) {
+        self.has_missed_response |= self.last_read_at <= sent_at;
+    }
+
+    /// Whether the server has missed a response or a keep-alive.
+    pub(super) fn is_stalled(&self, now: u64) -> bool {
+        self.has_missed_response
+            || self.silent_at().is_some_and(|at| at <= now.saturating_add(READ_TIMEOUT - DISPUTED_TIMEOUT))
     }
 
     pub(super) const fn wrote(&mut self, now: u64) {

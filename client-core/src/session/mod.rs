@@ -21,6 +21,7 @@ use std::sync::Arc;
 use ticketing_protocol::{Decoder, Extensions, ToClient};
 use ticketing_timers::Timers;
 
+use crate::clock::SECOND;
 use crate::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
 use leadership::Redirects;
@@ -31,6 +32,9 @@ use request::CorrelationKey;
 pub(crate) use request::USABLE_LEASE_PER_MILLE;
 pub(crate) use request::{Kind, Outcome, Reply, Request, UnansweredReason};
 use state::{SessionState, encode};
+
+/// A release or renewal that has no response after this long is also sent on another connection.
+const STALL_AFTER: u64 = SECOND;
 
 /// One connection after its handshake.
 #[derive(Debug)]
@@ -70,7 +74,7 @@ impl<R: Reply> Session<R> {
     /// Queues a request. Nothing is sent before [`Session::transmit`].
     pub(crate) fn submit(&mut self, now: u64, request: Request, mut reply: R) {
         let state = &mut self.state;
-        let rejected = state.closing && !matches!(request.kind, Kind::Release { .. });
+        let rejected = state.closing && !matches!(request.kind, Kind::Release { .. } | Kind::Verify { .. });
         if request.until <= now
             || rejected
             || state.keepalive.is_elsewhere()
@@ -79,9 +83,14 @@ impl<R: Reply> Session<R> {
             reply.notify(&request, Outcome::Unsent);
             return;
         }
-        let until = request.until;
+        let (until, kind) = (request.until, request.kind);
         let (index, serial) = state.requests.insert(request, Some(reply));
-        state.arm(index, now, until);
+        let stalls_at = now.saturating_add(STALL_AFTER);
+        let checks_stall = matches!(kind, Kind::Renew { .. } | Kind::Release { .. }) && stalls_at < until;
+        if let Some(slot) = state.requests.get_mut(index) {
+            slot.checks_stall = checks_stall;
+        }
+        state.arm(index, now, if checks_stall { stalls_at } else { until });
         state.outbox.push(Entry::Request { index, serial });
     }
 
@@ -94,6 +103,11 @@ impl<R: Reply> Session<R> {
         } else if let Some(index) = self.state.requests.queued(correlation_key, key) {
             self.state.drop_unsent(index);
         }
+    }
+
+    /// Whether the server is overdue with a response or a keep-alive, so that other sessions are preferable.
+    pub(crate) fn is_stalled(&self, now: u64) -> bool {
+        self.state.keepalive.is_stalled(now)
     }
 
     /// Whether the outbox has anything to write.
@@ -175,7 +189,7 @@ impl<R: Reply> Session<R> {
     /// A fatal error; the session must be closed.
     pub(crate) fn handle_timeout(&mut self, now: u64) -> Result<(), ConnectionError> {
         while let Some(index) = self.state.timers.pop_due(now) {
-            self.state.on_timer(index);
+            self.state.on_timer(now, index);
         }
         if self.state.redirects.is_due(now) {
             self.state.redirect_outstanding(now);
@@ -239,7 +253,7 @@ impl<R: Reply> Session<R> {
                         Outcome::Unanswered { sent_at: at, why: UnansweredReason::Lost(Arc::clone(why)) };
                     slot.notify(outcome);
                 }
-                State::Sent(_) => {}
+                State::Sent(_) => slot.reply.iter_mut().for_each(|reply| reply.orphaned(&slot.request)),
             }
         }
     }

@@ -11,9 +11,11 @@ use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 pub(super) struct Slot<R> {
     pub(super) request: Request,
     /// `None` for the session's own probes.
-    reply: Option<R>,
+    pub(super) reply: Option<R>,
     pub(super) state: State,
     pub(super) timer: Option<TimerId>,
+    /// Whether the timer is set for the stall check, before the request's deadline.
+    pub(super) checks_stall: bool,
     /// Distinguishes this request from a later one that reuses the slot.
     pub(super) serial: u64,
     /// The next request with the same correlation key, in submission order.
@@ -131,7 +133,15 @@ impl<R> PendingRequests<R> {
         let correlation_key = request.correlation_key();
         self.serial += 1;
         let serial = self.serial;
-        let slot = Slot { request, reply, state: State::Queued, timer: None, serial, next: None };
+        let slot = Slot {
+            request,
+            reply,
+            state: State::Queued,
+            timer: None,
+            checks_stall: false,
+            serial,
+            next: None,
+        };
         let index = self.slots.insert(slot);
         match self.heads.get(&correlation_key).copied() {
             None => {

@@ -198,4 +198,10 @@ pub(crate) trait Reply {
     /// Called once. If that call reported [`Outcome::Unanswered`] and the session stayed open, it is
     /// called again with the late response.
     fn notify(&mut self, request: &Request, outcome: Outcome);
+
+    /// Called before the outcome if a sent release or renewal has had no response for a second.
+    fn stalled(&mut self) {}
+
+    /// Called if the session closes while it expects the response to a request that nobody awaits.
+    fn orphaned(&mut self, _request: &Request) {}
 }

@@ -31,7 +31,7 @@ pub(super) struct SessionState<R> {
     pub(super) outstanding: usize,
     /// The time of the last `transmit`.
     pub(super) offered_at: u64,
-    /// The client is closing, and only releases are accepted.
+    /// The client is closing, and only releases and the verifies that precede them are accepted.
     pub(super) closing: bool,
     /// The latest leader notice, until it is taken.
     pub(super) notice: Option<LeaderNotice>,
@@ -120,9 +120,17 @@ impl<R: Reply> SessionState<R> {
     }
 
     /// Handles the expiry of a request's timer.
-    pub(super) fn on_timer(&mut self, index: usize) {
+    pub(super) fn on_timer(&mut self, now: u64, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         slot.timer = None;
+        let until = slot.request.until;
+        if std::mem::take(&mut slot.checks_stall) && now < until {
+            if let (Some(sent), Some(reply)) = (slot.sent(), &mut slot.reply) {
+                self.keepalive.missed_response(sent.at);
+                reply.stalled();
+            }
+            return self.arm(index, now, until);
+        }
         match &mut slot.state {
             State::Queued => self.unsent(index),
             State::Sent(sent) if sent.cutoff == Cutoff::Due => {

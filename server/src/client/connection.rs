@@ -157,9 +157,10 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     }
     let Status { domain, node, .. } = shared.status.borrow().clone();
     let deadline = accepted_at + HANDSHAKE_TIMEOUT;
+    let offered = (shared.offered, shared.max_hold_secs);
     let outcome = tokio::select! {
         biased;
-        outcome = authenticate(stream, (domain, node, shared.run), own_address, shared.offered, &current.secrets, deadline) => outcome,
+        outcome = authenticate(stream, (domain, node, shared.run), own_address, offered, &current.secrets, deadline) => outcome,
         () = reached(&shared.phase, Phase::Ending) => return Err(Rejection::Immediate(Reason::ShuttingDown)),
     };
     match outcome {

@@ -2,7 +2,7 @@
 
 use ticketing_cluster::NodeId;
 use ticketing_protocol::Extensions;
-use ticketing_protocol::handshake::{Domain, Greeting, Introduction, Response, nonce};
+use ticketing_protocol::handshake::{Domain, Greeting, Introduction, Response, announce_max_hold, nonce};
 use ticketing_protocol::limits::MAX_RESPONSE_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
@@ -39,7 +39,7 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     (domain, node, run): (Option<Domain>, Option<NodeId>, Option<u32>),
     own_address: &str,
-    offered: Extensions,
+    (offered, max_hold_secs): (Extensions, u32),
     secrets: &ClientSecrets,
     deadline: Instant,
 ) -> Result<Box<Authenticated>, HandshakeError> {
@@ -52,6 +52,9 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     let mut greeting = Vec::new();
     Greeting { domain, node, own_address: Some(own_address), extension: true, nonce: &nonce }
         .encode_offering(offered, run, true, &mut greeting);
+    if offered.has(Extensions::RENEWALS) {
+        announce_max_hold(&mut greeting, max_hold_secs);
+    }
 
     let mut reply = Line::default();
     let exchange = async {
@@ -131,7 +134,8 @@ mod tests {
             let secrets = ClientSecrets::parse(SECRET).unwrap();
             let deadline = Instant::now() + Duration::from_secs(5);
             let (domain, offered) = (Some(Domain([7; 16])), Extensions::ALL);
-            authenticate(&mut server, (domain, Some(9), Some(7)), "me:1", offered, &secrets, deadline).await
+            authenticate(&mut server, (domain, Some(9), Some(7)), "me:1", (offered, 60), &secrets, deadline)
+                .await
         });
         let mut line = Vec::new();
         loop {

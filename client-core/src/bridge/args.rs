@@ -1,0 +1,139 @@
+//! Settings and arguments as a binding receives them, and their validation.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::error::ErrorInfo;
+use crate::input::check_min_hold;
+use crate::{AcquireOptions, Builder, Domain, Secret, TicketError, TlsOptions};
+
+/// Client settings. See the methods of [`Builder`] with the same names.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Config {
+    /// Each element is one `host:port` or a comma-separated list.
+    pub addresses: Vec<String>,
+    /// The client secret; empty for none.
+    pub secret: Secret,
+    /// The secret, if it was given under its former name, `token`.
+    pub legacy_secret: Secret,
+    /// `None` for plain TCP.
+    pub tls: Option<TlsConfig>,
+    /// The only fencing domain to accept, as 32 hexadecimal digits.
+    pub expect_domain: Option<String>,
+    /// The limit on pending acquires and, separately, on pending releases.
+    pub max_pending: Option<usize>,
+    /// Whether to connect only to `addresses`.
+    pub only_configured: bool,
+    /// The name that operators see.
+    pub client_name: Option<String>,
+}
+
+/// Certificate verification settings. See [`TlsOptions`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct TlsConfig {
+    /// A PEM file of CA certificates to trust instead of the system roots.
+    pub ca_file: Option<PathBuf>,
+    /// CA certificates as PEM bytes.
+    pub ca_pem: Option<Vec<u8>>,
+    /// The name that the certificate must match.
+    pub server_name: Option<String>,
+    /// Disables verification.
+    pub dangerously_accept_any_certificate: bool,
+}
+
+impl Config {
+    pub(super) fn into_builder(self) -> Result<Builder, ErrorInfo> {
+        let builder = Builder::default().addresses(self.addresses).only_configured(self.only_configured);
+        let mut builder = builder.secret(self.secret).token(self.legacy_secret);
+        if let Some(TlsConfig { ca_file, ca_pem, server_name, dangerously_accept_any_certificate: any }) =
+            self.tls
+        {
+            builder = builder.tls(TlsOptions { ca_file, ca_pem, server_name, accept_any_certificate: any });
+        }
+        if let Some(digits) = self.expect_domain {
+            let invalid = || format!("invalid expect_domain {digits:?}: expected 32 hexadecimal digits");
+            builder =
+                builder.expect_domain(Domain::parse(&digits).ok_or_else(|| ErrorInfo::invalid(invalid()))?);
+        }
+        if let Some(requests) = self.max_pending {
+            builder = builder.max_pending(requests);
+        }
+        Ok(self.client_name.into_iter().fold(builder, Builder::client_name))
+    }
+}
+
+/// The arguments of an acquire, in seconds. See [`AcquireOptions`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct AcquireArgs {
+    /// The maximum time in the queue.
+    pub wait: f64,
+    /// The lease TTL.
+    pub lease: f64,
+    /// The lease time that must remain when the grant is claimed. 0 accepts any unexpired lease.
+    pub min_remaining: f64,
+    /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
+    pub hold_at_least: f64,
+}
+
+impl Default for AcquireArgs {
+    fn default() -> Self {
+        let AcquireOptions { wait, lease, .. } = AcquireOptions::default();
+        Self::new(wait.as_secs_f64(), lease.as_secs_f64(), 0.0, 0.0)
+    }
+}
+
+impl AcquireArgs {
+    /// Creates the arguments. They are validated by the request.
+    #[must_use]
+    pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
+        Self { wait, lease, min_remaining, hold_at_least }
+    }
+
+    /// Returns the options and the minimum hold.
+    pub(super) fn check(self) -> Result<(AcquireOptions, Duration), ErrorInfo> {
+        let (wait, lease) = (seconds("wait", self.wait)?, seconds("lease", self.lease)?);
+        let min_remaining = Some(seconds("min_remaining", self.min_remaining)?);
+        let min_hold = seconds("hold_at_least", self.hold_at_least)?;
+        check_min_hold(min_hold).map_err(TicketError::from)?;
+        // A lease of 0 stays invalid.
+        let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
+        Ok((AcquireOptions { wait, lease, min_remaining }, min_hold))
+    }
+}
+
+/// Converts the argument `name` to a duration. It rounds up to a nanosecond, so that the core can round up to
+/// a second, and saturates at the maximum, which the core rejects where it matters.
+///
+/// # Errors
+/// `InvalidInput` if the value is negative, infinite or NaN.
+pub fn seconds(name: &str, secs: f64) -> Result<Duration, ErrorInfo> {
+    if secs == 0.0 {
+        return Ok(Duration::ZERO);
+    }
+    if !secs.is_finite() || secs < 0.0 {
+        let message = format!("invalid {name} {secs}: expected a finite, non-negative number of seconds");
+        return Err(ErrorInfo::invalid(message));
+    }
+    let nearest = Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX);
+    Ok(if nearest.as_secs_f64() < secs { nearest.saturating_add(Duration::from_nanos(1)) } else { nearest })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seconds_are_never_clamped_and_never_shortened() {
+        for bad in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -0.001] {
+            assert!(seconds("wait", bad).unwrap_err().message().starts_with("invalid wait"), "{bad}");
+        }
+        assert_eq!(seconds("wait", 1e300).unwrap(), Duration::MAX);
+        assert_eq!(seconds("wait", -0.0).unwrap(), Duration::ZERO);
+        for secs in [1e-12, 0.1, 1.000_000_000_1, 250.0] {
+            assert!(seconds("wait", secs).unwrap().as_secs_f64() >= secs, "{secs}");
+        }
+    }
+}

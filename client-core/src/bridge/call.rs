@@ -1,0 +1,230 @@
+//! A submitted request: its completion, its cancellation, and the hand-over of its result.
+
+use std::fmt;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use super::error::{Core, ErrorInfo};
+use super::handle::Handle;
+use crate::embed::Begun;
+use crate::fork::ForkGuard;
+use crate::{Place, Placement};
+
+/// The result of a successful request.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// The request has no value. For a monitor: the locks were released.
+    Done,
+    /// The locks of an acquire, an adoption or a verify.
+    Acquired(Handle),
+    /// The verified acquire was not granted and never will be.
+    NotAcquired,
+    /// A queue position.
+    Position(Place),
+    /// The locks of a monitor are lost. See [`Monitor::loss`](super::Monitor::loss).
+    Lost(ErrorInfo),
+}
+
+pub(super) type Outcome = Result<Output, ErrorInfo>;
+
+/// Rechecks the lease, because the host language may have been busy since the grant arrived.
+pub(super) fn claim(outcome: Outcome) -> Outcome {
+    if let Ok(Output::Acquired(handle)) = &outcome {
+        handle.check()?;
+    }
+    outcome
+}
+
+/// Cleans up after an outcome that no caller receives.
+fn abandon(outcome: Option<Outcome>) {
+    match outcome {
+        Some(Ok(Output::Acquired(handle))) => handle.abandon(),
+        Some(Err(error)) => {
+            if let Some(acquire) = error.unresolved().and_then(|it| it.error.get()?.unresolved()) {
+                acquire.abandon();
+            }
+        }
+        Some(Ok(_)) | None => {}
+    }
+}
+
+/// Receives completed calls.
+pub(super) trait Sink: Send + Sync {
+    fn completed(self: Arc<Self>, tag: u64, call: Call);
+}
+
+/// Who is notified of the completion, in addition to any waiters.
+#[derive(Default)]
+pub(super) enum Target {
+    #[default]
+    None,
+    Sink(Arc<dyn Sink>, u64),
+    Callback(Box<dyn FnOnce(Call) + Send>),
+}
+
+/// A submitted request. It completes exactly once, even after a cancellation or a close.
+///
+/// Cheap to clone. Dropping it does not cancel the request, but an unclaimed grant is then released.
+#[derive(Clone)]
+pub struct Call(Arc<Slot>);
+
+struct Slot {
+    /// `None` if the request failed before it had a client.
+    core: Option<Core>,
+    state: ForkGuard<Mutex<State>>,
+    completed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    is_complete: bool,
+    is_cancelled: bool,
+    outcome: Option<Outcome>,
+    task: Option<Begun>,
+    placement: Option<Placement>,
+    target: Target,
+    wakers: Vec<Waker>,
+    /// Notifying a condition variable is a system call even without waiters.
+    has_blocked_thread: bool,
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        abandon(self.outcome.take());
+    }
+}
+
+impl Call {
+    /// Takes the result. A grant is returned only if its lease still has the time that the acquire required.
+    ///
+    /// # Errors
+    /// The failure of the request. Also `InsufficientLease`, `Cancelled`, `Forked`, and `InvalidInput` if the
+    /// call is pending or was already claimed.
+    pub fn claim(&self) -> Result<Output, ErrorInfo> {
+        let mut state = self.state().ok_or_else(ErrorInfo::forked)?;
+        let Some(outcome) = state.outcome.take() else {
+            return Err(match (state.is_cancelled, state.is_complete) {
+                (true, _) => ErrorInfo::cancelled(),
+                (false, true) => ErrorInfo::invalid("the result of this call was already taken"),
+                (false, false) => ErrorInfo::invalid("the call is still pending"),
+            });
+        };
+        drop(state);
+        claim(outcome)
+    }
+
+    /// Cancels the call, from any thread, unless its result was claimed. It completes promptly, and
+    /// [`claim`](Self::claim) then returns `Cancelled`.
+    ///
+    /// An unsent acquire is never sent, a waiter leaves its queue, and a grant is released even if it has
+    /// already arrived. A release or a close continues, and a renewal may still take effect. The cancellation
+    /// is ordered before later submissions.
+    pub fn cancel(&self) {
+        let Some(mut state) = self.state() else { return };
+        if state.is_cancelled || state.is_complete && state.outcome.is_none() {
+            return;
+        }
+        state.is_cancelled = true;
+        let (outcome, task) = (state.outcome.take(), state.task.take());
+        drop(state);
+        abandon(outcome);
+        if let (Some(task), Some(embedded)) = (task, self.core().and_then(|core| core.get())) {
+            embedded.run(move |_| task.cancel());
+        }
+    }
+
+    /// Whether [`claim`](Self::claim) has a result. Always `true` in a forked child.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.state().is_none_or(|state| state.is_complete)
+    }
+
+    /// Blocks until the call completes or the timeout elapses, and returns whether it has completed.
+    ///
+    /// Calling this on the client thread deadlocks.
+    #[must_use]
+    pub fn wait(&self, timeout: Option<Duration>) -> bool {
+        let Some(mut state) = self.state() else { return true };
+        state.has_blocked_thread = true;
+        let is_pending = |state: &mut State| !state.is_complete;
+        match timeout {
+            None => drop(self.0.completed.wait_while(state, is_pending)),
+            Some(timeout) => drop(self.0.completed.wait_timeout_while(state, timeout, is_pending)),
+        }
+        self.is_complete()
+    }
+
+    /// Waits for the completion, on any executor.
+    pub async fn completed(&self) {
+        std::future::poll_fn(|cx| {
+            let Some(mut state) = self.state().filter(|state| !state.is_complete) else {
+                return Poll::Ready(());
+            };
+            if !state.wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
+                state.wakers.push(cx.waker().clone());
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+
+    pub(super) fn new(core: Option<Core>, target: Target) -> Self {
+        let mut state = State::default();
+        state.target = target;
+        Self(Arc::new(Slot { core, state: ForkGuard::new(Mutex::new(state)), completed: Condvar::new() }))
+    }
+
+    pub(super) fn core(&self) -> Option<&Core> {
+        self.0.core.as_ref()
+    }
+
+    /// Records the task of the call. Runs on the client thread, before that task is polled.
+    pub(super) fn started(&self, task: Begun, placement: Option<Placement>) {
+        let Some(mut state) = self.state() else { return };
+        state.placement = placement;
+        if state.is_cancelled { task.cancel() } else { state.task = Some(task) }
+    }
+
+    pub(super) fn placement(&self) -> Option<Placement> {
+        self.state()?.placement.clone()
+    }
+
+    pub(super) fn take_target(&self) -> Target {
+        self.state().map(|mut state| std::mem::take(&mut state.target)).unwrap_or_default()
+    }
+
+    /// Stores the outcome and notifies the waiters and the target.
+    pub(super) fn complete(self, outcome: Outcome) {
+        let Some(mut state) = self.state() else { return };
+        let mut outcome = Some(outcome);
+        if !state.is_cancelled {
+            state.outcome = outcome.take();
+        }
+        (state.is_complete, state.task) = (true, None);
+        let (target, wakers) = (std::mem::take(&mut state.target), std::mem::take(&mut state.wakers));
+        let has_blocked_thread = state.has_blocked_thread;
+        drop(state);
+        abandon(outcome);
+        if has_blocked_thread {
+            self.0.completed.notify_all();
+        }
+        wakers.into_iter().for_each(Waker::wake);
+        match target {
+            Target::None => {}
+            Target::Sink(sink, tag) => sink.completed(tag, self),
+            Target::Callback(callback) => callback(self),
+        }
+    }
+
+    fn state(&self) -> Option<MutexGuard<'_, State>> {
+        Some(self.0.state.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl fmt::Debug for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call").field("is_complete", &self.is_complete()).finish_non_exhaustive()
+    }
+}

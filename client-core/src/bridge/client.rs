@@ -1,0 +1,197 @@
+//! The client, which creates requests and survives a fork.
+
+use std::future::Future;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures_util::future::{self, Either, FutureExt as _};
+
+use super::args::{AcquireArgs, Config, seconds};
+use super::call::Output;
+use super::error::{Core, ErrorInfo};
+use super::handle::{Handle, Origin};
+use super::request::{Operation, Request, acquired, done};
+use crate::embed::{Embedded, Locks};
+use crate::fork::{ForkGuard, without_fork};
+use crate::{Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
+
+/// A client with a dedicated thread. Cheap to clone; clones share one client.
+///
+/// The thread exits on [`close`](Client::close), or within seconds after the last clone, handle, monitor and
+/// call is dropped. In a forked child, the first use starts a new thread with its own connections.
+#[derive(Clone, Debug)]
+pub struct Client(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    builder: Builder,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Debug)]
+struct State {
+    core: Core,
+    is_closed: bool,
+}
+
+impl Client {
+    /// Starts a client. Returns immediately and connects in the background.
+    ///
+    /// # Errors
+    /// See [`Embedded::start`].
+    pub fn open(config: Config) -> Result<Self, ErrorInfo> {
+        let builder = config.into_builder()?;
+        let state = Mutex::new(State { core: start(&builder)?, is_closed: false });
+        Ok(Self(Arc::new(Inner { builder, state })))
+    }
+
+    /// Acquires a lock; see [`TicketBroker::acquire`]. The result is [`Output::Acquired`].
+    pub fn acquire(&self, key: String, args: AcquireArgs) -> Request {
+        self.request(|| args.check().map(|(options, min_hold)| Operation::Acquire { key, options, min_hold }))
+    }
+
+    /// Acquires a [set](Handle::is_set) of locks; see [`TicketBroker::acquire_all`].
+    pub fn acquire_all(&self, keys: Vec<String>, args: AcquireArgs) -> Request {
+        self.request(|| {
+            let (options, min_hold) = args.check()?;
+            Ok(Operation::other(move |core, broker| {
+                let core = Arc::clone(core);
+                broker.acquire_all_with(keys, options).map(move |result| acquired(result, &core, min_hold))
+            }))
+        })
+    }
+
+    /// Takes over a detached lock for `lease` seconds; see [`TicketBroker::adopt`]. The result is
+    /// [`Output::Acquired`]. If it is never claimed, the lock stays detached.
+    pub fn adopt(&self, grant: Grant, lease: f64) -> Request {
+        self.adoption(
+            lease,
+            |broker, lease| async move { broker.adopt(&grant, lease).await.map(Locks::from) },
+        )
+    }
+
+    /// Takes over a [set](Handle::is_set) of detached locks; see [`TicketBroker::adopt_all`].
+    pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Request {
+        self.adoption(lease, |broker, lease| async move {
+            broker.adopt_all(&grants, lease).await.map(Locks::from)
+        })
+    }
+
+    /// Releases a lock by key and token; see [`TicketBroker::release`].
+    pub fn release(&self, key: String, token: u64) -> Request {
+        let start = move |_: &Core, broker: &TicketBroker| {
+            let broker = broker.clone();
+            let mut release = async move { done(broker.release(&key, token).await) }.boxed();
+            // Once it has been polled, a release continues after a cancellation.
+            match (&mut release).now_or_never() {
+                Some(outcome) => Either::Left(future::ready(outcome)),
+                None => Either::Right(release),
+            }
+        };
+        self.request(|| Ok(Operation::other(start)))
+    }
+
+    /// Waits up to `timeout` seconds for a usable connection; see [`TicketBroker::wait_ready`].
+    pub fn wait_ready(&self, timeout: f64) -> Request {
+        self.request(|| {
+            let timeout = seconds("timeout", timeout)?;
+            Ok(Operation::other(move |_, broker| {
+                let broker = broker.clone();
+                async move { done(broker.wait_ready(timeout).await) }
+            }))
+        })
+    }
+
+    /// Closes the client gracefully; see [`TicketBroker::close`]. It also succeeds if the client is already
+    /// closed, and has no effect on the parent process.
+    pub fn close(&self) -> Request {
+        match self.mark_closed() {
+            Some(core) => Request::new(|| Ok((core, Operation::Close))),
+            None => Request::done(),
+        }
+    }
+
+    /// Closes the client and blocks until its thread has exited, after the last callback.
+    ///
+    /// On the client thread, this only starts the shutdown.
+    pub fn join(&self) {
+        if let Some(embedded) = self.mark_closed().as_ref().and_then(|core| core.get()) {
+            embedded.close();
+        }
+    }
+
+    /// Whether the client has been started or used in this process.
+    #[must_use]
+    pub fn is_started(&self) -> bool {
+        self.with_state(|state| state.core.get().is_some())
+    }
+
+    /// Returns the status of each connection.
+    ///
+    /// # Errors
+    /// In a forked child, the errors of [`open`](Self::open), or `Closed`.
+    pub fn connections(&self) -> Result<Vec<ConnectionStatus>, ErrorInfo> {
+        Ok(self.core()?.get().ok_or_else(ErrorInfo::forked)?.broker().connections())
+    }
+
+    /// Runs any future as a request, so that a binding's tests can inject faults.
+    #[doc(hidden)]
+    pub fn inject(&self, future: impl Future<Output = ()> + Send + 'static) -> Request {
+        self.request(|| Ok(Operation::other(|_, _| future.map(|()| Ok(Output::Done)))))
+    }
+
+    fn adoption<F>(
+        &self,
+        lease: f64,
+        adopt: impl FnOnce(TicketBroker, std::time::Duration) -> F + Send + 'static,
+    ) -> Request
+    where
+        F: Future<Output = Result<Locks, TicketError>> + Send + 'static,
+    {
+        self.request(|| {
+            let lease = seconds("lease", lease)?;
+            Ok(Operation::other(move |core, broker| {
+                let core = Arc::clone(core);
+                let own = move |locks| Output::Acquired(Handle::new(&core, locks, Origin::Adopted));
+                adopt(broker.clone(), lease).map(|result| result.map(own).map_err(Into::into))
+            }))
+        })
+    }
+
+    fn request(&self, operation: impl FnOnce() -> Result<Operation, ErrorInfo>) -> Request {
+        Request::new(|| operation().and_then(|operation| Ok((self.core()?, operation))))
+    }
+
+    /// Returns the client of this process, and starts it on the first use after a fork.
+    fn core(&self) -> Result<Core, ErrorInfo> {
+        let mut state = self.with_state(|state| state.clone());
+        if state.core.get().is_none() && !state.is_closed {
+            // If several threads get here, the clients of all but the first are dropped unused.
+            let fresh = start(&self.0.builder)?;
+            state = self.with_state(|state| {
+                if state.core.get().is_none() && !state.is_closed {
+                    state.core = Arc::clone(&fresh);
+                }
+                state.clone()
+            });
+        }
+        if state.core.get().is_some() { Ok(state.core) } else { Err(ErrorInfo::closed()) }
+    }
+
+    /// Returns the client of this process, if there is one. No other can be started afterwards.
+    fn mark_closed(&self) -> Option<Core> {
+        self.with_state(|state| {
+            state.is_closed = true;
+            state.core.get().map(|_| Arc::clone(&state.core))
+        })
+    }
+
+    fn with_state<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+        without_fork(|| work(&mut self.0.state.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+}
+
+fn start(builder: &Builder) -> Result<Core, ErrorInfo> {
+    // The handlers must be installed before the first socket exists.
+    let _ = crate::fork::fork_generation();
+    Ok(Arc::new(ForkGuard::new(Embedded::start(builder.clone())?)))
+}

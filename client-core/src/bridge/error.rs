@@ -1,0 +1,232 @@
+//! Errors as plain values.
+
+use std::fmt;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::connection_error::chain;
+use crate::embed::Embedded;
+use crate::fork::ForkGuard;
+use crate::{ErrorKind, LossReason, TicketError};
+
+/// The client and its thread, in the process that started them.
+pub(super) type Core = Arc<ForkGuard<Embedded>>;
+
+/// The category of an [`ErrorInfo`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    /// An error that the Rust API also has.
+    Kind(ErrorKind),
+    /// The call was cancelled.
+    Cancelled,
+    /// The object belongs to the parent process.
+    Forked,
+    /// The library panicked, which is a bug. If the call was an acquire, its outcome is unknown.
+    Panic,
+}
+
+impl ErrorCode {
+    /// Returns the name of the code, which is the same in every language.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Kind(kind) => kind.as_str(),
+            Self::Cancelled => "cancelled",
+            Self::Forked => "forked",
+            Self::Panic => "panic",
+        }
+    }
+
+    /// See [`ErrorKind::is_transient`].
+    #[must_use]
+    pub const fn is_transient(self) -> bool {
+        matches!(self, Self::Kind(kind) if kind.is_transient())
+    }
+}
+
+/// The failure of a request. Cheap to clone, and does not keep the client running.
+#[derive(Clone, Debug)]
+pub struct ErrorInfo(Arc<Details>);
+
+#[derive(Debug)]
+struct Details {
+    code: ErrorCode,
+    message: String,
+    key: Option<Arc<str>>,
+    owner: Option<u64>,
+    token: Option<u64>,
+    may_have_released: bool,
+    loss_reason: Option<LossReason>,
+    others: Vec<ErrorInfo>,
+    unresolved: Option<Unresolved>,
+}
+
+/// What is needed to verify an indeterminate acquire.
+#[derive(Debug)]
+pub(super) struct Unresolved {
+    pub(super) error: ForkGuard<TicketError>,
+    pub(super) core: Weak<ForkGuard<Embedded>>,
+    pub(super) min_hold: Duration,
+}
+
+impl Details {
+    const fn new(code: ErrorCode, message: String) -> Self {
+        Self {
+            code,
+            message,
+            key: None,
+            owner: None,
+            token: None,
+            may_have_released: false,
+            loss_reason: None,
+            others: Vec::new(),
+            unresolved: None,
+        }
+    }
+
+    fn of(error: &TicketError) -> Self {
+        Self {
+            key: error.key().map(Into::into),
+            owner: error.owner(),
+            token: error.token(),
+            may_have_released: error.may_have_released(),
+            loss_reason: error.loss_reason(),
+            others: error.others().iter().map(|other| ErrorInfo(Arc::new(Self::of(other)))).collect(),
+            ..Self::new(ErrorCode::Kind(error.kind()), chain(error))
+        }
+    }
+}
+
+impl ErrorInfo {
+    /// Creates an error that a binding detects itself.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self(Arc::new(Details::new(code, message.into())))
+    }
+
+    /// Creates an `InvalidInput` error. The message should name the argument.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Kind(ErrorKind::InvalidInput), message)
+    }
+
+    pub(super) fn closed() -> Self {
+        Self::new(ErrorCode::Kind(ErrorKind::Closed), "client is closed")
+    }
+
+    pub(super) fn cancelled() -> Self {
+        Self::new(ErrorCode::Cancelled, "the call was cancelled")
+    }
+
+    pub(super) fn forked() -> Self {
+        let message = "this ticket or call belongs to the parent process: locks are not inherited across fork; \
+                       acquire the lock in the child, or pass it a detached grant to adopt";
+        Self::new(ErrorCode::Forked, message)
+    }
+
+    pub(super) fn panicked() -> Self {
+        let message =
+            "the client panicked (a bug in this library); if the call was an acquire, its outcome is unknown";
+        Self::new(ErrorCode::Panic, message)
+    }
+
+    /// Creates an error about a ticket, identified by its first lock.
+    pub(super) fn of_ticket(
+        kind: ErrorKind,
+        message: String,
+        (key, token, owner): (Arc<str>, u64, Option<u64>),
+        loss_reason: Option<LossReason>,
+    ) -> Self {
+        let details = Details::new(ErrorCode::Kind(kind), message);
+        Self(Arc::new(Details { key: Some(key), token: Some(token), owner, loss_reason, ..details }))
+    }
+
+    /// Converts the error of an acquire, so that it can be verified.
+    pub(super) fn of_acquire(error: TicketError, core: &Core, min_hold: Duration) -> Self {
+        let details = Details::of(&error);
+        let unresolved = error.is_indeterminate().then(|| Unresolved {
+            error: ForkGuard::new(error),
+            core: Arc::downgrade(core),
+            min_hold,
+        });
+        Self(Arc::new(Details { unresolved, ..details }))
+    }
+
+    pub(super) fn unresolved(&self) -> Option<&Unresolved> {
+        self.0.unresolved.as_ref()
+    }
+
+    /// The category of the error.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        self.0.code
+    }
+
+    /// The message and all its causes, on one line.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// The key of the lock, if it was valid.
+    #[must_use]
+    pub fn key(&self) -> Option<&str> {
+        self.0.key.as_deref()
+    }
+
+    /// The owner ID of the acquire.
+    #[must_use]
+    pub fn owner(&self) -> Option<u64> {
+        self.0.owner
+    }
+
+    /// The fencing token of the ticket.
+    #[must_use]
+    pub fn token(&self) -> Option<u64> {
+        self.0.token
+    }
+
+    /// See [`TicketError::may_have_released`].
+    #[must_use]
+    pub fn may_have_released(&self) -> bool {
+        self.0.may_have_released
+    }
+
+    /// Why the lock was lost, if this error reports a loss.
+    #[must_use]
+    pub fn loss_reason(&self) -> Option<LossReason> {
+        self.0.loss_reason
+    }
+
+    /// The errors for the other locks of a multi-lock call.
+    #[must_use]
+    pub fn others(&self) -> &[Self] {
+        &self.0.others
+    }
+}
+
+impl From<TicketError> for ErrorInfo {
+    fn from(error: TicketError) -> Self {
+        Self(Arc::new(Details::of(&error)))
+    }
+}
+
+impl fmt::Display for ErrorInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.message())
+    }
+}
+
+impl std::error::Error for ErrorInfo {}
+
+/// Calls `work`, so that a panic does not unwind into foreign code.
+///
+/// # Errors
+/// [`ErrorCode::Panic`].
+pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, ErrorInfo> {
+    panic::catch_unwind(AssertUnwindSafe(work)).map_err(|payload| {
+        // Its drop could panic again.
+        std::mem::forget(payload);
+        ErrorInfo::panicked()
+    })
+}

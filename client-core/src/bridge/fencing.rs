@@ -1,0 +1,1 @@
+//! The fencing SQL and its decision rule.

@@ -1,0 +1,266 @@
+//! Held locks, shared between threads, and their loss notification.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::args::seconds;
+use super::error::{Core, ErrorInfo};
+use crate::embed::Locks;
+use crate::fork::ForkGuard;
+use crate::{Domain, ErrorKind, Grant, Kept, LossReason, Ticket};
+
+/// One held lock, or several that were acquired together.
+///
+/// Clones share the locks, which are released only once: afterwards, operations fail with `NotHeld`. Dropping
+/// the last clone is equivalent to [`discard`](Handle::discard).
+#[derive(Clone, Debug)]
+pub struct Handle(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    info: Arc<[LockInfo]>,
+    is_set: bool,
+    is_adopted: bool,
+    domain: Option<Domain>,
+    locks: ForkGuard<Mutex<Option<Locks>>>,
+    core: Core,
+}
+
+/// The identity of a lock. It stays readable after the release.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LockInfo {
+    /// The lock key.
+    pub key: Arc<str>,
+    /// The fencing token.
+    pub token: u64,
+    /// The owner ID of the acquire.
+    pub owner: u64,
+}
+
+/// How a handle obtained its locks.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    Acquired { min_hold: Duration },
+    Adopted,
+}
+
+impl Handle {
+    pub(super) fn new(core: &Core, locks: Locks, origin: Origin) -> Self {
+        if let Origin::Acquired { min_hold } = origin
+            && !min_hold.is_zero()
+        {
+            set_min_hold(&locks, min_hold);
+        }
+        let info = |ticket: &Ticket| LockInfo {
+            key: ticket.shared_key(),
+            token: ticket.token(),
+            owner: ticket.owner(),
+        };
+        Self(Arc::new(Shared {
+            info: locks.tickets().iter().map(info).collect(),
+            is_set: locks.one().is_none(),
+            is_adopted: matches!(origin, Origin::Adopted),
+            domain: locks.domain(),
+            locks: ForkGuard::new(Mutex::new(Some(locks))),
+            core: Arc::clone(core),
+        }))
+    }
+
+    /// The locks, in bytewise key order. There is at least one.
+    #[must_use]
+    pub fn locks(&self) -> &[LockInfo] {
+        &self.0.info
+    }
+
+    /// The first of the [`locks`](Self::locks).
+    #[must_use]
+    pub fn first(&self) -> &LockInfo {
+        // Every way to obtain a handle rejects an empty list.
+        &self.0.info[0]
+    }
+
+    /// Whether the locks were requested as a list, even if it had only one element.
+    #[must_use]
+    pub fn is_set(&self) -> bool {
+        self.0.is_set
+    }
+
+    /// The fencing domain, if the server reported one.
+    #[must_use]
+    pub fn domain(&self) -> Option<Domain> {
+        self.0.domain
+    }
+
+    /// Whether this process is still responsible for the release.
+    #[must_use]
+    pub fn is_owned(&self) -> bool {
+        self.slot().is_ok_and(|locks| locks.is_some())
+    }
+
+    /// A lower bound on the shortest remaining lease, in seconds. 0 unless the locks are
+    /// [owned](Self::is_owned).
+    #[must_use]
+    pub fn remaining(&self) -> f64 {
+        let remaining = self.slot().ok().and_then(|locks| locks.as_ref().map(Locks::remaining));
+        remaining.unwrap_or_default().as_secs_f64()
+    }
+
+    /// Returns the locks as plain data, without detaching them.
+    #[must_use]
+    pub fn grants(&self) -> Vec<Grant> {
+        let remaining = self.with(|locks| locks.tickets().iter().map(Ticket::remaining).collect::<Vec<_>>());
+        let remaining = remaining.unwrap_or_default().into_iter().chain(std::iter::repeat(Duration::ZERO));
+        let grant = |(LockInfo { key, token, owner }, remaining): (&LockInfo, _)| Grant {
+            key: key.to_string(),
+            token: *token,
+            owner: *owner,
+            domain: self.domain(),
+            remaining,
+        };
+        self.locks().iter().zip(remaining).map(grant).collect()
+    }
+
+    /// Repeats the check of [`Call::claim`](super::Call::claim), for a handle that has waited since then.
+    ///
+    /// # Errors
+    /// `InsufficientLease` or `Closed`, after which the locks are released. `NotHeld` or `Forked` unless they
+    /// are [owned](Self::is_owned).
+    pub fn check(&self) -> Result<(), ErrorInfo> {
+        self.with(Locks::check_lease)?.map_err(|error| self.abandon_for(error.into()))
+    }
+
+    /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
+    ///
+    /// # Errors
+    /// As for [`check`](Self::check), but any unexpired lease passes.
+    pub fn enter(&self) -> Result<(), ErrorInfo> {
+        let entered = self.with(|locks| locks.tickets().iter().try_for_each(Ticket::start_section))?;
+        entered.map_err(|error| self.abandon_for(error.into()))
+    }
+
+    /// Returns the loss notification for a block. It works with and without auto-renewal.
+    ///
+    /// # Errors
+    /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
+    pub fn monitor(&self) -> Result<Monitor, ErrorInfo> {
+        Ok(self.monitor_of(self.with(Locks::monitor)?))
+    }
+
+    /// Starts auto-renewal; see [`Ticket::keep`].
+    ///
+    /// # Errors
+    /// Those of that method and of [`monitor`](Self::monitor).
+    pub fn keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
+        let up_to = seconds("up_to", up_to)?;
+        Ok(self.monitor_of(self.with(|locks| locks.keep(up_to))??))
+    }
+
+    /// Converts the locks to plain data; see [`Ticket::detach`].
+    ///
+    /// # Errors
+    /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
+    pub fn detach(&self) -> Result<Vec<Grant>, ErrorInfo> {
+        self.take().map(Locks::detach)
+    }
+
+    /// Like [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
+    pub fn discard(&self) {
+        drop(self.take_if_owned());
+    }
+
+    /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
+    /// may still be running.
+    pub fn let_expire(&self) {
+        drop(self.take_if_owned().map(Locks::detach));
+    }
+
+    /// Undoes the acquire or adoption, because the work never starts. A minimum hold does not apply.
+    pub fn abandon(&self) {
+        if self.0.is_adopted {
+            self.let_expire();
+        } else if let Some(locks) = self.take_if_owned() {
+            set_min_hold(&locks, Duration::ZERO);
+        }
+    }
+
+    pub(super) fn core(&self) -> &Core {
+        &self.0.core
+    }
+
+    pub(super) fn with<T>(&self, read: impl FnOnce(&Locks) -> T) -> Result<T, ErrorInfo> {
+        self.slot()?.as_ref().map(read).ok_or_else(|| self.not_owned())
+    }
+
+    pub(super) fn take(&self) -> Result<Locks, ErrorInfo> {
+        self.slot()?.take().ok_or_else(|| self.not_owned())
+    }
+
+    fn take_if_owned(&self) -> Option<Locks> {
+        self.slot().ok()?.take()
+    }
+
+    fn slot(&self) -> Result<MutexGuard<'_, Option<Locks>>, ErrorInfo> {
+        Ok(self.0.locks.get().ok_or_else(ErrorInfo::forked)?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn abandon_for(&self, error: ErrorInfo) -> ErrorInfo {
+        self.abandon();
+        error
+    }
+
+    fn not_owned(&self) -> ErrorInfo {
+        error(self.locks(), ErrorKind::NotHeld, ": the ticket was already released or detached", None)
+    }
+
+    fn monitor_of(&self, kept: Kept) -> Monitor {
+        let (info, core) = (Arc::clone(&self.0.info), Arc::clone(&self.0.core));
+        Monitor { kept: Arc::new(ForkGuard::new(kept)), info, core }
+    }
+}
+
+fn set_min_hold(locks: &Locks, duration: Duration) {
+    // This fails only after a close, which the lease check reports.
+    let _ = locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(duration));
+}
+
+fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &str, reason: Option<LossReason>) -> ErrorInfo {
+    let keys: Vec<String> = locks.iter().map(|lock| format!("{:?}", lock.key)).collect();
+    let noun = if locks.len() == 1 { "lock" } else { "lock set" };
+    let first =
+        locks.first().map(|it| (Arc::clone(&it.key), it.token, (locks.len() == 1).then_some(it.owner)));
+    ErrorInfo::of_ticket(
+        kind,
+        format!("{noun} {}{suffix}", keys.join(", ")),
+        first.unwrap_or_default(),
+        reason,
+    )
+}
+
+/// Reports the loss of a handle's locks. Cheap to clone, and does not own the locks.
+#[derive(Clone, Debug)]
+pub struct Monitor {
+    pub(super) kept: Arc<ForkGuard<Kept>>,
+    info: Arc<[LockInfo]>,
+    pub(super) core: Core,
+}
+
+impl Monitor {
+    /// Returns the loss, or `None` if the locks are still held or were released.
+    ///
+    /// The error has a [`loss_reason`](ErrorInfo::loss_reason), and is `Closed` if that is the reason and
+    /// `NotHeld` otherwise. In a forked child, it is always `Forked`.
+    #[must_use]
+    pub fn loss(&self) -> Option<ErrorInfo> {
+        let Some(kept) = self.kept.get() else { return Some(ErrorInfo::forked()) };
+        let reason = kept.loss_reason()?;
+        let kind = if reason == LossReason::Closed { ErrorKind::Closed } else { ErrorKind::NotHeld };
+        Some(error(&self.info, kind, &format!(" was lost: {reason}"), Some(reason)))
+    }
+
+    /// See [`Kept::warning`].
+    #[must_use]
+    pub fn warning(&self) -> Option<&str> {
+        self.kept.get()?.warning()
+    }
+}

@@ -1,0 +1,67 @@
+//! The API for language bindings. It holds everything that they would otherwise each implement.
+//!
+//! A binding opens a [`Client`] and creates [`Request`]s from it. It then chooses how to wait:
+//!
+//! | Method | Completion |
+//! |---|---|
+//! | [`Request::run`] | Blocks the calling thread. |
+//! | [`Request::submit`] | The [`Call`] can be awaited, or waited for with a timeout. |
+//! | [`Request::submit_to`], [`Batch`] | An [`Event`] in a [`Queue`], which wakes an event loop once per batch. |
+//! | [`Request::submit_with`] | A callback on the client thread. |
+//!
+//! [`Call::claim`] returns the result. It is the only way to obtain a [`Handle`], and it rechecks the lease,
+//! so call it immediately before the user's code resumes. A grant that is never claimed is released.
+//!
+//! Durations are seconds as `f64`, and every failure is an [`ErrorInfo`]. After a fork, a client reconnects
+//! on first use. All other objects belong to the parent, and report [`ErrorCode::Forked`].
+//!
+//! ```
+//! # let server = ticketing_test_support::Server::start(&[]);
+//! use ticketing::bridge::{AcquireArgs, Client, Config, ErrorInfo, Event, Output, Queue};
+//!
+//! let mut config = Config::default();
+//! # let address = server.addr().to_string();
+//! config.addresses.push(address);
+//! let client = Client::open(config)?;
+//!
+//! let queue = Queue::new();
+//! client.acquire("seat:12".into(), AcquireArgs::default()).submit_to(&queue, 7);
+//! queue.wait(None);
+//! let Some(Event::Completed { tag: 7, call }) = queue.drain(1).pop() else { unreachable!() };
+//! let Output::Acquired(handle) = call.claim()? else { unreachable!() };
+//!
+//! handle.enter()?;
+//! // The user's block runs here.
+//! handle.exit().run()?;
+//! client.close().run()?;
+//! # Ok::<(), ErrorInfo>(())
+//! ```
+
+mod error;
+
+mod args;
+mod handle;
+
+mod call;
+mod queue;
+
+mod log;
+mod request;
+
+mod client;
+mod table;
+
+pub mod fencing;
+
+pub use tracing::Level;
+
+pub use self::args::{AcquireArgs, Config, TlsConfig, seconds};
+pub use self::call::{Call, Output};
+pub use self::client::Client;
+pub use self::error::{ErrorCode, ErrorInfo, catch_panic};
+pub use self::handle::{Handle, LockInfo, Monitor};
+pub use self::queue::{Event, Queue};
+pub use self::request::{Batch, Request};
+pub use self::table::Table;
+pub use crate::fork::{ForkGuard, fork_generation, without_fork};
+pub use crate::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};

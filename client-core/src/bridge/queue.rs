@@ -1,0 +1,256 @@
+//! The completion queue of an event loop or a reader thread.
+//!
+//! A wake-up costs a system call, so it is paid once per batch: only a push to an empty queue triggers one.
+//! The client thread never waits for the reader, and never runs the host language's code.
+
+use std::collections::VecDeque;
+#[cfg(unix)]
+use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
+#[cfg(unix)]
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{fmt, mem};
+
+use tracing::Level;
+
+use super::call::{Call, Sink};
+use super::error::Core;
+use crate::embed::{Embedded, after_batch};
+use crate::fork::ForkGuard;
+
+/// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
+const MAX_LOG_EVENTS: usize = 1024;
+
+/// An entry of a [`Queue`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A call has completed. [Claim](Call::claim) its result, or drop it to release any grant.
+    Completed {
+        /// The number that the call was submitted with.
+        tag: u64,
+        /// The call.
+        call: Call,
+    },
+    /// A log record. See [`Queue::subscribe_to_logs`].
+    Log {
+        /// The severity.
+        level: Level,
+        /// The message, followed by its fields as `name=value`.
+        message: String,
+    },
+}
+
+/// A queue of [`Event`]s from any number of clients. Cheap to clone.
+///
+/// In a forked child, an inherited queue behaves as if it were closed.
+#[derive(Clone)]
+pub struct Queue(pub(super) Arc<Inner>);
+
+pub(super) struct Inner {
+    state: ForkGuard<Mutex<State>>,
+    readable: Condvar,
+    waker: Waker,
+}
+
+#[derive(Default)]
+struct State {
+    events: VecDeque<Event>,
+    is_closed: bool,
+    blocked_threads: usize,
+    log_events: usize,
+    dropped_log_events: u64,
+    /// During a batch: the clients that have deferred requests.
+    deferred: Option<Vec<Core>>,
+}
+
+enum Waker {
+    None,
+    #[cfg(unix)]
+    Pipe(PipeReader, PipeWriter),
+    Callback(ForkGuard<Box<dyn Fn() + Send + Sync>>),
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Queue {
+    /// Creates a queue for a thread that blocks in [`wait`](Self::wait).
+    #[must_use]
+    pub fn new() -> Self {
+        Self::with(Waker::None)
+    }
+
+    /// Creates a queue that calls `wake` when it stops being empty. The callback usually runs on a client
+    /// thread, and must not block.
+    pub fn with_callback(wake: impl Fn() + Send + Sync + 'static) -> Self {
+        Self::with(Waker::Callback(ForkGuard::new(Box::new(wake))))
+    }
+
+    /// Creates a queue with a [descriptor](Self::descriptor).
+    ///
+    /// # Errors
+    /// The process has no free descriptors.
+    #[cfg(unix)]
+    pub fn with_descriptor() -> io::Result<Self> {
+        let (reader, writer) = io::pipe()?;
+        rustix::io::ioctl_fionbio(&reader, true)?;
+        rustix::io::ioctl_fionbio(&writer, true)?;
+        Ok(Self::with(Waker::Pipe(reader, writer)))
+    }
+
+    fn with(waker: Waker) -> Self {
+        Self(Arc::new(Inner { state: ForkGuard::new(Mutex::default()), readable: Condvar::new(), waker }))
+    }
+
+    /// The descriptor that is readable while the queue has events or is closed, and occasionally when it is
+    /// empty. Only poll it. It stays open until the last clone is dropped and every submitted call has
+    /// completed.
+    #[cfg(unix)]
+    #[must_use]
+    pub fn descriptor(&self) -> Option<RawFd> {
+        if let Waker::Pipe(reader, _) = &self.0.waker { Some(reader.as_raw_fd()) } else { None }
+    }
+
+    /// Removes up to `max` events, oldest first. Never blocks.
+    #[must_use]
+    pub fn drain(&self, max: usize) -> Vec<Event> {
+        let Some(mut state) = self.0.open_state() else { return Vec::new() };
+        let count = max.min(state.events.len());
+        let events: Vec<Event> = state.events.drain(..count).collect();
+        if state.log_events > 0 {
+            state.log_events -= events.iter().filter(|event| matches!(event, Event::Log { .. })).count();
+        }
+        // Under the mutex, so that the wake-up for the next event comes later.
+        #[cfg(unix)]
+        if let (Waker::Pipe(reader, _), true) = (&self.0.waker, state.events.is_empty()) {
+            let (mut reader, mut bytes) = (reader, [0; 64]);
+            while reader.read(&mut bytes).is_ok_and(|count| count == bytes.len()) {}
+        }
+        events
+    }
+
+    /// Blocks until the queue has events or is closed, or the timeout elapses.
+    pub fn wait(&self, timeout: Option<Duration>) {
+        let Some(mut state) = self.0.state() else { return };
+        state.blocked_threads += 1;
+        let is_empty = |state: &mut State| state.events.is_empty() && !state.is_closed;
+        let readable = &self.0.readable;
+        let mut state = match timeout {
+            None => readable.wait_while(state, is_empty).unwrap_or_else(PoisonError::into_inner),
+            Some(time) => {
+                readable.wait_timeout_while(state, time, is_empty).unwrap_or_else(PoisonError::into_inner).0
+            }
+        };
+        state.blocked_threads -= 1;
+    }
+
+    /// Starts a batch: until [`end_batch`](Self::end_batch), requests that are submitted to this queue may
+    /// be deferred for up to 2 ms, so that they share one wake-up of the client thread.
+    pub fn start_batch(&self) {
+        if let Some(mut state) = self.0.state() {
+            state.deferred.get_or_insert_default();
+        }
+    }
+
+    /// Starts the deferred requests.
+    pub fn end_batch(&self) {
+        let cores = self.0.state().and_then(|mut state| state.deferred.take());
+        cores.iter().flatten().filter_map(|core| core.get()).for_each(Embedded::wake);
+    }
+
+    /// Closes the queue and wakes its readers. Undelivered calls, including those that complete later, are
+    /// cancelled, which releases their grants.
+    pub fn close(&self) {
+        let Some(mut state) = self.0.open_state() else { return };
+        state.is_closed = true;
+        let events = mem::take(&mut state.events);
+        drop(state);
+        for event in events {
+            if let Event::Completed { call, .. } = event {
+                call.cancel();
+            }
+        }
+        self.0.wake();
+    }
+
+    /// Whether the queue was closed, or belongs to the parent process.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.open_state().is_none()
+    }
+
+    /// Whether a request of this client may be deferred.
+    pub(super) fn defers(&self, core: &Core) -> bool {
+        let Some(mut state) = self.0.state() else { return false };
+        let Some(cores) = &mut state.deferred else { return false };
+        if !cores.iter().any(|known| Arc::ptr_eq(known, core)) {
+            cores.push(Arc::clone(core));
+        }
+        true
+    }
+}
+
+impl Inner {
+    pub(super) fn log(self: &Arc<Self>, level: Level, mut message: String) {
+        let Some(mut state) = self.open_state() else { return };
+        if state.log_events >= MAX_LOG_EVENTS {
+            state.dropped_log_events += 1;
+            return;
+        }
+        if let dropped @ 1.. = mem::take(&mut state.dropped_log_events) {
+            message += &format!(" ({dropped} earlier log messages were dropped)");
+        }
+        state.log_events += 1;
+        self.push(state, Event::Log { level, message });
+    }
+
+    fn push(self: &Arc<Self>, mut state: MutexGuard<'_, State>, event: Event) {
+        state.events.push_back(event);
+        if state.events.len() == 1 {
+            drop(state);
+            let queue = Arc::clone(self);
+            after_batch(move || queue.wake());
+        }
+    }
+
+    fn wake(&self) {
+        if self.state().is_some_and(|state| state.blocked_threads > 0) {
+            self.readable.notify_all();
+        }
+        match &self.waker {
+            Waker::None => {}
+            // The write fails only if the pipe is full, and then it is already readable.
+            #[cfg(unix)]
+            Waker::Pipe(_, writer) => drop((&*writer).write(&[1])),
+            Waker::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
+        }
+    }
+
+    fn state(&self) -> Option<MutexGuard<'_, State>> {
+        Some(self.state.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn open_state(&self) -> Option<MutexGuard<'_, State>> {
+        self.state().filter(|state| !state.is_closed)
+    }
+}
+
+impl Sink for Inner {
+    fn completed(self: Arc<Self>, tag: u64, call: Call) {
+        match self.open_state() {
+            Some(state) => self.push(state, Event::Completed { tag, call }),
+            None => call.cancel(),
+        }
+    }
+}
+
+impl fmt::Debug for Queue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue").finish_non_exhaustive()
+    }
+}

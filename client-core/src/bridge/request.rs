@@ -1,0 +1,391 @@
+//! Requests, and the ways to run them.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, mem, thread};
+
+use futures_util::future::{BoxFuture, FutureExt as _};
+
+use super::args::seconds;
+use super::call::{Call, Outcome, Output, Target, claim};
+use super::error::{Core, ErrorInfo};
+use super::handle::{Handle, Monitor, Origin};
+use super::queue::Queue;
+use crate::embed::{Here, Locks, WakePolicy, block_on};
+use crate::{AcquireOptions, Placement, TicketBroker, TicketError, Verdict};
+
+/// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
+#[must_use = "a request does nothing until it is run or submitted"]
+pub struct Request(
+    /// `Err` if the outcome is already known.
+    Result<(Core, Operation), Outcome>,
+);
+
+/// The frequent operations are plain data, so that the client thread allocates their futures.
+pub(super) enum Operation {
+    Acquire { key: String, options: AcquireOptions, min_hold: Duration },
+    Release(Locks),
+    Exit(Locks),
+    Close,
+    Lost(Monitor),
+    Other(Box<Start>),
+}
+
+type Start = dyn FnOnce(&Core, &TicketBroker) -> BoxFuture<'static, Outcome> + Send;
+
+impl Operation {
+    pub(super) fn other<F>(start: impl FnOnce(&Core, &TicketBroker) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        Self::Other(Box::new(|core, broker| start(core, broker).boxed()))
+    }
+
+    /// Returns the future, and for an acquire with `is_queryable`, the handle for its queue position.
+    fn start(
+        self,
+        core: &Core,
+        broker: &TicketBroker,
+        is_queryable: bool,
+    ) -> (BoxFuture<'static, Outcome>, Option<Placement>) {
+        let future = match self {
+            Self::Acquire { key, options, min_hold } => {
+                let (acquire, core) = (broker.acquire_with(&key, options), Arc::clone(core));
+                let placement = is_queryable.then(|| acquire.placement());
+                return (acquire.map(move |result| acquired(result, &core, min_hold)).boxed(), placement);
+            }
+            Self::Release(locks) => locks.release().map(done).boxed(),
+            Self::Exit(locks) => locks.exit().map(done).boxed(),
+            Self::Close => {
+                // Started here, so that it continues after a cancellation.
+                broker.start_close();
+                let broker = broker.clone();
+                async move { broker.close().await }.map(|()| Ok(Output::Done)).boxed()
+            }
+            Self::Lost(monitor) => async move {
+                monitor.kept.get().ok_or_else(ErrorInfo::forked)?.lost().await;
+                Ok(monitor.loss().map_or(Output::Done, Output::Lost))
+            }
+            .boxed(),
+            Self::Other(start) => start(core, broker),
+        };
+        (future, None)
+    }
+}
+
+pub(super) fn acquired(
+    result: Result<impl Into<Locks>, TicketError>,
+    core: &Core,
+    min_hold: Duration,
+) -> Outcome {
+    let locks = result.map_err(|error| ErrorInfo::of_acquire(error, core, min_hold))?;
+    Ok(Output::Acquired(Handle::new(core, locks.into(), Origin::Acquired { min_hold })))
+}
+
+pub(super) fn done(result: Result<(), TicketError>) -> Outcome {
+    result.map(|()| Output::Done).map_err(Into::into)
+}
+
+impl From<ErrorInfo> for Request {
+    /// Creates a request that fails, for an argument that a binding cannot convert.
+    fn from(error: ErrorInfo) -> Self {
+        Self(Err(Err(error)))
+    }
+}
+
+impl Request {
+    pub(super) fn new(create: impl FnOnce() -> Result<(Core, Operation), ErrorInfo>) -> Self {
+        match create() {
+            Ok(request) if request.0.get().is_some() => Self(Ok(request)),
+            Ok(_) => ErrorInfo::forked().into(),
+            Err(error) => error.into(),
+        }
+    }
+
+    /// Creates a request that has nothing to do.
+    pub(super) const fn done() -> Self {
+        Self(Err(Ok(Output::Done)))
+    }
+
+    /// Returns the request, unless it has already failed.
+    ///
+    /// # Errors
+    /// The error that the request would complete with.
+    pub fn validate(self) -> Result<Self, ErrorInfo> {
+        if let Err(Err(error)) = self.0 { Err(error) } else { Ok(self) }
+    }
+
+    /// Runs the request on the calling thread and [claims](Call::claim) its result. This is the fastest way
+    /// to block, but it cannot be interrupted. Calling it on the client thread deadlocks.
+    ///
+    /// # Errors
+    /// The failure of the request.
+    pub fn run(self) -> Result<Output, ErrorInfo> {
+        thread_local! {
+            /// Detects the destruction of this thread's thread-local storage.
+            static STORAGE: Box<()> = Box::new(());
+        }
+        let (core, operation) = match self.0 {
+            Ok(request) => request,
+            Err(outcome) => return outcome,
+        };
+        let run = || {
+            let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
+            block_on(operation.start(&core, embedded.broker(), false).0)
+        };
+        if STORAGE.try_with(|_| ()).is_ok() {
+            return claim(run());
+        }
+        // C's `exit` destroys that storage before it runs `atexit` handlers, where many programs release
+        // their locks. Futures need it, so another thread polls them.
+        claim(thread::scope(|scope| scope.spawn(run).join()).map_err(|_| ErrorInfo::panicked())?)
+    }
+
+    /// Starts the request. Requests start in the order of submission.
+    pub fn submit(self) -> Call {
+        self.submit_by(Target::None, |_| WakePolicy::Now)
+    }
+
+    /// Starts the request, and reports its completion to `queue` under `tag`.
+    pub fn submit_to(self, queue: &Queue, tag: u64) -> Call {
+        self.submit_by(target(queue, tag), |core| {
+            if queue.defers(core) { WakePolicy::Soon } else { WakePolicy::Now }
+        })
+    }
+
+    /// Starts the request, and calls `callback` exactly once on the client thread. It may run before this
+    /// returns, so `created` receives the call first. The callback must not block.
+    ///
+    /// # Errors
+    /// The request has already failed, or the client thread has exited. The callback is not called.
+    pub fn submit_with(
+        self,
+        created: impl FnOnce(&Call),
+        callback: impl FnOnce(Call) + Send + 'static,
+    ) -> Result<(), ErrorInfo> {
+        let (core, operation) = self.0.map_err(|outcome| outcome.err().unwrap_or_else(ErrorInfo::closed))?;
+        let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
+        let call = Call::new(Some(Arc::clone(&core)), Target::Callback(Box::new(callback)));
+        created(&call);
+        let job = Job::new(&call, operation);
+        embedded.try_run(Box::new(|here| job.start(here)), WakePolicy::Now).map_err(|rejected| {
+            drop(call.take_target());
+            drop(rejected);
+            ErrorInfo::closed()
+        })
+    }
+
+    fn submit_by(self, target: Target, policy: impl FnOnce(&Core) -> WakePolicy) -> Call {
+        let (call, job) = self.into_job(target);
+        if let (Some(job), Some(core)) = (job, call.core())
+            && let Some(embedded) = core.get()
+        {
+            // Dropping a rejected job completes its call.
+            drop(embedded.try_run(Box::new(|here| job.start(here)), policy(core)));
+        }
+        call
+    }
+
+    fn into_job(self, target: Target) -> (Call, Option<Job>) {
+        match self.0 {
+            Ok((core, operation)) => {
+                let call = Call::new(Some(core), target);
+                let job = Job::new(&call, operation);
+                (call, Some(job))
+            }
+            Err(outcome) => {
+                let call = Call::new(None, target);
+                call.clone().complete(outcome);
+                (call, None)
+            }
+        }
+    }
+}
+
+fn target(queue: &Queue, tag: u64) -> Target {
+    Target::Sink(Arc::clone(&queue.0) as _, tag)
+}
+
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Request").field("outcome", &self.0.as_ref().err()).finish_non_exhaustive()
+    }
+}
+
+/// Requests that are handed to the client thread together, when the batch is dropped.
+///
+/// This is cheaper than [`Queue::start_batch`], for a binding that already has its requests in a list.
+#[derive(Default)]
+pub struct Batch(Vec<Job>);
+
+impl Batch {
+    /// Like [`Request::submit_to`], but the request starts with the rest of the batch.
+    pub fn submit_to(&mut self, request: Request, queue: &Queue, tag: u64) -> Call {
+        let (call, job) = request.into_job(target(queue, tag));
+        if let Some(job) = job {
+            if self
+                .0
+                .first()
+                .is_some_and(|first| first.core().map(Arc::as_ptr) != job.core().map(Arc::as_ptr))
+            {
+                drop(mem::take(self));
+            }
+            self.0.push(job);
+        }
+        call
+    }
+}
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        let jobs = mem::take(&mut self.0);
+        let core = jobs.first().and_then(Job::core).cloned();
+        if let Some(embedded) = core.as_ref().and_then(|core| core.get()) {
+            embedded.run(|here| jobs.into_iter().for_each(|job| job.start(here)));
+        }
+    }
+}
+
+impl fmt::Debug for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Batch").field("len", &self.0.len()).finish()
+    }
+}
+
+/// A submitted request on its way to the client thread.
+struct Job {
+    operation: Operation,
+    completion: Completion,
+}
+
+impl Job {
+    fn new(call: &Call, operation: Operation) -> Self {
+        let if_closed = match &operation {
+            Operation::Close => IfClosed::Succeed,
+            Operation::Lost(monitor) => IfClosed::Report(monitor.clone()),
+            Operation::Acquire { .. } | Operation::Release(_) | Operation::Exit(_) | Operation::Other(_) => {
+                IfClosed::Fail
+            }
+        };
+        Self { operation, completion: Completion { call: Some(call.clone()), if_closed } }
+    }
+
+    fn core(&self) -> Option<&Core> {
+        self.completion.call.as_ref()?.core()
+    }
+
+    fn start(self, here: &Here) {
+        let Self { operation, completion } = self;
+        let Some(call) = completion.call.clone() else { return };
+        let Some((core, embedded)) = call.core().and_then(|core| Some((core, core.get()?))) else { return };
+        let (future, placement) = operation.start(core, embedded.broker(), true);
+        call.started(here.begin(future, |outcome| completion.finish(outcome)), placement);
+    }
+}
+
+/// Completes a call exactly once, even if its job or task is dropped.
+struct Completion {
+    call: Option<Call>,
+    if_closed: IfClosed,
+}
+
+/// The outcome if the client thread exits first.
+enum IfClosed {
+    Fail,
+    Succeed,
+    Report(Monitor),
+}
+
+impl Completion {
+    fn finish(mut self, outcome: Option<Outcome>) {
+        if let Some(outcome) = outcome
+            && let Some(call) = self.call.take()
+        {
+            call.complete(outcome);
+        }
+    }
+}
+
+impl Drop for Completion {
+    fn drop(&mut self) {
+        let Some(call) = self.call.take() else { return };
+        // A cancelled call ignores this outcome.
+        call.complete(match &self.if_closed {
+            _ if thread::panicking() => Err(ErrorInfo::panicked()),
+            IfClosed::Fail => Err(ErrorInfo::closed()),
+            IfClosed::Succeed => Ok(Output::Done),
+            IfClosed::Report(monitor) => Ok(monitor.loss().map_or(Output::Done, Output::Lost)),
+        });
+    }
+}
+
+impl Handle {
+    /// Renews the leases for `lease` seconds from now; see [`Ticket::renew`](crate::Ticket::renew).
+    pub fn renew(&self, lease: f64) -> Request {
+        Request::new(|| {
+            let lease = seconds("lease", lease)?;
+            let renewal = self.with(|locks| locks.renew(lease))?;
+            Ok((Arc::clone(self.core()), Operation::other(|_, _| renewal.map(done))))
+        })
+    }
+
+    /// Releases the locks; see [`Ticket::release`](crate::Ticket::release). The handle stops owning them
+    /// immediately, and dropping the request releases them in the background.
+    pub fn release(&self) -> Request {
+        Request::new(|| Ok((Arc::clone(self.core()), Operation::Release(self.take()?))))
+    }
+
+    /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
+    /// [`Ticket::exit`](crate::Ticket::exit).
+    pub fn exit(&self) -> Request {
+        Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(self.take()?))))
+    }
+}
+
+impl Monitor {
+    /// Waits for [`Output::Lost`], or for [`Output::Done`] if the locks are released first.
+    pub fn lost(&self) -> Request {
+        Request::new(|| Ok((Arc::clone(&self.core), Operation::Lost(self.clone()))))
+    }
+}
+
+impl Call {
+    /// Queries the queue position of a single-key acquire; see [`Placement::place`].
+    pub fn position(&self) -> Request {
+        let no_position =
+            || ErrorInfo::invalid("no queue position: the call is not a started single-key acquire");
+        let call = self.clone();
+        let query = Operation::other(move |_, _| async move {
+            Ok(Output::Position(call.placement().ok_or_else(no_position)?.place().await?))
+        });
+        Request::new(|| Ok((Arc::clone(self.core().ok_or_else(no_position)?), query)))
+    }
+}
+
+impl ErrorInfo {
+    /// Resolves an indeterminate acquire within `timeout` seconds, to [`Output::Acquired`] or
+    /// [`Output::NotAcquired`]; see [`TicketError::verify`].
+    pub fn verify(&self, timeout: f64) -> Request {
+        Request::new(|| {
+            let timeout = seconds("timeout", timeout)?;
+            let invalid = || Self::invalid("only an indeterminate acquire can be verified");
+            let core = self.unresolved().ok_or_else(invalid)?.core.upgrade().ok_or_else(Self::closed)?;
+            let error = self.clone();
+            let verify = move |core: &Core, _: &TicketBroker| {
+                let core = Arc::clone(core);
+                async move {
+                    let unresolved = error.unresolved().ok_or_else(invalid)?;
+                    let result = match unresolved.error.get().ok_or_else(Self::forked)?.verify(timeout).await
+                    {
+                        Ok(Verdict::NotAcquired) => return Ok(Output::NotAcquired),
+                        Ok(Verdict::Held(ticket)) => Ok(ticket),
+                        Err(error) => Err(error),
+                    };
+                    acquired(result, &core, unresolved.min_hold)
+                }
+            };
+            Ok((core, Operation::other(verify)))
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! The TCP socket. Its writes never raise SIGPIPE, and a forked child does not keep it open.
+//!
+//! Writing to a connection that the server has reset raises SIGPIPE, which by default kills a host
+//! program, such as one written in C. The standard library suppresses the signal for `send` but cannot
+//! for `writev`, which TLS uses where available. Without `writev`, TLS writes one record at a time, and
+//! a batch of requests almost always fits in one record.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+#[cfg(unix)]
+use crate::fork::CloseInChild;
+use crate::fork::without_fork;
+
+/// TCP keep-alive settings that detect a dead peer within about 10 s.
+const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_PROBES: u32 = 3;
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A socket that never uses `writev`: the default `poll_write_vectored` writes only the first buffer.
+#[derive(Debug)]
+pub(crate) struct TcpSocket {
+    /// Declared first, so that it is dropped while the descriptor is still open.
+    #[cfg(unix)]
+    _registration: CloseInChild,
+    stream: TcpStream,
+}
+
+impl TcpSocket {
+    /// Connects by hand, because tokio would own the descriptor during the attempt, and close it while it is
+    /// still registered.
+    pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
+        let socket = without_fork(|| Self::start_connect(address))?;
+        socket.stream.writable().await?;
+        match socket.stream.take_error()? {
+            Some(error) => Err(error),
+            None => tune(&socket.stream).map(|()| socket),
+        }
+    }
+
+    fn start_connect(address: SocketAddr) -> io::Result<Self> {
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        match socket.connect(&address.into()) {
+            #[cfg(unix)]
+            Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        let stream = TcpStream::from_std(socket.into())?;
+        Ok(Self {
+            #[cfg(unix)]
+            _registration: CloseInChild::register(&stream),
+            stream,
+        })
+    }
+}
+
+fn tune(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let socket = SockRef::from(socket);
+    let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE_IDLE).with_interval(KEEP_ALIVE_INTERVAL);
+    socket
+        .set_tcp_keepalive(&keep_alive.clone().with_retries(KEEP_ALIVE_PROBES))
+        // Wine and Windows before 2017 cannot set the probe count, and send ten.
+        .or_else(|_| socket.set_tcp_keepalive(&keep_alive))?;
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
+    Ok(())
+}
+
+impl AsyncRead for TcpSocket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, to)
+    }
+}
+
+impl AsyncWrite for TcpSocket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::io::{ErrorKind, IoSlice};
+    use std::{fs, thread};
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::threads::without_signals;
+
+    /// Whether SIGPIPE is pending on this thread, which must have it blocked.
+    fn sigpipe_was_raised() -> bool {
+        const SIGPIPE: u32 = 13;
+        let status = fs::read_to_string("/proc/thread-self/status").unwrap();
+        let pending = status.lines().find_map(|line| line.strip_prefix("SigPnd:")).unwrap();
+        u64::from_str_radix(pending.trim(), 16).unwrap() >> (SIGPIPE - 1) & 1 == 1
+    }
+
+    /// Writes as TLS does, until the write fails with a broken pipe.
+    async fn write_to_closed_peer<S: AsyncWrite + Unpin>(
+        connect: impl AsyncFnOnce(SocketAddr) -> io::Result<S>,
+    ) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut socket = connect(listener.local_addr().unwrap()).await.unwrap();
+        drop(listener.accept().await.unwrap());
+        loop {
+            match socket.write_vectored(&[IoSlice::new(b"one"), IoSlice::new(b"two")]).await {
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => return,
+                Err(_) | Ok(_) => {}
+            }
+        }
+    }
+
+    #[test]
+    fn write_to_a_closed_peer_does_not_raise_sigpipe() {
+        let raised = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(write_to_closed_peer(TcpSocket::connect));
+            let unvectored = sigpipe_was_raised();
+            runtime.block_on(write_to_closed_peer(TcpStream::connect));
+            (unvectored, sigpipe_was_raised())
+        };
+        let raised = without_signals(|| thread::spawn(raised)).join().unwrap();
+        assert_eq!(raised, (false, true), "with this wrapper, and without it");
+    }
+}

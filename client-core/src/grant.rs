@@ -1,0 +1,148 @@
+//! A held lock as plain data, and its JSON form.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use ticketing_protocol::handshake::Domain;
+
+use crate::error::TicketError;
+use crate::input::{Invalid, check_key};
+
+/// A held lock as plain data. Dropping it does not release the lock.
+///
+/// Use it to hand a lock to another process, in any language. That process
+/// [adopts](crate::TicketBroker::adopt) the grant, or [releases](crate::TicketBroker::release) the lock by key
+/// and token.
+///
+/// ```
+/// use ticketing::Grant;
+///
+/// let json = r#"{"key":"seat:12","token":"9","owner":"7","domain":null,"remaining":29.5}"#;
+/// let grant = Grant::from_json(json)?;
+/// assert_eq!((grant.key.as_str(), grant.token), ("seat:12", 9));
+/// assert_eq!(grant.to_json(), json);
+/// # Ok::<(), ticketing::TicketError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The lock key.
+    pub key: String,
+    /// The fencing token.
+    pub token: u64,
+    /// The owner ID of the acquire.
+    pub owner: u64,
+    /// The fencing domain, if the server reported one.
+    pub domain: Option<Domain>,
+    /// A lower bound on the remaining lease time when the ticket was detached.
+    pub remaining: Duration,
+}
+
+impl Grant {
+    /// Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings, because a JSON
+    /// number cannot hold 64 bits everywhere. `remaining` is in seconds.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let Self { key, token, owner, domain, remaining } = self;
+        let (key, domain) = (json!(key), json!(domain.map(|domain| domain.to_string())));
+        let remaining = remaining.as_secs_f64();
+        format!(
+            r#"{{"key":{key},"token":"{token}","owner":"{owner}","domain":{domain},"remaining":{remaining}}}"#
+        )
+    }
+
+    /// Parses the [JSON form](Self::to_json). Only `key` and `token` are required, and unknown fields are
+    /// ignored.
+    ///
+    /// # Errors
+    /// `InvalidInput`, which names the invalid field.
+    pub fn from_json(json: &str) -> Result<Self, TicketError> {
+        Ok(Self::from_value(&parse(json)?)?)
+    }
+
+    /// Parses a JSON array of grants, or a single grant.
+    ///
+    /// # Errors
+    /// See [`from_json`](Self::from_json).
+    pub fn list_from_json(json: &str) -> Result<Vec<Self>, TicketError> {
+        let value = parse(json)?;
+        let values = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
+        Ok(values.iter().map(Self::from_value).collect::<Result<_, _>>()?)
+    }
+
+    fn from_value(value: &Value) -> Result<Self, Invalid> {
+        const NUMBER: &str = "an unsigned 64-bit integer as a decimal string";
+        if !value.is_object() {
+            return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
+        }
+        let missing = |name| Invalid::Grant(format!("`{name}` is missing"));
+        let key = field(value, "key", "a string", Value::as_str)?.ok_or_else(|| missing("key"))?;
+        check_key(key).map_err(|invalid| Invalid::Grant(invalid.to_string()))?;
+        let seconds = |value: &Value| Duration::try_from_secs_f64(value.as_f64()?).ok();
+        Ok(Self {
+            key: key.to_owned(),
+            token: field(value, "token", NUMBER, number)?.ok_or_else(|| missing("token"))?,
+            owner: field(value, "owner", NUMBER, number)?.unwrap_or_default(),
+            domain: field(value, "domain", "32 hexadecimal digits", |it| Domain::parse(it.as_str()?))?,
+            remaining: field(value, "remaining", "a number of seconds", seconds)?.unwrap_or_default(),
+        })
+    }
+}
+
+fn parse(json: &str) -> Result<Value, Invalid> {
+    let json = json.strip_prefix('\u{feff}').unwrap_or(json);
+    serde_json::from_str(json).map_err(|error| Invalid::Grant(format!("not valid JSON: {error}")))
+}
+
+/// Reads a field. A missing field and `null` are both `None`.
+fn field<'a, T>(
+    object: &'a Value,
+    name: &str,
+    expected: &str,
+    read: impl FnOnce(&'a Value) -> Option<T>,
+) -> Result<Option<T>, Invalid> {
+    let invalid = || Invalid::Grant(format!("`{name}` must be {expected}"));
+    object.get(name).filter(|value| !value.is_null()).map(|value| read(value).ok_or_else(invalid)).transpose()
+}
+
+fn number(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_round_trips_extreme_values() {
+        let grant = Grant {
+            key: "\"\\\0é😀".into(),
+            token: u64::MAX,
+            owner: u64::MAX - 1,
+            domain: Some(Domain([0xab; 16])),
+            remaining: Duration::from_millis(248_750),
+        };
+        assert_eq!(Grant::from_json(&format!("\u{feff}{}\r\n", grant.to_json())).unwrap(), grant);
+        let list = format!("[{0},{0}]", grant.to_json());
+        assert_eq!(Grant::list_from_json(&list).unwrap(), [grant.clone(), grant]);
+        assert_eq!(Grant::list_from_json(r#"{"key":"k","token":7,"new":1}"#).unwrap()[0].token, 7);
+    }
+
+    #[test]
+    fn errors_name_the_invalid_field() {
+        for (json, expected) in [
+            ("", "not valid JSON"),
+            ("[]", "JSON object"),
+            (r#"{"token":"1"}"#, "`key` is missing"),
+            (r#"{"key":"a b","token":"1"}"#, "0x20"),
+            (r#"{"key":"k"}"#, "`token` is missing"),
+            (r#"{"key":"k","token":1.8e19}"#, "`token` must be"),
+            (r#"{"key":"k","token":"-1"}"#, "`token` must be"),
+            (r#"{"key":"k","token":"1","owner":true}"#, "`owner` must be"),
+            (r#"{"key":"k","token":"1","domain":"x"}"#, "`domain` must be"),
+            (r#"{"key":"k","token":"1","remaining":-1}"#, "`remaining` must be"),
+        ] {
+            let error = Grant::from_json(json).unwrap_err();
+            assert!(error.is_invalid_input() && error.to_string().contains(expected), "{json}: {error}");
+        }
+    }
+}
