@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
 mod blocking;
+mod bridge;
 mod close;
 mod common;
 mod connections;
@@ -15,5 +16,6 @@ mod leaders;
 mod multi_lock;
 mod outcomes;
 mod renewals;
+mod sections;
 mod timeouts;
 mod tls;

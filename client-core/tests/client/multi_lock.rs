@@ -39,10 +39,8 @@ async fn invalid_input_is_rejected_before_anything_is_sent() {
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
     let numbered = |count: usize| (0..count).map(|number| format!("k{number}")).collect::<Vec<_>>();
     let invalid = [
-        (numbered(0), "got 0"),
-        (numbered(1), "got 1"),
-        (numbered(33), "got at least 33"),
-        (vec!["a".into(), "b".into(), "a".into()], "duplicate key \"a\""),
+        (numbered(0), "got none"),
+        (numbered(33), "1 to 32 distinct locks, got more"),
         (vec!["a".into(), "two words".into(), "c".into()], "key 2"),
     ];
     for (keys, expected) in invalid {
@@ -298,5 +296,5 @@ fn the_blocking_client_acquires_multiple_locks() {
     assert_eq!(broker.acquire_all(PAIR, secs(0), secs(60)).unwrap_err().key(), Some("a"));
     tickets.release().unwrap();
     assert!(!kept.lost());
-    assert_eq!(broker.acquire_all(["a"], secs(0), secs(60)).unwrap_err().kind(), ErrorKind::InvalidInput);
+    assert_eq!(broker.acquire_all([""], secs(0), secs(60)).unwrap_err().kind(), ErrorKind::InvalidInput);
 }

@@ -1,6 +1,6 @@
 //! Manual and automatic lease renewal, in cases that a conformance scenario cannot produce.
 
-use ticketing::{LossReason, Ticket, TicketBroker};
+use ticketing::{ErrorKind, LossReason, Ticket, TicketBroker};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
@@ -113,15 +113,67 @@ async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_not_renewed_beyond_the_requested_time() {
-    let server = LockServer::simulated(Behaviour::default());
-    let (_broker, ticket) = held(&server).await;
-    let kept = ticket.keep(secs(10)).unwrap();
-    let (is_lost, took) = timed(kept.lost()).await;
-    assert!(is_lost && took > secs(8), "{took:?}");
-    assert_eq!(kept.loss_reason(), Some(LossReason::TimeLimit));
-    tokio::time::sleep(secs(10) - took).await;
-    assert!(server.is_clean());
+async fn the_time_limit_is_reported_within_a_second_after_up_to() {
+    for (lease, up_to) in
+        [(1, 1000), (3, 10_000), (6, 6000), (6, 7000), (6, 7500), (60, 61_000), (250, 500_000)]
+    {
+        let server = LockServer::simulated(Behaviour::default());
+        let ticket = connect([&server.address]).acquire(KEY, secs(5), secs(lease)).await.unwrap();
+        let kept = ticket.keep(millis(up_to)).unwrap();
+        let (_, took) = timed(kept.lost()).await;
+        assert!((millis(up_to)..=millis(up_to + 1000)).contains(&took), "{lease} s, {up_to} ms: {took:?}");
+        assert_eq!(kept.loss_reason(), Some(LossReason::TimeLimit));
+        tokio::time::sleep(secs(4)).await;
+        assert!(server.is_clean());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declined_renewal_succeeds_only_if_the_lease_is_long_enough() {
+    for (left_ms, lease, is_ok) in [(180, 1, false), (990, 1, false), (1010, 1, true), (9000, 10, false)] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+        let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(30)));
+        let owner = peer.next_acquire().await;
+        peer.grant(owner, 7, left_ms, KEY).await;
+        let ticket = acquire.await.unwrap().unwrap();
+        let renewal = tokio::spawn(ticket.renew(secs(lease)));
+        peer.next().await;
+        peer.renewed(7, 0, KEY).await;
+        let result = renewal.await.unwrap().map_err(|error| error.kind());
+        assert_eq!(result, if is_ok { Ok(()) } else { Err(ErrorKind::Busy) }, "{left_ms} ms, {lease} s");
+    }
+}
+
+/// Both connections stall, as behind a stuck proxy, and only new ones work.
+#[tokio::test(start_paused = true)]
+async fn auto_renewal_moves_to_a_new_connection() {
+    let server = Scripted::listen();
+    let (broker, intro) = (connect([&server.address]), Intro::with_renewals(&server.address));
+    let mut stalled = vec![server.accept(&intro).await];
+    let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(20)));
+    let owner = stalled[0].next_acquire().await;
+    stalled[0].grant(owner, 7, 20_000, KEY).await;
+    stalled.push(server.accept(&intro).await);
+    for peer in &mut stalled {
+        // The client times out only a server that is known to send keep-alives.
+        peer.send_raw(b"\n").await;
+    }
+    let ticket = acquire.await.unwrap().unwrap();
+    let kept = ticket.keep(secs(3600)).unwrap();
+    tokio::spawn(async move {
+        for _ in 0..2 {
+            let mut peer = server.accept(&intro).await;
+            tokio::spawn(async move {
+                while peer.next_or_end().await.is_some() {
+                    peer.renewed(7, 20_000, KEY).await;
+                }
+            });
+        }
+    });
+    tokio::time::sleep(secs(25)).await;
+    assert_eq!(kept.loss_reason(), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,228 @@
+//! The bridge: every call completes exactly once, and a result that nobody claims is cleaned up.
+
+use std::sync::mpsc;
+use std::thread;
+use std::time::Instant;
+
+use ticketing::bridge::{
+    AcquireArgs, Batch, Call, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Output, Queue, Table,
+};
+use ticketing::embed::block_on;
+use ticketing::{ErrorKind, LossReason};
+use ticketing_test_support::free_addr;
+
+use crate::common::lock_server::LockServer;
+use crate::common::scripted::{Request, Scripted};
+use crate::common::{TIMEOUT, millis};
+
+/// A client with one connection, so that its requests are ordered.
+fn open(address: &str) -> Client {
+    let mut config = Config::default();
+    config.addresses = vec![address.to_owned(), free_addr().to_string()];
+    Client::open(config).unwrap()
+}
+
+fn start() -> (LockServer, Client) {
+    let server = LockServer::start();
+    let client = open(&server.address);
+    client.wait_ready(TIMEOUT.as_secs_f64()).run().unwrap();
+    (server, client)
+}
+
+fn acquire(client: &Client, key: &str) -> ticketing::bridge::Request {
+    client.acquire(key.into(), AcquireArgs::default())
+}
+
+fn handle(result: Result<Output, ErrorInfo>) -> Handle {
+    let Ok(Output::Acquired(handle)) = result else { panic!("not acquired: {result:?}") };
+    handle
+}
+
+fn completed(call: Call) -> Call {
+    assert!(call.wait(Some(TIMEOUT)));
+    call
+}
+
+fn code(result: Result<impl std::fmt::Debug, ErrorInfo>) -> ErrorCode {
+    result.unwrap_err().code()
+}
+
+#[track_caller]
+fn eventually(condition: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < TIMEOUT);
+        thread::sleep(millis(2));
+    }
+}
+
+fn take(queue: &Queue, count: usize) -> Vec<(u64, Call)> {
+    let (mut calls, start) = (Vec::new(), Instant::now());
+    while calls.len() < count {
+        assert!(start.elapsed() < TIMEOUT, "{} of {count} calls completed", calls.len());
+        queue.wait(Some(TIMEOUT));
+        for event in queue.drain(count - calls.len()) {
+            let Event::Completed { tag, call } = event else { panic!("{event:?}") };
+            calls.push((tag, call));
+        }
+    }
+    calls
+}
+
+#[test]
+fn a_result_is_claimed_once_and_a_lock_is_released_once() {
+    let (server, client) = start();
+    let call = acquire(&client, "k").submit();
+    block_on(call.completed());
+    let ticket = handle(call.claim());
+    assert_eq!(code(call.claim()), ErrorCode::Kind(ErrorKind::InvalidInput));
+    call.cancel();
+    assert!(ticket.is_owned() && ticket.remaining() > 0.0);
+
+    let (first, second) = (ticket.release(), ticket.clone().release());
+    assert!(!ticket.is_owned() && ticket.remaining() == 0.0);
+    assert_eq!(code(second.run()), ErrorCode::Kind(ErrorKind::NotHeld));
+    first.run().unwrap();
+    assert_eq!((server.counts().released, server.counts().not_held), (1, 0));
+}
+
+#[test]
+fn a_grant_that_nobody_claims_is_released_despite_its_minimum_hold() {
+    let (server, client) = start();
+    let args = AcquireArgs::new(30.0, 250.0, 0.0, 250.0);
+    let abandon: [fn(Call, &Queue); 3] = [
+        |call, queue| drop((call, take(queue, 1))),
+        |call, _| {
+            call.cancel();
+            assert_eq!(code(call.claim()), ErrorCode::Cancelled);
+        },
+        |_, queue| queue.close(),
+    ];
+    for abandon in abandon {
+        let queue = Queue::new();
+        abandon(completed(client.acquire("k".into(), args).submit_to(&queue, 0)), &queue);
+        eventually(|| server.is_clean());
+    }
+    assert_eq!(server.counts().released, 3);
+}
+
+#[test]
+fn a_claim_rechecks_the_lease() {
+    let (server, client) = start();
+    let call = completed(client.acquire("k".into(), AcquireArgs::new(30.0, 250.0, 247.0, 0.0)).submit());
+    thread::sleep(millis(1800));
+    assert_eq!(code(call.claim()), ErrorCode::Kind(ErrorKind::InsufficientLease));
+    eventually(|| server.is_clean());
+}
+
+#[test]
+fn an_adoption_that_nobody_claims_leaves_the_lock_held() {
+    let (server, client) = start();
+    let grant = handle(acquire(&client, "k").run()).detach().unwrap().remove(0);
+    completed(client.adopt(grant, 60.0).submit()).cancel();
+    client.close().run().unwrap();
+    assert_eq!(server.counts().held, 1);
+}
+
+#[test]
+fn racing_cancellations_complete_each_call_once_and_leak_nothing() {
+    const CALLS: u64 = 2000;
+    let (server, client) = start();
+    let queue = Queue::new();
+    let (sender, calls) = mpsc::sync_channel::<Call>(8);
+    let canceller = thread::spawn(move || calls.into_iter().for_each(|call| call.cancel()));
+    for tag in 0..CALLS {
+        sender.send(acquire(&client, &format!("k{}", tag % 7)).submit_to(&queue, tag)).unwrap();
+    }
+    drop(sender);
+    canceller.join().unwrap();
+    let mut calls = take(&queue, CALLS.try_into().unwrap());
+    calls.sort_by_key(|(tag, _)| *tag);
+    assert!(calls.iter().map(|(tag, _)| *tag).eq(0..CALLS));
+    assert!(calls.iter().all(|(_, call)| code(call.claim()) == ErrorCode::Cancelled));
+    // The response shows that the server has processed every earlier request.
+    handle(acquire(&client, "last").run()).release().run().unwrap();
+    eventually(|| server.is_clean());
+    assert!(queue.drain(1).is_empty());
+}
+
+#[test]
+fn a_cancelled_release_continues() {
+    let (server, client) = start();
+    let ticket = handle(acquire(&client, "a").run());
+    let grant = handle(acquire(&client, "b").run()).detach().unwrap().remove(0);
+    let (queue, mut batch) = (Queue::new(), Batch::default());
+    // Cancelled before the client thread has seen them.
+    batch.submit_to(ticket.release(), &queue, 0).cancel();
+    batch.submit_to(client.release(grant.key, grant.token), &queue, 1).cancel();
+    drop(batch);
+    take(&queue, 2);
+    eventually(|| server.is_clean());
+}
+
+#[tokio::test]
+async fn an_indeterminate_acquire_that_nobody_claims_is_verified() {
+    let server = Scripted::bind().await;
+    let client = open(&server.address);
+    let call = acquire(&client, "k").submit();
+    let owner = server.accept_leading().await.next_acquire().await;
+    call.completed().await;
+    call.cancel();
+    let mut peer = server.accept_leading().await;
+    assert_eq!(peer.next().await, Request::Verify { owner, key: "k".into() });
+    peer.grant(owner, 7, 0, "k").await;
+    assert_eq!(peer.next_release().await, 7);
+}
+
+#[cfg(unix)]
+#[test]
+fn the_descriptor_is_readable_until_the_queue_is_empty() {
+    use std::os::fd::BorrowedFd;
+
+    let queue = Queue::with_descriptor().unwrap();
+    #[allow(unsafe_code, reason = "the queue exposes a raw descriptor")]
+    // SAFETY: the queue outlives the borrow.
+    let descriptor = unsafe { BorrowedFd::borrow_raw(queue.descriptor().unwrap()) };
+    let is_readable = || rustix::io::ioctl_fionread(descriptor).unwrap() > 0;
+    assert!(!is_readable());
+    for tag in 0..2 {
+        ticketing::bridge::Request::from(ErrorInfo::invalid("test")).submit_to(&queue, tag);
+    }
+    assert!(is_readable() && queue.drain(1).len() == 1);
+    assert!(is_readable() && queue.drain(9).len() == 1);
+    assert!(!is_readable());
+    queue.close();
+    assert!(is_readable());
+}
+
+#[test]
+fn requests_complete_after_the_thread_has_exited() {
+    let (_server, client) = start();
+    let ticket = handle(acquire(&client, "k").run());
+    let monitor = ticket.keep(3600.0).unwrap();
+    client.join();
+    let closed = ErrorCode::Kind(ErrorKind::Closed);
+    assert_eq!(code(completed(acquire(&client, "k").submit()).claim()), closed);
+    assert_eq!(code(acquire(&client, "k").run()), closed);
+    assert_eq!(code(acquire(&client, "k").submit_with(|_| {}, |_| unreachable!())), closed);
+    assert!(matches!(completed(client.close().submit()).claim(), Ok(Output::Done)));
+    let Ok(Output::Lost(loss)) = completed(monitor.lost().submit()).claim() else { panic!("not lost") };
+    assert_eq!((loss.code(), loss.loss_reason()), (closed, Some(LossReason::Closed)));
+}
+
+#[test]
+fn a_panic_fails_only_its_own_call() {
+    let (_server, client) = start();
+    let call = client.inject(async { panic!("injected") }).submit();
+    assert_eq!(code(completed(call).claim()), ErrorCode::Panic);
+    handle(acquire(&client, "k").run());
+}
+
+#[test]
+fn table_ids_are_never_reused_or_shared() {
+    let (numbers, names) = (Table::new(), Table::new());
+    let (number, name) = (numbers.insert(7), names.insert("seven"));
+    assert_eq!((numbers.get(name), names.get(number), numbers.get(0)), (None, None, None));
+    assert_eq!((numbers.remove(number), numbers.remove(number)), (Some(7), None));
+    assert_ne!(numbers.insert(7), number);
+}
