@@ -178,7 +178,7 @@ impl Acquire {
             if route.phase > Phase::Open {
                 return Err(Cause::Closed);
             }
-            route.pick(shared.next_turn(&route)).cloned()
+            route.pick(shared.next_batch(&route)).cloned()
         };
         match handle {
             Some(handle) => self.submit(handle),
@@ -225,7 +225,7 @@ impl Acquire {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
             let choose = move |route: &Route| {
-                let handle = route.pick(chooser.next_turn(route));
+                let handle = route.pick(chooser.next_batch(route));
                 handle.filter(|_| any || route.leads).cloned()
             };
             shared.session(until, Phase::Open, choose).await
@@ -253,7 +253,7 @@ impl Acquire {
                     return None;
                 }
                 let why = self.broker_ref.0.directory.route().error.clone();
-                Err(self.no_session_error(NoSession::Late(why)))
+                Err(self.no_session_error(NoSession::Timeout(why)))
             }
             Response::Unanswered(unanswered) => Err(self.handle_unanswered(unanswered)?),
             Response::Elsewhere => {
@@ -279,7 +279,7 @@ impl Acquire {
             | Response::Released
             | Response::NotHeld
             | Response::Stalled(_)
-            | Response::Place { .. } => Err(self.runtime_gone()),
+            | Response::Place { .. } => Err(self.runtime_shutdown()),
         })
     }
 
@@ -292,7 +292,7 @@ impl Acquire {
         let unanswered = Unanswered { sent_at, ..unanswered };
         let is_session_lost = match &unanswered.why {
             UnansweredReason::Lost(why) => {
-                !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeGone)
+                !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeShutdown)
             }
             UnansweredReason::Overdue | UnansweredReason::Moved => false,
         };
@@ -310,7 +310,7 @@ impl Acquire {
 
     /// Handles a server that does not have the queue entry. Returns the final error, or `None` to continue.
     fn retry_attach(&mut self, is_unknown: bool) -> Option<Cause> {
-        let Some(lost) = self.lost.take() else { return Some(self.runtime_gone()) };
+        let Some(lost) = self.lost.take() else { return Some(self.runtime_shutdown()) };
         if is_unknown && lost.is_unknown {
             let cause = self.indeterminate(lost.unanswered);
             let Cause::Indeterminate { unresolved, .. } = &cause else { return Some(cause) };
@@ -366,10 +366,10 @@ impl Acquire {
     }
 
     /// Returns the error for when runtime shutdown dropped the tasks. Whether anything was sent is unknown.
-    fn runtime_gone(&self) -> Cause {
+    fn runtime_shutdown(&self) -> Cause {
         let address: Arc<str> =
             self.handle.as_ref().map_or_else(|| "".into(), |handle| Arc::clone(&handle.address));
-        let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeGone }));
+        let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeShutdown }));
         self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default() })
     }
 
@@ -381,7 +381,7 @@ impl Acquire {
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
                     Ok(handle) if self.lost.is_none() || supports_reattach(&handle) => self.submit(handle),
                     // The new leader runs an older version that cannot reattach.
-                    Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Late(None)))),
+                    Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Timeout(None)))),
                     Err(no_session) => return Poll::Ready(Err(self.no_session_error(no_session))),
                 },
                 Step::Sent(response) => {
@@ -390,7 +390,7 @@ impl Acquire {
                     self.step = Step::Done;
                     let outcome = match response {
                         Ok(response) => self.handle_response(response),
-                        Err(_) => Some(Err(self.runtime_gone())),
+                        Err(_) => Some(Err(self.runtime_shutdown())),
                     };
                     if let Some(outcome) = outcome {
                         return Poll::Ready(outcome);

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::address::Address;
-use crate::broker::{BrokerRef, Directory, Shared, keep};
+use crate::broker::{BrokerRef, Directory, Shared, run_tasks};
 use crate::client::TicketBroker;
 use crate::client_name;
 use crate::connection::Config;
@@ -239,7 +239,7 @@ impl Builder {
         let quotas = Quotas::new(self.max_pending, compensations, environment.now);
         let shared = Arc::new(Shared::new(runtime.clone(), config, directory, quotas));
         let releases = compensate(Arc::clone(&shared), jobs);
-        runtime.spawn((environment.task)(Box::pin(keep(Arc::clone(&shared), addresses, releases))));
+        runtime.spawn((environment.task)(Box::pin(run_tasks(Arc::clone(&shared), addresses, releases))));
         Ok(TicketBroker(Arc::new(BrokerRef(shared))))
     }
 }

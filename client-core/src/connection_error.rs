@@ -21,7 +21,7 @@ pub(crate) enum ConnectionError {
     #[error("cannot connect")]
     Connect(#[source] io::Error),
     #[error("no {0} within 5 s{advice}", advice = .0.advice())]
-    Late(Stage),
+    Timeout(Stage),
     #[error("no {0} yet{advice}", advice = .0.advice())]
     NotYet(Stage),
     #[error("the server closed the connection before its {0}{advice}", advice = .0.advice())]
@@ -40,7 +40,7 @@ pub(crate) enum ConnectionError {
         "mismatched servers: this server and {0} are not in the same cluster and would grant the same locks \
          independently; configure the nodes of one cluster, or one standalone server"
     )]
-    Strangers(Arc<str>),
+    MismatchedServers(Arc<str>),
     #[error(
         "the server is not granting locks yet (not_active): it is waiting for old leases to expire, or its \
          cluster has no quorum or is not initialized; see the server log"
@@ -57,13 +57,13 @@ pub(crate) enum ConnectionError {
     #[error("unsolicited response from the server ({0})")]
     Unsolicited(&'static str),
     #[error("no data received for 6 s while requests were pending")]
-    Silent,
+    ReadTimeout,
     #[error("the leader changed and this server left requests unanswered")]
-    Outdated,
+    LeaderChanged,
     #[error("idle connection did not respond to a probe")]
-    Gone,
+    ProbeTimeout,
     #[error("write stalled for 5 s")]
-    Stuck,
+    WriteTimeout,
     #[error("timed out waiting for a response")]
     Overdue,
     #[error("the server reports {0} as the leader")]
@@ -75,7 +75,7 @@ pub(crate) enum ConnectionError {
     #[error("client was closed")]
     Stopped,
     #[error("client runtime shut down")]
-    RuntimeGone,
+    RuntimeShutdown,
 }
 
 /// Why the client has no session with the leader.
@@ -155,11 +155,11 @@ impl ConnectionError {
         match self {
             Self::AuthFailed(_) | Self::SecretRequired => Some(ErrorKind::Auth),
             Self::Tls(_) => Some(ErrorKind::Tls),
-            Self::WrongDomain { .. } | Self::Strangers(_) => Some(ErrorKind::WrongDomain),
+            Self::WrongDomain { .. } | Self::MismatchedServers(_) => Some(ErrorKind::WrongDomain),
             Self::Resolve(_)
             | Self::NoAddress
             | Self::Connect(_)
-            | Self::Late(_)
+            | Self::Timeout(_)
             | Self::NotYet(_)
             | Self::ClosedBefore(_)
             | Self::Handshake(_)
@@ -169,16 +169,16 @@ impl ConnectionError {
             | Self::Io(_)
             | Self::Malformed(_)
             | Self::Unsolicited(_)
-            | Self::Silent
-            | Self::Gone
-            | Self::Outdated
-            | Self::Stuck
+            | Self::ReadTimeout
+            | Self::ProbeTimeout
+            | Self::LeaderChanged
+            | Self::WriteTimeout
             | Self::Overdue
             | Self::Elsewhere(..)
             | Self::NoLeader
             | Self::Retired
             | Self::Stopped
-            | Self::RuntimeGone => None,
+            | Self::RuntimeShutdown => None,
         }
     }
 }

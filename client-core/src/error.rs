@@ -195,7 +195,7 @@ impl From<NoSession> for Cause {
         match no_session {
             NoSession::Closed => Self::Closed,
             NoSession::Refused(error) => Self::Refused(error),
-            NoSession::Late(error) => Self::NotConnected(error),
+            NoSession::Timeout(error) => Self::NotConnected(error),
         }
     }
 }

@@ -49,7 +49,7 @@ pub(crate) struct LeaseState {
 struct Reasons {
     /// What currently prevents an extension.
     obstacle: LossReason,
-    /// The loss that the holder was notified of.
+    /// The loss that the holder was notified of, other than a close.
     declared: Option<LossReason>,
 }
 
@@ -176,7 +176,7 @@ impl Lease {
             Err(NoResponse::Closed) => Err(Cause::Closed),
             Err(NoResponse::Refused(error)) => Err(Cause::Refused(error)),
             Err(NoResponse::Unsupported) => Err(Cause::RenewalUnsupported),
-            Err(NoResponse::Late { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
+            Err(NoResponse::Timeout { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
         }
     }
 }

@@ -85,9 +85,12 @@ impl Kept {
         let Monitor { leases, outcome, .. } = &**self.0;
         if !outcome.initialized()
             && let Some(reason) = self.detect_loss()
-            && outcome.set(Some(reason)).is_ok()
         {
-            leases.iter().for_each(|lease| lease.declare_loss(reason));
+            // Before any waiter wakes. A close does not endanger the lease, so the section may still release it.
+            if reason != LossReason::Closed {
+                leases.iter().for_each(|lease| lease.declare_loss(reason));
+            }
+            let _ = outcome.set(Some(reason));
         }
         outcome.get().copied().flatten()
     }

@@ -52,7 +52,7 @@ impl Future for ReleaseJob {
             Ok(_) | Err(NoResponse::Unsupported) => Cause::ReleaseUnconfirmed { why: None, sent: true },
             Err(NoResponse::Closed) => Cause::Closed,
             Err(NoResponse::Refused(error)) => Cause::Refused(error),
-            Err(NoResponse::Late { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
+            Err(NoResponse::Timeout { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
         };
         Poll::Ready(Err(cause.for_token(&self.key, self.token)))
     }

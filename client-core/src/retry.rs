@@ -60,7 +60,7 @@ pub(crate) enum NoResponse {
     /// The server does not support the request. Nothing was sent to it.
     Unsupported,
     /// The deadline passed.
-    Late {
+    Timeout {
         why: Option<Arc<At<ConnectionError>>>,
         /// Whether a server may have processed the request.
         sent: bool,
@@ -163,7 +163,7 @@ impl Retry {
             let is_unused =
                 |handle: &Arc<SessionHandle>| !stalled.iter().any(|used| Arc::ptr_eq(used, handle));
             let choose = |route: &Route| {
-                let handle = route.pick_where(shared.next_turn(route), is_unused);
+                let handle = route.pick_where(shared.next_batch(route), is_unused);
                 handle.filter(|_| stalled.is_empty() || route.leads).cloned()
             };
             Arc::clone(&shared).session(until, last_phase, choose).await
@@ -199,7 +199,7 @@ impl Retry {
             NoSession::Refused(error) if self.lost.is_none() => NoResponse::Refused(error),
             NoSession::Closed => self.late(None),
             NoSession::Refused(error) => self.late(Some(error)),
-            NoSession::Late(error) => self.late(error),
+            NoSession::Timeout(error) => self.late(error),
         }
     }
 
@@ -208,7 +208,7 @@ impl Retry {
             Some(UnansweredReason::Lost(error)) => Some(Arc::clone(error)),
             Some(UnansweredReason::Overdue | UnansweredReason::Moved) | None => error,
         };
-        NoResponse::Late { why, sent: self.lost.is_some() }
+        NoResponse::Timeout { why, sent: self.lost.is_some() }
     }
 
     /// Polls the stalled attempts, and returns the response of one that has succeeded.
@@ -271,7 +271,7 @@ impl Retry {
                     Ok(Response::Unanswered(Unanswered { why, .. })) => self.unanswered(why)?,
                     Ok(response) => return Poll::Ready(Ok(response)),
                     // The runtime dropped the session task before it responded.
-                    Err(_) => return Poll::Ready(Err(NoResponse::Late { why: None, sent: true })),
+                    Err(_) => return Poll::Ready(Err(NoResponse::Timeout { why: None, sent: true })),
                 },
                 Step::Settle => return Poll::Ready(Err(self.late(None))),
             }

@@ -142,9 +142,7 @@ impl Ticket {
         self.monitors = Monitors::default();
         // After a manual renewal, the lock would stay held for much longer than that.
         let is_renewed = || self.remaining() > loss_notice(self.params.lease_secs);
-        let is_moot =
-            |reason| reason == LossReason::Closed || reason == LossReason::LeaseExpiring && is_renewed();
-        self.lease.declared_loss().filter(|&reason| !is_moot(reason))
+        self.lease.declared_loss().filter(|&reason| reason != LossReason::LeaseExpiring || !is_renewed())
     }
 
     fn update(&self, change: impl FnOnce(&mut Hold)) -> Result<(), TicketError> {

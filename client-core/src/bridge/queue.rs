@@ -9,6 +9,7 @@ use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 #[cfg(unix)]
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Wake, Waker};
 use std::time::Duration;
 use std::{fmt, mem};
 
@@ -51,7 +52,7 @@ pub struct Queue(pub(super) Arc<Inner>);
 pub(super) struct Inner {
     state: ForkGuard<Mutex<State>>,
     readable: Condvar,
-    waker: Waker,
+    signal: Signal,
 }
 
 #[derive(Default)]
@@ -65,7 +66,7 @@ struct State {
     deferred: Option<Vec<Core>>,
 }
 
-enum Waker {
+enum Signal {
     None,
     #[cfg(unix)]
     Pipe(PipeReader, PipeWriter),
@@ -82,13 +83,13 @@ impl Queue {
     /// Creates a queue for a thread that blocks in [`wait`](Self::wait).
     #[must_use]
     pub fn new() -> Self {
-        Self::with(Waker::None)
+        Self::with(Signal::None)
     }
 
     /// Creates a queue that calls `wake` when it stops being empty. The callback usually runs on a client
     /// thread, and must not block.
     pub fn with_callback(wake: impl Fn() + Send + Sync + 'static) -> Self {
-        Self::with(Waker::Callback(ForkGuard::new(Box::new(wake))))
+        Self::with(Signal::Callback(ForkGuard::new(Box::new(wake))))
     }
 
     /// Creates a queue with a [descriptor](Self::descriptor).
@@ -100,11 +101,11 @@ impl Queue {
         let (reader, writer) = io::pipe()?;
         rustix::io::ioctl_fionbio(&reader, true)?;
         rustix::io::ioctl_fionbio(&writer, true)?;
-        Ok(Self::with(Waker::Pipe(reader, writer)))
+        Ok(Self::with(Signal::Pipe(reader, writer)))
     }
 
-    fn with(waker: Waker) -> Self {
-        Self(Arc::new(Inner { state: ForkGuard::new(Mutex::default()), readable: Condvar::new(), waker }))
+    fn with(signal: Signal) -> Self {
+        Self(Arc::new(Inner { state: ForkGuard::new(Mutex::default()), readable: Condvar::new(), signal }))
     }
 
     /// The descriptor that is readable while the queue has events or is closed, and occasionally when it is
@@ -113,7 +114,14 @@ impl Queue {
     #[cfg(unix)]
     #[must_use]
     pub fn descriptor(&self) -> Option<RawFd> {
-        if let Waker::Pipe(reader, _) = &self.0.waker { Some(reader.as_raw_fd()) } else { None }
+        if let Signal::Pipe(reader, _) = &self.0.signal { Some(reader.as_raw_fd()) } else { None }
+    }
+
+    /// Returns a waker that makes the descriptor readable, without an event, until the next
+    /// [`drain`](Self::drain). Poll [`Call::completed`] with it to wait for a call that was submitted elsewhere.
+    #[must_use]
+    pub fn waker(&self) -> Waker {
+        Arc::clone(&self.0).into()
     }
 
     /// Removes up to `max` events, oldest first. Never blocks.
@@ -127,7 +135,7 @@ impl Queue {
         }
         // Under the mutex, so that the wake-up for the next event comes later.
         #[cfg(unix)]
-        if let (Waker::Pipe(reader, _), true) = (&self.0.waker, state.events.is_empty()) {
+        if let (Signal::Pipe(reader, _), true) = (&self.0.signal, state.events.is_empty()) {
             let (mut reader, mut bytes) = (reader, [0; 64]);
             while reader.read(&mut bytes).is_ok_and(|count| count == bytes.len()) {}
         }
@@ -175,7 +183,7 @@ impl Queue {
                 call.cancel();
             }
         }
-        self.0.wake();
+        self.0.notify();
     }
 
     /// Whether the queue was closed, or belongs to the parent process.
@@ -214,20 +222,20 @@ impl Inner {
         if state.events.len() == 1 {
             drop(state);
             let queue = Arc::clone(self);
-            after_batch(move || queue.wake());
+            after_batch(move || queue.notify());
         }
     }
 
-    fn wake(&self) {
+    fn notify(&self) {
         if self.state().is_some_and(|state| state.blocked_threads > 0) {
             self.readable.notify_all();
         }
-        match &self.waker {
-            Waker::None => {}
+        match &self.signal {
+            Signal::None => {}
             // The write fails only if the pipe is full, and then it is already readable.
             #[cfg(unix)]
-            Waker::Pipe(_, writer) => drop((&*writer).write(&[1])),
-            Waker::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
+            Signal::Pipe(_, writer) => drop((&*writer).write(&[1])),
+            Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }
 
@@ -237,6 +245,12 @@ impl Inner {
 
     fn open_state(&self) -> Option<MutexGuard<'_, State>> {
         self.state().filter(|state| !state.is_closed)
+    }
+}
+
+impl Wake for Inner {
+    fn wake(self: Arc<Self>) {
+        self.notify();
     }
 }
 

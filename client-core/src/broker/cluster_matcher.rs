@@ -73,7 +73,10 @@ pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
     if let Some(rival) = rival.filter(|_| all_tried) {
         let other = connections.iter().find(|one| best.is_some() && identity(one) == best);
         let address = other.map_or_else(|| Arc::clone(&rival), |other| Arc::clone(&other.address));
-        return ClusterMatcher::Disputed(Arc::new(At { address, what: ConnectionError::Strangers(rival) }));
+        return ClusterMatcher::Disputed(Arc::new(At {
+            address,
+            what: ConnectionError::MismatchedServers(rival),
+        }));
     }
     if best.is_none() || known * 2 > configured().count() || all_tried {
         ClusterMatcher::Settled

@@ -280,7 +280,7 @@ impl<S: Socket> Future for Driver<S> {
 impl<S> Drop for Driver<S> {
     fn drop(&mut self) {
         if !self.finished {
-            self.finish(ConnectionError::RuntimeGone);
+            self.finish(ConnectionError::RuntimeShutdown);
         }
     }
 }

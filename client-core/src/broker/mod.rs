@@ -37,4 +37,4 @@ mod tests;
 pub use connection::ConnectionStatus;
 pub(crate) use directory::{Directory, Phase, Route};
 pub(crate) use shared::{BrokerRef, NoSession, Shared};
-pub(crate) use shutdown::keep;
+pub(crate) use shutdown::run_tasks;

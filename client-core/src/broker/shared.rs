@@ -36,7 +36,7 @@ pub(crate) enum NoSession {
     /// Every connection fails with a configuration error.
     Refused(Arc<At<ConnectionError>>),
     /// No session opened before the deadline.
-    Late(Option<Arc<At<ConnectionError>>>),
+    Timeout(Option<Arc<At<ConnectionError>>>),
 }
 
 impl Shared {
@@ -66,14 +66,14 @@ impl Shared {
         self.next_owner.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn next_turn(&self, route: &Route) -> usize {
+    pub(crate) fn next_batch(&self, route: &Route) -> usize {
         self.rotation.next(route.leads)
     }
 
     /// Picks an eligible session, round-robin.
     pub(crate) fn pick(&self) -> Option<Arc<SessionHandle>> {
         let route = self.directory.route();
-        route.pick(self.next_turn(&route)).cloned()
+        route.pick(self.next_batch(&route)).cloned()
     }
 
     /// Waits until `choose` returns a session.
@@ -105,7 +105,7 @@ impl Shared {
                 // Runtime shutdown appears as a phase change, and timers must not be polled after it.
                 biased;
                 _ = routes.changed() => {}
-                () = &mut timer => return Err(NoSession::Late(routes.borrow().error.clone())),
+                () = &mut timer => return Err(NoSession::Timeout(routes.borrow().error.clone())),
             }
         }
     }

@@ -34,7 +34,7 @@ const ACQUIRES_DRAIN: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs a client's tasks until it has shut down. `releases` is the task that sends background releases.
-pub(crate) async fn keep(
+pub(crate) async fn run_tasks(
     shared: Arc<Shared>,
     addresses: Vec<Address>,
     releases: impl Future<Output = ()> + Send + 'static,
@@ -85,8 +85,8 @@ async fn release_held_locks(shared: &Shared) {
 
 /// Waits for in-flight requests to complete.
 async fn drain(shared: &Shared) {
-    let began = Instant::now();
-    let (mut releases, mut changed) = (0, began);
+    let started = Instant::now();
+    let (mut releases, mut changed) = (0, started);
     loop {
         let now = [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped]
             .map(|class| shared.quotas.pending(class))
@@ -96,8 +96,9 @@ async fn drain(shared: &Shared) {
             (releases, changed) = (now, Instant::now());
         }
         let for_releases =
-            releases > 0 && changed.elapsed() < STALL_TIMEOUT && began.elapsed() < RELEASES_DRAIN;
-        let for_acquires = shared.quotas.pending(QuotaClass::Acquire) > 0 && began.elapsed() < ACQUIRES_DRAIN;
+            releases > 0 && changed.elapsed() < STALL_TIMEOUT && started.elapsed() < RELEASES_DRAIN;
+        let for_acquires =
+            shared.quotas.pending(QuotaClass::Acquire) > 0 && started.elapsed() < ACQUIRES_DRAIN;
         if !for_releases && !for_acquires {
             return;
         }

@@ -220,7 +220,7 @@ async fn permit_is_released_with_the_final_response() {
     let shared = shared();
     let kind = Kind::Acquire { owner: 1, wait_secs: 1, lease_secs: 1 };
     let request = Request { key: "k".into(), kind, until: u64::MAX };
-    let error = Arc::new(At { address: "here:1".into(), what: ConnectionError::RuntimeGone });
+    let error = Arc::new(At { address: "here:1".into(), what: ConnectionError::RuntimeShutdown });
     let unanswered = |why| Outcome::Unanswered { sent_at: 0, why };
     let ends = [
         (Outcome::TimedOut, 0),

@@ -80,7 +80,7 @@ pub(crate) async fn connect(
     };
     match timeout(CONNECT_TIMEOUT, opening).await {
         Ok(outcome) => outcome,
-        Err(_elapsed) => Err(ConnectionError::Late(*stage.borrow())),
+        Err(_elapsed) => Err(ConnectionError::Timeout(*stage.borrow())),
     }
 }
 

@@ -91,7 +91,9 @@ impl Keepalive {
     /// Whether the server has missed a response or a keep-alive.
     pub(super) fn is_stalled(&self, now: u64) -> bool {
         self.has_missed_response
-            || self.silent_at().is_some_and(|at| at <= now.saturating_add(READ_TIMEOUT - DISPUTED_TIMEOUT))
+            || self
+                .read_deadline()
+                .is_some_and(|at| at <= now.saturating_add(READ_TIMEOUT - DISPUTED_TIMEOUT))
     }
 
     pub(super) const fn wrote(&mut self, now: u64) {
@@ -125,7 +127,7 @@ impl Keepalive {
     }
 
     /// Whether the connection has been silent long enough to need a probe.
-    pub(super) const fn is_quiet(&self, now: u64) -> bool {
+    pub(super) const fn needs_probe(&self, now: u64) -> bool {
         now.saturating_sub(self.last_read_at) > PROBE_AFTER
     }
 
@@ -156,16 +158,16 @@ impl Keepalive {
     /// A fatal error; the session must be closed.
     pub(super) fn check(&self, now: u64) -> Result<(), ConnectionError> {
         if self.blocked_since.is_some_and(|since| now.saturating_sub(since) >= WRITE_TIMEOUT) {
-            return Err(ConnectionError::Stuck);
+            return Err(ConnectionError::WriteTimeout);
         }
         if self.probe_started_at.is_some_and(|since| now.saturating_sub(since) >= PROBE_TIMEOUT) {
-            return Err(ConnectionError::Gone);
+            return Err(ConnectionError::ProbeTimeout);
         }
-        if self.silent_at().is_some_and(|at| at <= now) {
-            return Err(ConnectionError::Silent);
+        if self.read_deadline().is_some_and(|at| at <= now) {
+            return Err(ConnectionError::ReadTimeout);
         }
-        if self.outdated_at().is_some_and(|at| at <= now) {
-            return Err(ConnectionError::Outdated);
+        if self.deposed_deadline().is_some_and(|at| at <= now) {
+            return Err(ConnectionError::LeaderChanged);
         }
         Ok(())
     }
@@ -174,7 +176,7 @@ impl Keepalive {
     pub(super) fn next_deadline(&self) -> u64 {
         let blocked = self.blocked_since.map_or(u64::MAX, |since| since + WRITE_TIMEOUT);
         let due = if self.blocked_since.is_none() { self.due_at() } else { u64::MAX };
-        let timeout = [self.silent_at(), self.outdated_at()].into_iter().flatten().min();
+        let timeout = [self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
         let probe = self.probe_started_at.map_or(u64::MAX, |since| since + PROBE_TIMEOUT);
         due.min(blocked).min(probe).min(timeout.unwrap_or(u64::MAX))
     }
@@ -190,13 +192,13 @@ impl Keepalive {
     }
 
     /// When the read timeout expires. It runs only while requests are pending.
-    fn silent_at(&self) -> Option<u64> {
+    fn read_deadline(&self) -> Option<u64> {
         let since = self.pending_since.filter(|_| self.server_sends_keep_alives)?;
         Some(since.max(self.last_read_at).saturating_add(READ_TIMEOUT))
     }
 
     /// When to stop waiting for this server because another leader has been reported.
-    fn outdated_at(&self) -> Option<u64> {
+    fn deposed_deadline(&self) -> Option<u64> {
         let since = self.pending_since?.max(self.leadership_since);
         match self.leadership {
             Leadership::Undisputed => None,

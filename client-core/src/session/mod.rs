@@ -127,7 +127,8 @@ impl<R: Reply> Session<R> {
         if self.state.keepalive.should_send(now, has_queued) {
             self.state.outbox.push(Entry::KeepAlive);
         }
-        let max_entries = if self.state.keepalive.is_quiet(now) { self.state.probe(now) } else { usize::MAX };
+        let max_entries =
+            if self.state.keepalive.needs_probe(now) { self.state.probe(now) } else { usize::MAX };
         let SessionState { requests, outbox, .. } = &mut self.state;
         outbox.fill(max_entries, |entry, out| encode(requests, entry, now, out))
     }

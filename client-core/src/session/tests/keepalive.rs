@@ -67,7 +67,7 @@ fn redirected_release_is_not_outstanding() {
         rig.acquire(3, 30);
         rig.write_all();
         rig.advance(6 * SEC - 1).unwrap();
-        assert!(matches!(rig.advance(1), Err(ConnectionError::Silent)), "overdue: {overdue}");
+        assert!(matches!(rig.advance(1), Err(ConnectionError::ReadTimeout)), "overdue: {overdue}");
     }
 }
 
@@ -112,7 +112,7 @@ fn read_timeout_applies_only_after_a_server_keep_alive() {
         rig.acquire(1, 30);
         rig.write_all();
         rig.advance(6 * SEC - 1).unwrap();
-        assert_eq!(matches!(rig.advance(1), Err(ConnectionError::Silent)), silent, "{bytes:?}");
+        assert_eq!(matches!(rig.advance(1), Err(ConnectionError::ReadTimeout)), silent, "{bytes:?}");
     }
 }
 
@@ -145,7 +145,7 @@ fn read_timeout_starts_with_the_first_pending_request() {
     // Any byte resets the read timeout.
     rig.session.read(rig.now, b"\n").unwrap();
     rig.advance(6 * SEC - 1).unwrap();
-    assert!(matches!(rig.advance(1), Err(ConnectionError::Silent)));
+    assert!(matches!(rig.advance(1), Err(ConnectionError::ReadTimeout)));
     rig.end();
     assert_eq!(rig.outcomes(), [format!("1 lost sent {}", 3_600_000)]);
 }
@@ -175,7 +175,10 @@ fn closed_after(leadership: Leadership, sent_ms: u64, receives: impl Fn(u64) -> 
             rig.session.read(rig.now, b"\n").unwrap();
         }
         if let Err(error) = rig.session.handle_timeout(rig.now) {
-            assert!(matches!(error, ConnectionError::Outdated | ConnectionError::Silent), "{error}");
+            assert!(
+                matches!(error, ConnectionError::LeaderChanged | ConnectionError::ReadTimeout),
+                "{error}"
+            );
             rig.end();
             assert_eq!(rig.outcomes(), [format!("1 lost sent {sent_ms}")]);
             return Some(rig.now.saturating_sub(known) / MILLISECOND);
@@ -267,7 +270,7 @@ fn acquire_stays_unsent_on_a_dead_connection_after_a_freeze() {
     rig.write_all();
     assert!(rig.session.next_deadline() <= rig.now + 2 * SEC);
     rig.advance(2 * SEC - 1).unwrap();
-    assert!(matches!(rig.advance(1), Err(ConnectionError::Gone)));
+    assert!(matches!(rig.advance(1), Err(ConnectionError::ProbeTimeout)));
     rig.end();
     assert_eq!(rig.outcomes(), ["1 unsent", "2 unsent"]);
 }
@@ -310,7 +313,7 @@ fn stalled_write_closes_the_session() {
     rig.write(1);
     rig.session.write_blocked(rig.now);
     rig.advance(5 * SEC - 1).unwrap();
-    assert!(matches!(rig.advance(1), Err(ConnectionError::Stuck)));
+    assert!(matches!(rig.advance(1), Err(ConnectionError::WriteTimeout)));
     rig.end();
     assert_eq!(rig.outcomes(), ["1 lost sent 0", "2 unsent"]);
 }
