@@ -1,1 +1,33 @@
-//! The fencing SQL and its decision rule.
+//! The fencing SQL and its decision rule, without I/O. See docs/fencing.md for the rationale.
+//!
+//! A binding creates a [`Fence`] for each transaction, executes the statements that it returns, and
+//! [records](Fence::record) each result, until [`Fence::step`] returns a verdict.
+//!
+//! ```
+//! use ticketing::Domain;
+//! use ticketing::bridge::fencing::{Claim, Dialect, Fence, Placeholder, Response, Step, TABLE};
+//!
+//! let claim = Claim { key: "seat:12", token: 7, domain: Some(Domain::default()) };
+//! let mut fence = Fence::new(Dialect::Sqlite, Placeholder::Question, TABLE, claim.into(), None)?;
+//! # let execute = |_| Response::Failed;
+//! while let Step::Execute(statement) = fence.step() {
+//!     fence.record(execute(statement));
+//! }
+//! let may_write = fence.step() == Step::Accept;
+//! # assert!(!may_write);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+mod error;
+
+mod claims;
+mod dialect;
+mod statement;
+
+mod rule;
+
+pub use self::claims::{Claim, Claims};
+pub use self::dialect::{Dialect, TABLE};
+pub use self::error::{InvalidInput, Reason, Rejection};
+pub use self::rule::{Fence, Response, Step};
+pub use self::statement::{Parameter, Placeholder, Statement};

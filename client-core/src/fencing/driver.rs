@@ -1,0 +1,53 @@
+//! Executes the statements of a [`Fence`] with sqlx.
+
+use sqlx::{AssertSqlSafe, Database, Encode, Executor, FromRow, IntoArguments, Transaction, Type};
+
+use super::error::FencingError;
+use crate::bridge::fencing::{Claims, Dialect, Fence, Placeholder, Response, Step, TABLE};
+
+type Row = (Option<String>, Option<String>, Option<String>);
+
+/// Returns the transaction if every claim passes its fence, and otherwise rolls it back.
+pub(super) async fn guard<DB>(
+    mut transaction: Transaction<'_, DB>,
+    dialect: Dialect,
+    placeholder: Placeholder,
+    claims: Claims,
+) -> Result<Transaction<'_, DB>, FencingError>
+where
+    DB: Database<Arguments: IntoArguments<DB>>,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'q> String: Encode<'q, DB> + Type<DB>,
+    for<'q> Vec<u8>: Encode<'q, DB> + Type<DB>,
+    for<'r> Row: FromRow<'r, DB::Row>,
+{
+    let mut fence =
+        Fence::new(dialect, placeholder, TABLE, claims, Some(true)).map_err(FencingError::invalid)?;
+    let mut failure = None;
+    let error = loop {
+        let statement = match fence.step() {
+            Step::Execute(statement) => statement,
+            Step::Accept => return Ok(transaction),
+            Step::Reject(rejection) => break FencingError::rejected(rejection),
+            // `Fail` follows only a recorded failure, so the fallback is never used.
+            Step::Fail => break failure.unwrap_or(sqlx::Error::RowNotFound).into(),
+        };
+        let mut query = sqlx::query_as::<DB, Row>(AssertSqlSafe(statement.sql));
+        for parameter in statement.parameters {
+            let value = parameter.value;
+            query = if parameter.is_binary { query.bind(value.into_bytes()) } else { query.bind(value) };
+        }
+        let response = match query.fetch_all(&mut *transaction).await.map(|rows| rows.into_iter().next()) {
+            Ok(Some(row)) => Response::Row(<[_; 3]>::from(row).into()),
+            Ok(None) => Response::Done { in_transaction: None },
+            Err(error) => {
+                failure.get_or_insert(error);
+                Response::Failed
+            }
+        };
+        fence.record(response);
+    };
+    // If the rollback fails, the connection is lost, which also aborts the transaction.
+    let _ = transaction.rollback().await;
+    Err(error)
+}
