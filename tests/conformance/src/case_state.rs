@@ -109,9 +109,9 @@ impl CaseState {
         outcome
     }
 
-    /// Waits until the owner's acquire has arrived, and returns the owner ID.
-    pub(crate) async fn bound(&self, owner: &Owner) -> u64 {
-        self.when(|state| state.owners.get(owner)).await
+    /// Waits until the owner's acquire has arrived.
+    pub(crate) async fn bound(&self, owner: &Owner) {
+        self.when(|state| state.owners.get(owner)).await;
     }
 
     /// Fails the case. Only the first reason is retained.

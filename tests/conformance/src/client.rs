@@ -33,6 +33,7 @@ impl std::error::Error for Inexpressible {}
 struct StartedCall {
     pending: Pending,
     may_be_inexpressible: bool,
+    is_block: bool,
 }
 
 pub(crate) struct Client<'a> {
@@ -45,7 +46,7 @@ pub(crate) struct Client<'a> {
     ids: HashMap<String, u64>,
     /// Names of the clients that are still open.
     brokers: Vec<String>,
-    /// Calls whose tickets are still held.
+    /// Calls whose tickets are still held, outside a block.
     tickets: Vec<String>,
 }
 
@@ -112,7 +113,8 @@ impl<'a> Client<'a> {
         // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
         let needs_async = matches!(step.call, Call::Cancel(_) | Call::Place(_));
         let may_be_inexpressible = step.may_be_inexpressible || needs_async;
-        self.started.insert(name.clone(), StartedCall { pending, may_be_inexpressible });
+        let is_block = step.call.is_block();
+        self.started.insert(name.clone(), StartedCall { pending, may_be_inexpressible, is_block });
         let done = Expected(vec![Detail::of(Kind::Done)]);
         let expected = match (&step.is, step.call.is_instant()) {
             (Some(expected), _) => expected,
@@ -143,7 +145,7 @@ impl<'a> Client<'a> {
             return Err(Inexpressible(name.to_owned()).into());
         }
         self.check(name, expected, not_before, &reply).await?;
-        if matches!(reply.kind, Kind::Ticket | Kind::Tickets) {
+        if matches!(reply.kind, Kind::Ticket | Kind::Tickets) && !started.is_block {
             self.tickets.push(name.to_owned());
         }
         Ok(reply.kind)
@@ -158,18 +160,26 @@ impl<'a> Client<'a> {
                 "wait": acquire.wait.0,
                 "lease": acquire.lease.0,
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
+                "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
             }),
             Call::AcquireAll(acquire) => json!({
                 "keys": acquire.keys,
                 "wait": acquire.wait.0,
                 "lease": acquire.lease.0,
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
+                "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
             }),
+            Call::Adopt { grant, lease, .. } => json!({
+                "grant": grant.as_str().map_or_else(|| grant.to_string(), str::to_owned),
+                "lease": lease.0,
+            }),
+            Call::KeyFor(name) => json!({ "name": name }),
             Call::TryAcquire { lease, .. } | Call::Renew { lease, .. } => json!({ "lease": lease.0 }),
             Call::Keep { up_to, .. } => json!({ "up_to": up_to.0 }),
             Call::ReleaseToken { token, .. } => json!({ "token": token.0.to_string() }),
             Call::Cancel(_)
             | Call::Place(_)
+            | Call::Exit(_)
             | Call::Release(_)
             | Call::Drop(_)
             | Call::Detach(_)
@@ -180,6 +190,7 @@ impl<'a> Client<'a> {
         fields.extend(of.map(|&id| ("of".to_owned(), id.into())));
         fields.extend(call.broker().map(|broker| ("broker".to_owned(), broker.into())));
         fields.extend(call.key().map(key_field));
+        fields.extend(call.is_block().then(|| ("block".to_owned(), true.into())));
         fields.retain(|_, value| !value.is_null());
         Ok(fields)
     }
@@ -243,11 +254,10 @@ impl<'a> Client<'a> {
         let mut mismatches = match expected.iter().find(|detail| detail.kind == reply.kind) {
             Some(detail) => {
                 // A script that truncates a frame may read the owner only after the client has returned.
-                let owner = match detail.expected_owner() {
-                    Some(owner) => Some(self.case_state.bound(&owner).await),
-                    None => None,
-                };
-                detail.differences(owner, reply)
+                if let Some(owner) = detail.expected_owner() {
+                    self.case_state.bound(&owner).await;
+                }
+                self.case_state.with_owners(|owners| detail.differences(owners, reply))
             }
             None => {
                 let kinds: Vec<_> = expected.iter().map(|detail| format!("{:?}", detail.kind)).collect();

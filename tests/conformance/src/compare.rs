@@ -2,8 +2,11 @@
 
 use std::fmt::Debug;
 
+use serde_json::{Value, json};
+
+use crate::frames::Owners;
 use crate::runner::Reply;
-use crate::scenario::{DOMAIN, Detail, Kind, Number, Owner};
+use crate::scenario::{DOMAIN, Detail, GrantPattern, Kind, Number, Owner};
 
 impl Detail {
     /// The owner that the outcome must report. For a ticket, this defaults to `o`.
@@ -11,14 +14,19 @@ impl Detail {
         self.owner.clone().or((self.kind == Kind::Ticket).then(Owner::default))
     }
 
-    /// Lists the mismatches in an outcome of the expected kind. `owner` is the expected owner.
-    pub(crate) fn differences(&self, owner: Option<u64>, reply: &Reply) -> Vec<String> {
+    /// Lists the mismatches in an outcome of the expected kind.
+    pub(crate) fn differences(&self, owners: &Owners, reply: &Reply) -> Vec<String> {
         let is_ticket = self.kind == Kind::Ticket;
         let mut mismatches = Vec::new();
 
         let token = self.token.or(is_ticket.then(Number::default)).map(|token| token.0.to_string());
         compare(&mut mismatches, "token", &token, &reply.token);
+        let owner = self.expected_owner().and_then(|owner| owners.get(&owner));
         compare(&mut mismatches, "owner", &owner.map(|owner| owner.to_string()), &reply.owner);
+        let transient = self.kind.is_error().then(|| self.kind.is_transient());
+        compare(&mut mismatches, "transient", &transient, &reply.transient);
+        compare(&mut mismatches, "reason", &self.reason, &reply.reason);
+        compare(&mut mismatches, "key", &self.key, &reply.key);
         compare(&mut mismatches, "place", &self.place, &reply.place);
         compare(&mut mismatches, "waiters", &self.waiters, &reply.waiters);
         let tokens = self
@@ -46,7 +54,38 @@ impl Detail {
         for text in self.says.iter().filter(|text| !message.contains(text.as_str())) {
             mismatches.push(format!("message: {message:?} does not contain {text:?}"));
         }
+        if !self.matches_json(owners, reply.json.as_deref()) {
+            let expected: Vec<_> = self.grant.iter().chain(self.grants.iter().flatten()).collect();
+            let shape = if self.grant.is_some() { "an object" } else { "an array" };
+            mismatches.push(format!("json: expected {shape} with {expected:?}, got {:?}", reply.json));
+        }
         mismatches
+    }
+
+    /// Compares the values in the JSON text of a detach. Field order, spacing and escapes may vary.
+    fn matches_json(&self, owners: &Owners, text: Option<&str>) -> bool {
+        let value: Value = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let matches = |(pattern, value): (&GrantPattern, &Value)| pattern.matches(owners, value);
+        self.grant.as_ref().is_none_or(|pattern| matches((pattern, &value)))
+            && self.grants.as_ref().is_none_or(|patterns| {
+                let values = value.as_array().filter(|values| values.len() == patterns.len());
+                values.is_some_and(|values| patterns.iter().zip(values).all(matches))
+            })
+    }
+}
+
+impl GrantPattern {
+    /// Whether `value` has exactly the fields of a grant, with the expected types and values.
+    fn matches(&self, owners: &Owners, value: &Value) -> bool {
+        let expected = json!({
+            "key": self.key,
+            "token": self.token.0.to_string(),
+            "owner": owners.get(&self.owner).map(|owner| owner.to_string()),
+            "domain": self.domain,
+            "remaining": value["remaining"],
+        });
+        let is_in_range = |secs: f64| self.remaining_ms.contains_ms(secs * 1000.0);
+        *value == expected && value["remaining"].as_f64().is_some_and(is_in_range)
     }
 }
 

@@ -9,7 +9,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::expand;
-use crate::scenario::{AcquireRef, ClientStep, Expected, Listen, Owner, Request, Response, Scenario, Step};
+use crate::scenario::{
+    AcquireRef, Call, ClientStep, Expected, Kind, Listen, Owner, Request, Response, Scenario, Step,
+};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -238,8 +240,10 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
 }
 
 /// Calls must have unique names, refer only to earlier calls, and have exactly one expected outcome.
+/// Only a block can be exited, and only once.
 fn check_calls(scenario: &Scenario) -> Result<()> {
     let mut known = HashSet::new();
+    let mut blocks = HashSet::new();
     let mut open = BTreeSet::new();
     for step in &scenario.client {
         let expected = match step {
@@ -258,6 +262,10 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
                     );
                 }
                 ensure!(known.insert(name), "two calls are named {name:?}; rename one with `as`");
+                if let Call::Exit(block) = &step.call {
+                    ensure!(blocks.remove(block.as_str()), "{block:?} is not a running block");
+                }
+                blocks.extend(step.call.is_block().then_some(name));
                 if step.is.is_none() && !step.call.is_instant() {
                     open.insert(name);
                 }
@@ -292,6 +300,10 @@ fn check_expected(Expected(details): &Expected) -> Result<()> {
             detail.says.is_empty() || detail.kind.is_error(),
             "`says` applies only to errors, not to {:?}",
             detail.kind
+        );
+        ensure!(
+            detail.reason.is_some() == (detail.kind == Kind::Lost),
+            "`reason` is required for `lost`, and applies to no other outcome"
         );
     }
     Ok(())

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 
 use crate::case_state::CaseState;
-use crate::scenario::Kind;
+use crate::scenario::{Kind, LossReason};
 
 /// The outcome of a call, as reported by the runner.
 #[derive(Debug, Deserialize)]
@@ -22,6 +22,11 @@ pub(crate) struct Reply {
     pub(crate) elapsed_ms: f64,
     /// The error message, followed by the messages of its causes.
     pub(crate) message: Option<String>,
+    pub(crate) transient: Option<bool>,
+    pub(crate) reason: Option<LossReason>,
+    pub(crate) key: Option<String>,
+    /// The JSON text of a detached grant, or of an array of grants.
+    pub(crate) json: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) owner: Option<String>,
     pub(crate) domain: Option<String>,

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Key, NotBefore, Number, Owner, Range, Seconds, Since};
+use super::{DOMAIN, Key, NotBefore, Number, Owner, Range, Seconds, Since};
 
 /// One client step.
 #[derive(Debug, Deserialize)]
@@ -69,6 +69,17 @@ pub(crate) enum Call {
         lease: Seconds,
     },
     AcquireAll(AcquireAllCall),
+    /// Takes over detached locks.
+    Adopt {
+        #[serde(default = "default_broker")]
+        broker: String,
+        /// A string is passed as it is, so it can be malformed. Any other value is passed as JSON text.
+        grant: Value,
+        #[serde(default = "default_lease_seconds")]
+        lease: Seconds,
+    },
+    /// Ends the block of an acquire.
+    Exit(String),
     /// Cancels a started acquire.
     Cancel(String),
     /// Queries the queue position of a started acquire.
@@ -100,7 +111,7 @@ pub(crate) enum Call {
         of: String,
         up_to: Seconds,
     },
-    /// Waits until an auto-renewed lock is lost or released.
+    /// Waits until an auto-renewed lock, or the lock of a block, is lost or released.
     Lost(String),
     Verify {
         /// The acquire that returned `indeterminate`.
@@ -112,6 +123,8 @@ pub(crate) enum Call {
         #[serde(default = "default_broker")]
         broker: String,
     },
+    /// Maps a name to a valid key.
+    KeyFor(String),
 }
 
 #[derive(Debug, Deserialize)]
@@ -164,6 +177,10 @@ pub(crate) struct AcquireCall {
     #[serde(default = "default_lease_seconds")]
     pub(crate) lease: Seconds,
     pub(crate) min_remaining: Option<Seconds>,
+    pub(crate) hold_at_least: Option<Seconds>,
+    /// Holds the lock with the language's block construct, until an `exit`.
+    #[serde(default)]
+    pub(crate) block: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -177,6 +194,9 @@ pub(crate) struct AcquireAllCall {
     #[serde(default = "default_lease_seconds")]
     pub(crate) lease: Seconds,
     pub(crate) min_remaining: Option<Seconds>,
+    pub(crate) hold_at_least: Option<Seconds>,
+    #[serde(default)]
+    pub(crate) block: bool,
 }
 
 fn default_broker() -> String {
@@ -212,6 +232,7 @@ pub(crate) enum Kind {
     Cancelled,
     Done,
     Connections,
+    Key,
     Inexpressible,
     Timeout,
     Busy,
@@ -233,6 +254,32 @@ impl Kind {
     pub(crate) fn is_error(self) -> bool {
         self >= Self::Timeout
     }
+
+    /// Whether a call that failed with this error may succeed if it is repeated unchanged.
+    pub(crate) const fn is_transient(self) -> bool {
+        matches!(
+            self,
+            Self::Timeout
+                | Self::Busy
+                | Self::NotConnected
+                | Self::Indeterminate
+                | Self::InsufficientLease
+                | Self::ReleaseUnconfirmed
+                | Self::ClientCapacity
+        )
+    }
+}
+
+/// Why a lock was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LossReason {
+    TimeLimit,
+    RenewalRejected,
+    RenewalUnconfirmed,
+    NotHeld,
+    Closed,
+    LeaseExpiring,
 }
 
 /// An expected outcome, written as a kind or as an object with details. A list accepts any of its
@@ -274,6 +321,38 @@ pub(crate) struct Detail {
     /// Substrings that the error message, including its causes, must contain.
     #[serde(default)]
     pub(crate) says: Vec<String>,
+    /// Required for `lost`.
+    pub(crate) reason: Option<LossReason>,
+    /// The result of `key_for`.
+    pub(crate) key: Option<String>,
+    /// For the `detach` of a ticket: the JSON object.
+    pub(crate) grant: Option<GrantPattern>,
+    /// For the `detach` of a set: the elements of the JSON array.
+    pub(crate) grants: Option<Vec<GrantPattern>>,
+}
+
+/// The expected values in the JSON form of a grant.
+#[derive(Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct GrantPattern {
+    pub(crate) key: String,
+    pub(crate) token: Number,
+    pub(crate) owner: Owner,
+    pub(crate) domain: Option<String>,
+    pub(crate) remaining_ms: Range,
+}
+
+impl Default for GrantPattern {
+    fn default() -> Self {
+        Self {
+            key: "k".into(),
+            token: Number::default(),
+            owner: Owner::default(),
+            domain: Some(DOMAIN.into()),
+            // Any usable remainder of the default lease.
+            remaining_ms: Range(1, 29_850),
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -317,6 +396,10 @@ impl Detail {
             tokens: None,
             others: None,
             says: Vec::new(),
+            reason: None,
+            key: None,
+            grant: None,
+            grants: None,
         }
     }
 }
@@ -337,6 +420,7 @@ impl Call {
     pub(crate) fn of(&self) -> Option<&str> {
         let (Self::Cancel(of)
         | Self::Place(of)
+        | Self::Exit(of)
         | Self::Release(of)
         | Self::Drop(of)
         | Self::Detach(of)
@@ -357,12 +441,22 @@ impl Call {
         | Self::Acquire(AcquireCall { broker, .. })
         | Self::AcquireAll(AcquireAllCall { broker, .. })
         | Self::TryAcquire { broker, .. }
+        | Self::Adopt { broker, .. }
         | Self::ReleaseToken { broker, .. }
         | Self::Close { broker }) = self
         else {
             return None;
         };
         Some(broker)
+    }
+
+    /// Whether the call holds its locks in a block.
+    pub(crate) const fn is_block(&self) -> bool {
+        matches!(
+            self,
+            Self::Acquire(AcquireCall { block: true, .. })
+                | Self::AcquireAll(AcquireAllCall { block: true, .. })
+        )
     }
 
     /// Whether the call completes immediately, with the outcome `done` by default.
@@ -381,6 +475,8 @@ impl Call {
             Self::Acquire(_) => "acquire",
             Self::AcquireAll(_) => "acquire_all",
             Self::TryAcquire { .. } => "try_acquire",
+            Self::Adopt { .. } => "adopt",
+            Self::Exit(_) => "exit",
             Self::Cancel(_) => "cancel",
             Self::Place(_) => "place",
             Self::Release(_) => "release",
@@ -393,6 +489,7 @@ impl Call {
             Self::Lost(_) => "lost",
             Self::Verify { .. } => "verify",
             Self::Close { .. } => "close",
+            Self::KeyFor(_) => "key_for",
         }
     }
 }

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use ticketing::{Kept, Placement, Ticket, TicketBroker, TicketError, Tickets, Verdict};
 use tokio::sync::oneshot;
 
-use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
+use crate::runner::{
+    self, Grants, Reply, acquire_options, builder, key, keys, min_hold, of, run_all_cases, seconds, text,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
@@ -28,13 +30,30 @@ enum Held {
     All(Tickets),
 }
 
+impl Held {
+    /// Applies the minimum hold of `call`. If the call is a block, enters it and returns its handle.
+    async fn start(&self, call: &Value) -> Result<Option<Kept>, TicketError> {
+        match (self, min_hold(call)) {
+            (Self::One(ticket), Some(duration)) => ticket.hold_at_least(duration).await?,
+            (Self::All(tickets), Some(duration)) => tickets.hold_at_least(duration).await?,
+            (_, None) => {}
+        }
+        let enter = || match self {
+            Self::One(ticket) => ticket.enter(),
+            Self::All(tickets) => tickets.enter(),
+        };
+        (call["block"] == true).then(enter).transpose()
+    }
+}
+
 #[derive(Default)]
 struct Session {
     brokers: HashMap<String, TicketBroker>,
     placements: HashMap<u64, Placement>,
     cancels: HashMap<u64, oneshot::Sender<()>>,
     tickets: Shared<Held>,
-    kept: HashMap<u64, Kept>,
+    /// The handle of `keep`, which replaces that of a block.
+    kept: Shared<Kept>,
     errors: Shared<Arc<TicketError>>,
 }
 
@@ -52,8 +71,23 @@ impl runner::Session for Session {
             "acquire_all" => {
                 let broker = self.broker(call);
                 let Some(options) = acquire_options(call) else { return reply.inexpressible() };
-                self.await_held(broker.acquire_all_with(keys(call), options), Held::All, reply);
+                self.await_held(call, broker.acquire_all_with(keys(call), options), Held::All, reply);
             }
+            "adopt" => {
+                let (broker, grants) = (self.broker(call), Grants::of(call));
+                let Some(lease) = seconds(call, "lease") else { return reply.inexpressible() };
+                let adopt = async move {
+                    match grants? {
+                        Grants::One(grant) => broker.adopt(&grant, lease).await.map(Held::One),
+                        Grants::All(grants) => broker.adopt_all(&grants, lease).await.map(Held::All),
+                    }
+                };
+                self.await_held(call, adopt, std::convert::identity, reply);
+            }
+            "exit" => match self.take(call) {
+                Held::One(ticket) => report("released", ticket.exit(), reply),
+                Held::All(tickets) => report("released", tickets.exit(), reply),
+            },
             "cancel" => {
                 // If the acquire has already completed, there is nothing to cancel.
                 let _ = self.cancels.remove(&of(call)).map(|cancel| cancel.send(()));
@@ -84,13 +118,10 @@ impl runner::Session for Session {
                 drop(self.tickets.lock().unwrap().remove(&of(call)));
                 reply.done();
             }
-            "detach" => {
-                match self.take(call) {
-                    Held::One(ticket) => drop(ticket.detach()),
-                    Held::All(tickets) => drop(tickets.detach()),
-                }
-                reply.done();
-            }
+            "detach" => reply.detached(match self.take(call) {
+                Held::One(ticket) => Grants::One(ticket.detach()),
+                Held::All(tickets) => Grants::All(tickets.detach()),
+            }),
             "remaining" => reply.remaining(match &self.tickets.lock().unwrap()[&of(call)] {
                 Held::One(ticket) => ticket.remaining(),
                 Held::All(tickets) => tickets.remaining(),
@@ -108,18 +139,19 @@ impl runner::Session for Session {
                     Held::One(ticket) => ticket.keep(up_to),
                     Held::All(tickets) => tickets.keep(up_to),
                 };
-                reply.outcome("done", kept.map(|kept| drop(self.kept.insert(of(call), kept))));
+                reply
+                    .outcome("done", kept.map(|kept| drop(self.kept.lock().unwrap().insert(of(call), kept))));
             }
             "lost" => {
-                let kept = self.kept[&of(call)].clone();
-                tokio::spawn(async move { reply.end(kept.lost().await) });
+                let kept = self.kept.lock().unwrap()[&of(call)].clone();
+                tokio::spawn(async move { reply.loss(kept.lost().await, kept.loss_reason()) });
             }
             "verify" => {
                 let error = Arc::clone(&self.errors.lock().unwrap()[&of(call)]);
                 let (tickets, timeout) = (Arc::clone(&self.tickets), seconds(call, "timeout").unwrap());
                 tokio::spawn(async move {
                     match error.verify(timeout).await {
-                        Ok(Verdict::Held(ticket)) => keep(Held::One(ticket), &tickets, &reply),
+                        Ok(Verdict::Held(ticket)) => store(Held::One(ticket), &tickets, &reply),
                         Ok(Verdict::NotAcquired) => reply.send("not_acquired", json!({})),
                         Err(error) => reply.error(&error),
                     }
@@ -137,6 +169,7 @@ impl runner::Session for Session {
                     reply.done();
                 });
             }
+            "key_for" => reply.send("key", json!({ "key": ticketing::key_for(text(call, "name")) })),
             other => panic!("unknown call: {other}"),
         }
     }
@@ -153,12 +186,13 @@ impl Session {
             _ => broker.acquire_with(&key, options),
         };
         self.placements.insert(reply.id, acquire.placement());
-        self.await_held(acquire, Held::One, reply);
+        self.await_held(call, acquire, Held::One, reply);
     }
 
-    /// Awaits an acquire unless it is cancelled, and stores its result.
+    /// Awaits an acquire or adoption unless it is cancelled, and stores its result.
     fn await_held<T: Send + 'static>(
         &mut self,
+        call: &Value,
         acquire: impl Future<Output = Result<T, TicketError>> + Send + 'static,
         held: fn(T) -> Held,
         reply: Reply,
@@ -166,10 +200,17 @@ impl Session {
         let (cancel, cancelled) = oneshot::channel();
         self.cancels.insert(reply.id, cancel);
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
+        let (call, kept, id) = (call.clone(), Arc::clone(&self.kept), reply.id);
+        let acquire = async move {
+            let held = held(acquire.await?);
+            let block = held.start(&call).await?;
+            kept.lock().unwrap().extend(block.map(|block| (id, block)));
+            Ok::<_, TicketError>(held)
+        };
         tokio::spawn(async move {
             tokio::select! {
                 outcome = acquire => match outcome {
-                    Ok(ticket) => keep(held(ticket), &tickets, &reply),
+                    Ok(held) => store(held, &tickets, &reply),
                     Err(error) => {
                         let error = Arc::new(error);
                         errors.lock().unwrap().insert(reply.id, Arc::clone(&error));
@@ -190,7 +231,7 @@ impl Session {
     }
 }
 
-fn keep(held: Held, tickets: &Mutex<HashMap<u64, Held>>, reply: &Reply) {
+fn store(held: Held, tickets: &Mutex<HashMap<u64, Held>>, reply: &Reply) {
     let mut tickets = tickets.lock().unwrap();
     match tickets.entry(reply.id).insert_entry(held).get() {
         Held::One(ticket) => {

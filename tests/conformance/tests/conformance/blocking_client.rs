@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use ticketing::TicketError;
 use ticketing::blocking::{Kept, Ticket, TicketBroker, Tickets, Verdict};
 
-use crate::runner::{self, Reply, acquire_options, builder, key, keys, of, run_all_cases, seconds, text};
+use crate::runner::{
+    self, Grants, Reply, acquire_options, builder, key, keys, min_hold, of, run_all_cases, seconds, text,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
@@ -24,11 +26,28 @@ enum Held {
     All(Tickets),
 }
 
+impl Held {
+    /// Applies the minimum hold of `call`. If the call is a block, enters it and returns its handle.
+    fn start(&self, call: &Value) -> Result<Option<Kept>, TicketError> {
+        match (self, min_hold(call)) {
+            (Self::One(ticket), Some(duration)) => ticket.hold_at_least(duration)?,
+            (Self::All(tickets), Some(duration)) => tickets.hold_at_least(duration)?,
+            (_, None) => {}
+        }
+        let enter = || match self {
+            Self::One(ticket) => ticket.enter(),
+            Self::All(tickets) => tickets.enter(),
+        };
+        (call["block"] == true).then(enter).transpose()
+    }
+}
+
 #[derive(Default)]
 struct Session {
     brokers: HashMap<String, TicketBroker>,
     tickets: Shared<Arc<Held>>,
-    kept: HashMap<u64, Kept>,
+    /// The handle of `keep`, which replaces that of a block.
+    kept: Shared<Kept>,
     errors: Shared<(TicketBroker, Arc<TicketError>)>,
 }
 
@@ -43,6 +62,7 @@ impl runner::Session for Session {
                 reply.outcome("done", broker.map(keep));
             }
             "acquire" | "try_acquire" | "acquire_all" => self.acquire(call, reply),
+            "adopt" => self.adopt(call, reply),
             // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
             "cancel" | "place" => reply.inexpressible(),
             "release" => {
@@ -51,6 +71,16 @@ impl runner::Session for Session {
                     let outcome = match held {
                         Held::One(ticket) => ticket.release(),
                         Held::All(tickets) => tickets.release(),
+                    };
+                    reply.outcome("released", outcome);
+                });
+            }
+            "exit" => {
+                let held = self.take(call);
+                thread::spawn(move || {
+                    let outcome = match held {
+                        Held::One(ticket) => ticket.exit(),
+                        Held::All(tickets) => tickets.exit(),
                     };
                     reply.outcome("released", outcome);
                 });
@@ -65,13 +95,10 @@ impl runner::Session for Session {
                 drop(self.tickets.lock().unwrap().remove(&of(call)));
                 reply.done();
             }
-            "detach" => {
-                match self.take(call) {
-                    Held::One(ticket) => drop(ticket.detach()),
-                    Held::All(tickets) => drop(tickets.detach()),
-                }
-                reply.done();
-            }
+            "detach" => reply.detached(match self.take(call) {
+                Held::One(ticket) => Grants::One(ticket.detach()),
+                Held::All(tickets) => Grants::All(tickets.detach()),
+            }),
             "remaining" => reply.remaining(match &*self.tickets.lock().unwrap()[&of(call)] {
                 Held::One(ticket) => ticket.remaining(),
                 Held::All(tickets) => tickets.remaining(),
@@ -95,17 +122,18 @@ impl runner::Session for Session {
                     Held::One(ticket) => ticket.keep(up_to),
                     Held::All(tickets) => tickets.keep(up_to),
                 };
-                reply.outcome("done", kept.map(|kept| drop(self.kept.insert(of(call), kept))));
+                reply
+                    .outcome("done", kept.map(|kept| drop(self.kept.lock().unwrap().insert(of(call), kept))));
             }
             "lost" => {
-                let kept = self.kept[&of(call)].clone();
-                thread::spawn(move || reply.end(kept.lost()));
+                let kept = self.kept.lock().unwrap()[&of(call)].clone();
+                thread::spawn(move || reply.loss(kept.lost(), kept.loss_reason()));
             }
             "verify" => {
                 let (broker, error) = self.errors.lock().unwrap()[&of(call)].clone();
                 let (tickets, timeout) = (Arc::clone(&self.tickets), seconds(call, "timeout").unwrap());
                 thread::spawn(move || match broker.verify(&error, timeout) {
-                    Ok(Verdict::Held(ticket)) => keep(Held::One(ticket), &tickets, &reply),
+                    Ok(Verdict::Held(ticket)) => store(Held::One(ticket), &tickets, &reply),
                     Ok(Verdict::NotAcquired) => reply.send("not_acquired", json!({})),
                     Err(error) => reply.error(&error),
                 });
@@ -122,6 +150,7 @@ impl runner::Session for Session {
                     reply.done();
                 });
             }
+            "key_for" => reply.send("key", json!({ "key": ticketing::key_for(text(call, "name")) })),
             other => panic!("unknown call: {other}"),
         }
     }
@@ -131,7 +160,7 @@ impl Session {
     fn acquire(&self, call: &Value, reply: Reply) {
         let broker = self.broker(call);
         let Some(options) = acquire_options(call) else { return reply.inexpressible() };
-        let call = call.clone();
+        let (call, kept) = (call.clone(), Arc::clone(&self.kept));
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
         thread::spawn(move || {
             let outcome = match (text(&call, "call"), key(&call)) {
@@ -140,13 +169,31 @@ impl Session {
                 (_, Some(key)) => broker.acquire_with(&key, options).map(Held::One),
                 (_, None) => return reply.inexpressible(),
             };
-            match outcome {
-                Ok(held) => keep(held, &tickets, &reply),
+            match outcome.and_then(|held| Ok((held.start(&call)?, held))) {
+                Ok((block, held)) => {
+                    kept.lock().unwrap().extend(block.map(|block| (reply.id, block)));
+                    store(held, &tickets, &reply);
+                }
                 Err(error) => {
                     let error = Arc::new(error);
                     errors.lock().unwrap().insert(reply.id, (broker, Arc::clone(&error)));
                     reply.error(&error);
                 }
+            }
+        });
+    }
+
+    fn adopt(&self, call: &Value, reply: Reply) {
+        let (broker, grants, tickets) = (self.broker(call), Grants::of(call), Arc::clone(&self.tickets));
+        let Some(lease) = seconds(call, "lease") else { return reply.inexpressible() };
+        thread::spawn(move || {
+            let outcome = grants.and_then(|grants| match grants {
+                Grants::One(grant) => broker.adopt(&grant, lease).map(Held::One),
+                Grants::All(grants) => broker.adopt_all(&grants, lease).map(Held::All),
+            });
+            match outcome {
+                Ok(held) => store(held, &tickets, &reply),
+                Err(error) => reply.error(&error),
             }
         });
     }
@@ -161,7 +208,7 @@ impl Session {
     }
 }
 
-fn keep(held: Held, tickets: &Mutex<HashMap<u64, Arc<Held>>>, reply: &Reply) {
+fn store(held: Held, tickets: &Mutex<HashMap<u64, Arc<Held>>>, reply: &Reply) {
     // Hold the mutex while replying, so that a later release finds the ticket and owns it exclusively.
     let mut tickets = tickets.lock().unwrap();
     match &**tickets.entry(reply.id).insert_entry(Arc::new(held)).get() {

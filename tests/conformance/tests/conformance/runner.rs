@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
-use ticketing::{AcquireOptions, ConnectionStatus, Domain, TicketError, TlsOptions};
+use ticketing::{AcquireOptions, ConnectionStatus, Domain, Grant, LossReason, TicketError, TlsOptions};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::{Semaphore, mpsc};
@@ -139,7 +139,33 @@ pub(crate) fn acquire_options(call: &Value) -> Option<AcquireOptions> {
         None => None,
     };
     let (wait, lease) = (seconds(call, "wait")?, seconds(call, "lease")?);
+    // The other SDKs raise the lease to the minimum hold. A lease of 0 stays invalid.
+    let min_hold = seconds(call, "hold_at_least")?;
+    let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
     Some(AcquireOptions { wait, lease, min_remaining })
+}
+
+/// The minimum hold of an acquire, if it has one.
+pub(crate) fn min_hold(call: &Value) -> Option<Duration> {
+    seconds(call, "hold_at_least").filter(|duration| !duration.is_zero())
+}
+
+/// The grant of a ticket, or the grants of a set.
+pub(crate) enum Grants {
+    One(Grant),
+    All(Vec<Grant>),
+}
+
+impl Grants {
+    /// Parses the argument of an `adopt` call.
+    pub(crate) fn of(call: &Value) -> Result<Self, TicketError> {
+        let json = text(call, "grant");
+        if json.trim_start().starts_with('[') {
+            Grant::list_from_json(json).map(Self::All)
+        } else {
+            Grant::from_json(json).map(Self::One)
+        }
+    }
 }
 
 /// The keys of a multi-lock acquire.
@@ -261,6 +287,16 @@ impl Reply {
         self.send("tickets", fields);
     }
 
+    pub(crate) fn detached(&self, grants: Grants) {
+        let json = match grants {
+            Grants::One(grant) => grant.to_json(),
+            Grants::All(grants) => {
+                format!("[{}]", grants.iter().map(Grant::to_json).collect::<Vec<_>>().join(","))
+            }
+        };
+        self.send("done", json!({ "json": json }));
+    }
+
     pub(crate) fn remaining(&self, remaining: Duration) {
         self.send("remaining", json!({ "remaining_ms": remaining.as_secs_f64() * 1000.0 }));
     }
@@ -275,16 +311,18 @@ impl Reply {
         let text = |number: Option<u64>| number.map(|number| number.to_string());
         let (owner, token) = (text(error.owner()), text(error.token()));
         let others: Vec<_> = error.others().iter().map(|error| text(error.token())).collect();
-        let mut fields = json!({ "message": message, "owner": owner, "token": token });
+        let mut fields =
+            json!({ "message": message, "transient": error.is_transient(), "owner": owner, "token": token });
         if !others.is_empty() {
             fields["others"] = others.into();
         }
         self.send(error.kind().as_str(), fields);
     }
 
-    /// Reports whether an auto-renewed lock was lost or released.
-    pub(crate) fn end(&self, is_lost: bool) {
-        self.send(if is_lost { "lost" } else { "given_back" }, json!({}));
+    /// Reports whether a monitored lock was lost or released.
+    pub(crate) fn loss(&self, is_lost: bool, reason: Option<LossReason>) {
+        let fields = json!({ "reason": reason.map(LossReason::as_str) });
+        self.send(if is_lost { "lost" } else { "given_back" }, fields);
     }
 
     pub(crate) fn connections(&self, connections: Vec<ConnectionStatus>) {

@@ -262,6 +262,73 @@ fn wrong_outcomes_are_detected() {
     }
 }
 
+/// Responds to the only call of a scenario with `outcome`. The case must fail with `why`, or pass if that is
+/// empty.
+fn check_outcome(expected: &Value, outcome: Value, why: &str) {
+    let step = json!([{ "do": { "call": { "wait_ready": {} }, "is": expected } }]);
+    let mut play = Play::start(&scenario(&json!([{ "open": {} }]), &step));
+    let raw = play.open();
+    let call = play.call("wait_ready");
+    play.reply(&call, outcome);
+    if why.is_empty() {
+        play.close(raw);
+        play.passes();
+    } else {
+        play.fails(why);
+    }
+}
+
+#[test]
+fn every_error_must_report_whether_it_is_transient() {
+    for (kind, transient, why) in [
+        ("busy", json!(true), ""),
+        ("auth", json!(false), ""),
+        ("busy", json!(false), "transient: expected Some(true)"),
+        ("auth", json!(true), "transient: expected Some(false)"),
+        ("auth", json!(null), "transient: expected Some(false)"),
+    ] {
+        check_outcome(&json!(kind), json!({ "kind": kind, "message": "m", "transient": transient }), why);
+    }
+}
+
+#[test]
+fn wrong_loss_reasons_and_keys_are_detected() {
+    for (kind, field, expected, other) in [("lost", "reason", "closed", "not_held"), ("key", "key", "a", "b")]
+    {
+        for (got, why) in [(Some(expected), ""), (Some(other), field), (None, field)] {
+            check_outcome(
+                &json!({ "kind": kind, field: expected }),
+                json!({ "kind": kind, field: got }),
+                why,
+            );
+        }
+    }
+}
+
+#[test]
+fn grants_are_compared_by_value() {
+    const GRANT: &str =
+        r#"{ "remaining": 2e1, "domain": null, "owner": "1", "token": "7", "key": "\u006b" }"#;
+    let pattern = json!({ "owner": "1", "domain": null });
+    let one = json!({ "kind": "done", "grant": pattern });
+    let all = json!({ "kind": "done", "grants": [pattern] });
+    for (expected, text, why) in [
+        (&one, GRANT.to_owned(), ""),
+        (&all, format!("[{GRANT}]"), ""),
+        (&one, format!("[{GRANT}]"), "json: expected an object"),
+        (&all, GRANT.to_owned(), "json: expected an array"),
+        (&all, format!("[{GRANT},{GRANT}]"), "json"),
+        (&one, GRANT.replace(r#""7""#, "7"), "json"),
+        (&one, GRANT.replace(r#""1""#, r#""2""#), "json"),
+        (&one, GRANT.replace("2e1", "20000"), "json"),
+        (&one, GRANT.replace(r#""domain": null,"#, ""), "json"),
+        (&one, GRANT.replace('{', r#"{ "extra": 1,"#), "json"),
+        (&one, String::new(), "json"),
+    ] {
+        check_outcome(expected, json!({ "kind": "done", "json": text }), why);
+    }
+}
+
 #[test]
 fn early_outcomes_are_detected() {
     for (elapsed_ms, why) in [(999.9, "duration"), (1000.0, "")] {
@@ -342,7 +409,7 @@ fn cut_accepts_the_rest_of_the_frame_and_nothing_more() {
         assert_eq!(raw.rest(), b"");
         if valid {
             drop(raw);
-            play.reply(&call, json!({ "kind": "indeterminate", "message": "lost" }));
+            play.reply(&call, json!({ "kind": "indeterminate", "message": "lost", "transient": true }));
             let close = play.call("close");
             play.reply(&close, json!({ "kind": "done" }));
             play.passes();
@@ -448,6 +515,8 @@ fn scenario_errors_name_their_file() {
         ("/nodes/a/connections/0/0", json!({ "await": "never" }), "no step raises the signal \"never\""),
         ("/client/1/do/is", json!("seats"), "unknown variant `seats`"),
         ("/client/1/do/is", json!({ "kind": "ticket", "numbers": "7" }), "unknown field `numbers`"),
+        ("/client/1/do/is", json!("lost"), "`reason` is required"),
+        ("/client/2/do/call", json!({ "exit": "acquire" }), "\"acquire\" is not a running block"),
         ("/client/2/do/call/release", json!("other"), "refers to \"other\""),
         ("/client/2/do/call", json!({ "acquire": {} }), "two calls are named \"acquire\""),
         ("/client/2/do/call", json!({ "acquire": { "broker": "b" } }), "uses \"b\""),
