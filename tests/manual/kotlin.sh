@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the documented Kotlin example with the generated bindings and runs it against a server.
+# `cargo xtask manual kotlin` generates them and runs this script.
 #
 # Requires Java and JNA, which it installs when run as root on Debian, and npm, where JetBrains publishes the compiler.
 set -euo pipefail
@@ -7,6 +8,7 @@ built=$(realpath "${1:?usage: kotlin.sh BIN_DIR, which contains ticketing, ticke
 pages=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/manual/sell.sh
 . "$pages/tests/manual/sell.sh"
+[ -d "$pages/bindings/uniffi/generated" ] || { echo "run cargo xtask bindings first" >&2; exit 1; }
 
 step "install the compiler"
 command -v java >/dev/null || need default-jre-headless

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the documented Swift example with the generated bindings and runs it against a server.
+# `cargo xtask manual swift` generates them and runs this script.
 #
 # Requires swiftc. If it is missing and the script runs as root on Debian, the script creates a Debian 13
 # chroot in target/tools and runs there, because Debian 12 does not package Swift.
@@ -8,6 +9,7 @@ built=$(realpath "${1:?usage: swift.sh BIN_DIR, which contains ticketing, ticket
 pages=$(realpath "$(dirname "$0")/../..")
 # shellcheck source=tests/manual/sell.sh
 . "$pages/tests/manual/sell.sh"
+[ -d "$pages/bindings/uniffi/generated" ] || { echo "run cargo xtask bindings first" >&2; exit 1; }
 
 if ! command -v swiftc >/dev/null; then
     step "install the compiler"

@@ -110,7 +110,7 @@ enum Task {
     },
     /// Regenerate docs/settings.md, ticketing.h and the type definitions for Node and Python.
     Docs,
-    /// Regenerate the Kotlin, Swift and Ruby sources.
+    /// Generate the Kotlin, Swift and Ruby sources into bindings/uniffi/generated.
     Bindings,
     /// Run the manual's installation and deployment instructions (as root on Debian; see CONTRIBUTING.md).
     Manual {
@@ -148,7 +148,7 @@ fn main() -> Result<ExitCode> {
             docs::write()?;
             node::write_types()?;
         }
-        Task::Bindings => uniffi::write()?,
+        Task::Bindings => uniffi::generate()?,
         Task::Fuzz { secs } => fuzz::run(secs)?,
     }
     Ok(ExitCode::SUCCESS)

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::report::Report;
-use crate::{cargo, deploy, paths, tools};
+use crate::{cargo, deploy, paths, tools, uniffi};
 
 /// One of the scripts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -48,6 +48,9 @@ impl Part {
         if !matches!(self, Self::FromSource | Self::Packages) {
             cargo::build_all(&[])?;
             script.arg(paths::debug()?);
+        }
+        if matches!(self, Self::Kotlin | Self::Swift) {
+            uniffi::generate()?;
         }
         cargo::run(&mut script)
     }

@@ -10,7 +10,7 @@ use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
     cargo, compatibility, conformance, deploy, docs, instructions, lint, manual, nextest, paths, simulation,
-    tools, uniffi,
+    tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -77,7 +77,6 @@ fn remaining(report: &mut Report) {
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);
     report.step("rustdoc", lint::rustdoc);
-    report.step("generated-bindings", uniffi::compare);
     report.step_if("deploy", deploy::require(), deploy::check);
     manual::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);

@@ -1,67 +1,32 @@
 //! The generated Kotlin, Swift and Ruby sources, and the Ruby gem.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::{cargo, paths};
 
 const GENERATED: &str = "bindings/uniffi/generated";
 const GEM: &str = "bindings/uniffi/ruby";
 
-/// Regenerates the committed sources.
-pub(crate) fn write() -> Result<()> {
-    let generated = files(&generate()?)?;
+/// Generates the sources of every language into a directory that git ignores.
+pub(crate) fn generate() -> Result<()> {
+    let mut generator = Command::new(build_generator()?);
     let directory = paths::root().join(GENERATED);
     paths::remove(&directory)?;
-    for (path, text) in generated {
-        let destination = directory.join(&path);
-        fs::create_dir_all(destination.parent().context("a generated file has no parent directory")?)?;
-        fs::write(destination, text)?;
-        println!("{GENERATED}/{}", path.display());
-    }
+    cargo::run(generator.arg(paths::library("ticketing_uniffi")?).arg(directory).stdin(Stdio::null()))?;
+    println!("{GENERATED}");
     Ok(())
 }
 
-/// Checks that the committed sources are current.
-pub(crate) fn compare() -> Result<()> {
-    let committed = files(&paths::root().join(GENERATED))?;
-    ensure!(committed == files(&generate()?)?, "{GENERATED} is stale: run `cargo xtask bindings`");
-    Ok(())
-}
-
-/// Generates the sources and returns their directory. The generator is built separately, so that its features
-/// do not affect the rest of the workspace.
-fn generate() -> Result<PathBuf> {
-    cargo::build(&["ticketing-uniffi"])?;
-    let directory = paths::target("uniffi")?.join("generated");
-    paths::remove(&directory)?;
-    let mut generator = cargo::command(["run", "--quiet", "--package", "ticketing-uniffi-generator"]);
-    generator.args(["--features", "generate", "--"]);
-    cargo::run(generator.arg(paths::library("ticketing_uniffi")?).arg(&directory))?;
-    Ok(directory)
-}
-
-/// The contents of all files under a directory, by relative path.
-fn files(root: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
-    let mut found = BTreeMap::new();
-    let mut pending = vec![root.to_owned()];
-    while let Some(directory) = pending.pop() {
-        for entry in
-            fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?
-        {
-            let path = entry?.path();
-            if path.is_dir() {
-                pending.push(path);
-            } else {
-                found.insert(path.strip_prefix(root)?.to_owned(), fs::read(&path)?);
-            }
-        }
-    }
-    Ok(found)
+/// Builds the library and the generator, and returns the generator's path.
+fn build_generator() -> Result<PathBuf> {
+    // This feature only adds packages, so a workspace build recompiles none of the others.
+    let feature = ["--features", "ticketing-uniffi-generator/generate"];
+    cargo::build_with(&["ticketing-uniffi", "ticketing-uniffi-generator"], &feature)?;
+    paths::program("ticketing-uniffi-generator")
 }
 
 /// Fails unless a suitable Ruby is installed.
@@ -83,7 +48,8 @@ pub(crate) fn install_gem() -> Result<()> {
     package
         .arg(paths::root().join(GEM).join("package.rb"))
         .arg(&home)
-        .arg(paths::library("ticketing_uniffi")?);
+        .arg(paths::library("ticketing_uniffi")?)
+        .arg(build_generator()?);
     let gem = String::from_utf8(cargo::output(package.stdin(Stdio::null()))?)?;
 
     let mut install = Command::new("gem");

@@ -1,27 +1,32 @@
 # frozen_string_literal: true
 
-# Builds the gem: `ruby package.rb [DIRECTORY [LIBRARY]]`. Without LIBRARY, cargo builds the library.
+# Builds the gem: `ruby package.rb [DIRECTORY [LIBRARY [GENERATOR]]]`. Cargo builds whichever is omitted.
+# LIBRARY must have its symbol table, from which the generator reads the interface.
 
 require 'fileutils'
 require 'rubygems/package'
+require 'tmpdir'
 
 HERE = __dir__
 ROOT = File.expand_path('../../..', HERE)
-directory, library = ARGV
-directory &&= File.expand_path(directory)
+directory, library, generator = ARGV.map { |path| File.expand_path(path) }
 
 unless library
   Dir.chdir(ROOT) do
-    system('cargo', 'build', '--release', '--package', 'ticketing-uniffi', exception: true)
+    keep_symbols = 'profile.release.package.ticketing-uniffi.strip="debuginfo"'
+    system('cargo', 'build', '--release', '--package', 'ticketing-uniffi', '--config', keep_symbols, exception: true)
     target = ENV.fetch('CARGO_TARGET_DIR', 'target')
     library = Dir[File.expand_path("#{target}/release/libticketing_uniffi.{so,dylib}")].first
   end
 end
 
+Dir.mktmpdir do |sources|
+  generator ||= %w[cargo run --quiet --package ticketing-uniffi-generator --features generate --]
+  system(*generator, library, sources, chdir: ROOT, exception: true)
+  FileUtils.cp(File.join(sources, 'ruby/ticketing_uniffi.rb'), File.join(HERE, 'lib/ticketing'))
+end
 FileUtils.cp(library, File.join(HERE, 'lib/ticketing'))
-# A prebuilt library may contain debug information, which triples its size.
-system('strip', '-S', File.join(HERE, 'lib/ticketing', File.basename(library)), exception: true)
-FileUtils.cp(File.join(HERE, '../generated/ruby/ticketing_uniffi.rb'), File.join(HERE, 'lib/ticketing'))
+system('strip', '-S', '-x', File.join(HERE, 'lib/ticketing', File.basename(library)), exception: true)
 FileUtils.cp(File.join(ROOT, 'LICENSE'), HERE)
 
 Dir.chdir(HERE) do

@@ -1,27 +1,21 @@
 //! A pending multi-lock acquire.
 
-use std::sync::Arc;
-
-use ticketing::embed::Embedded;
-
-use crate::acquire_task::AcquireTask;
 use crate::error::TicketError;
-use crate::process::ForkGuard;
+use crate::pending::Pending;
 use crate::tickets::Tickets;
 
-/// A pending multi-lock acquire. Call `join` to wait for it, then `tickets` to get the result.
+/// A pending multi-lock acquire or adoption. Call `join` to wait for it, then `tickets` to get the result.
 ///
 /// Dropping the last reference releases the locks acquired so far. Abandoning a `join` does not: the
 /// acquire continues until it is cancelled, is dropped or completes.
 #[derive(Debug, uniffi::Object)]
-pub struct AcquireAll(ForkGuard<AcquireTask>);
+pub struct AcquireAll(pub(crate) Pending);
 
 #[uniffi::export]
 impl AcquireAll {
     /// Waits for the acquire to complete, successfully or not. Abandoning the wait does not cancel it.
     pub async fn join(&self) -> Result<(), TicketError> {
-        self.task()?.state.join().await;
-        Ok(())
+        Ok(self.0.join().await?)
     }
 
     /// Takes the tickets from a completed acquire. They can be taken only once.
@@ -29,15 +23,14 @@ impl AcquireAll {
     /// Fails with the same errors as `Acquire.ticket`, in which case no lock is held. The error names the
     /// key that could not be acquired. After `Indeterminate`, that lock may remain held for a while,
     /// until the client resolves the outcome in the background and releases it.
-    pub fn tickets(&self) -> Result<Arc<Tickets>, TicketError> {
-        Ok(Tickets::new(self.task()?.take()?))
+    pub fn tickets(&self) -> Result<Tickets, TicketError> {
+        Ok(Tickets::new(self.0.take_handle()?))
     }
 
-    /// Leaves the queue. A pending acquire completes as `Cancelled`, and locks acquired so far or untaken
-    /// tickets are released. Otherwise this has no effect.
+    /// Leaves the queue. The acquire completes as `Cancelled`, and locks acquired so far or untaken tickets
+    /// are released. Has no effect once `tickets` has returned the result.
     pub fn cancel(&self) -> Result<(), TicketError> {
-        self.task()?.cancel();
-        Ok(())
+        self.0.cancel()
     }
 
     /// After an `Indeterminate` acquire, waits up to `timeout` seconds for confirmation that none of the
@@ -48,16 +41,6 @@ impl AcquireAll {
     /// resolve.
     #[uniffi::method(default(timeout = 10.0))]
     pub async fn verify(&self, timeout: f64) -> Result<(), TicketError> {
-        self.task()?.state.verify(timeout).await.map(drop)
-    }
-}
-
-impl AcquireAll {
-    pub(crate) fn begin(embedded: &Embedded, acquire: ticketing::AcquireAll) -> Arc<Self> {
-        Arc::new(Self(ForkGuard::new(AcquireTask::new(embedded, acquire))))
-    }
-
-    pub(crate) fn task(&self) -> Result<&AcquireTask, TicketError> {
-        self.0.get()
+        Ok(self.0.verify(timeout).await.map(drop)?)
     }
 }

@@ -1,20 +1,19 @@
 //! The client: the entry point for acquiring locks.
 
-use std::sync::Arc;
-
-use ticketing::embed::Embedded;
-use ticketing::{AcquireOptions, ConnectionStatus};
+use ticketing::ConnectionStatus;
+use ticketing::bridge::Client;
 
 use crate::acquire::Acquire;
 use crate::acquire_all::AcquireAll;
 use crate::error::TicketError;
-use crate::process::ForkGuard;
-use crate::settings::{BrokerSettings, duration};
+use crate::grant::Grant;
+use crate::pending::{Pending, run};
+use crate::settings::{AcquireOptions, BrokerSettings};
 
 /// A Ticketing client. It maintains connections to all servers in the background and reconnects
 /// automatically. It is thread-safe; create one per process.
 #[derive(Debug, uniffi::Object)]
-pub struct TicketBroker(ForkGuard<Embedded>);
+pub struct TicketBroker(pub(crate) Client);
 
 #[uniffi::export]
 impl TicketBroker {
@@ -25,8 +24,7 @@ impl TicketBroker {
     /// names.
     #[uniffi::constructor]
     pub fn new(settings: BrokerSettings) -> Result<Self, TicketError> {
-        let embedded = Embedded::start(settings.into_builder()?)?;
-        Ok(Self(ForkGuard::new(embedded)))
+        Ok(Self(Client::open(settings.into())?))
     }
 
     /// Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
@@ -37,22 +35,26 @@ impl TicketBroker {
     /// remain when the lock is granted; with less, the lock is released and the acquire fails with
     /// `InsufficientLease`.
     ///
+    /// `hold_at_least` (at most 250) keeps the lock held for that long after its grant, even if it is
+    /// released earlier. If the process exits first, the lock is held until its lease expires, so set
+    /// `lease` close to it.
+    ///
     /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
     /// immediately; all other errors are reported by the returned acquire.
-    #[uniffi::method(default(wait = None, lease = None, min_remaining = None))]
+    #[uniffi::method(default(wait = None, lease = None, min_remaining = None, hold_at_least = None))]
     pub fn acquire(
         &self,
         key: String,
         wait: Option<f64>,
         lease: Option<f64>,
         min_remaining: Option<f64>,
-    ) -> Result<Arc<Acquire>, TicketError> {
-        let embedded = self.embedded()?;
-        let options = options(wait, lease, min_remaining)?;
-        Ok(Acquire::begin(embedded, embedded.broker().acquire_with(&key, options)))
+        hold_at_least: Option<f64>,
+    ) -> Result<Acquire, TicketError> {
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least };
+        Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
     }
 
-    /// Starts acquiring 2 to 32 locks, all or nothing.
+    /// Starts acquiring 1 to 32 locks, all or nothing. Duplicate keys are ignored.
     ///
     /// All clients acquire the locks sequentially in the same order, so calls that list the same keys in
     /// different orders cannot deadlock.
@@ -62,36 +64,54 @@ impl TicketBroker {
     /// point.
     ///
     /// An invalid duration fails immediately; all other errors are reported by the returned acquire.
-    #[uniffi::method(default(wait = None, lease = None, min_remaining = None))]
+    #[uniffi::method(default(wait = None, lease = None, min_remaining = None, hold_at_least = None))]
     pub fn acquire_all(
         &self,
         keys: Vec<String>,
         wait: Option<f64>,
         lease: Option<f64>,
         min_remaining: Option<f64>,
-    ) -> Result<Arc<AcquireAll>, TicketError> {
-        let embedded = self.embedded()?;
-        let options = options(wait, lease, min_remaining)?;
-        Ok(AcquireAll::begin(embedded, embedded.broker().acquire_all_with(keys, options)))
+        hold_at_least: Option<f64>,
+    ) -> Result<AcquireAll, TicketError> {
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least };
+        Ok(AcquireAll(Pending::submit(self.0.acquire_all(keys, options.into()).validate()?)))
     }
 
     /// Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
-    /// held. `lease` is the same as for `acquire`.
-    #[uniffi::method(default(lease = None))]
-    pub fn try_acquire(&self, key: String, lease: Option<f64>) -> Result<Arc<Acquire>, TicketError> {
-        let embedded = self.embedded()?;
-        let lease = match lease {
-            Some(secs) => duration("lease", secs)?,
-            None => AcquireOptions::default().lease,
-        };
-        Ok(Acquire::begin(embedded, embedded.broker().try_acquire(&key, lease)))
+    /// held. The options are the same as for `acquire`.
+    #[uniffi::method(default(lease = None, hold_at_least = None))]
+    pub fn try_acquire(
+        &self,
+        key: String,
+        lease: Option<f64>,
+        hold_at_least: Option<f64>,
+    ) -> Result<Acquire, TicketError> {
+        self.acquire(key, Some(0.0), lease, None, hold_at_least)
+    }
+
+    /// Starts taking over a detached lock, from any process or language. The server confirms the grant by
+    /// renewing it for `lease` seconds, and the token does not change.
+    ///
+    /// The returned acquire fails with `NotHeld` if the grant is no longer valid, with `WrongDomain` if it
+    /// belongs to another cluster, or like `Ticket.renew`. The lock then stays detached, as it does after
+    /// `cancel`.
+    #[uniffi::method(default(lease = 60.0))]
+    pub fn adopt(&self, grant: Grant, lease: f64) -> Result<Acquire, TicketError> {
+        Ok(Acquire(Pending::submit(self.0.adopt(grant.to_core()?, lease).validate()?)))
+    }
+
+    /// Like `adopt`, for 1 to 32 grants, all or nothing.
+    #[uniffi::method(default(lease = 60.0))]
+    pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Result<AcquireAll, TicketError> {
+        let grants = grants.iter().map(Grant::to_core).collect::<Result<_, _>>()?;
+        Ok(AcquireAll(Pending::submit(self.0.adopt_all(grants, lease).validate()?)))
     }
 
     /// Releases the lock that was granted with exactly this fencing token.
     ///
     /// Fails with the same errors as `Ticket.release`.
     pub async fn release(&self, key: String, token: u64) -> Result<(), TicketError> {
-        Ok(self.embedded()?.broker().release(&key, token).await?)
+        Ok(run(self.0.release(key, token)).await.map(drop)?)
     }
 
     /// Waits up to `timeout` seconds for an open session that can serve acquires.
@@ -100,13 +120,12 @@ impl TicketBroker {
     /// `NotConnected` on timeout, or with `Closed`.
     #[uniffi::method(default(timeout = 10.0))]
     pub async fn wait_ready(&self, timeout: f64) -> Result<(), TicketError> {
-        let timeout = duration("timeout", timeout)?;
-        Ok(self.embedded()?.broker().wait_ready(timeout).await?)
+        Ok(run(self.0.wait_ready(timeout)).await.map(drop)?)
     }
 
     /// Returns the status of each connection, in address order.
     pub fn connections(&self) -> Result<Vec<Connection>, TicketError> {
-        Ok(self.embedded()?.broker().connections().into_iter().map(Connection::from).collect())
+        Ok(self.0.connections()?.into_iter().map(Connection::from).collect())
     }
 
     /// Shuts the client down gracefully.
@@ -116,35 +135,13 @@ impl TicketBroker {
     /// whose lock must outlive the client. Takes up to 5 s, or up to 2 s if no server responds.
     /// Idempotent.
     ///
+    /// A running critical section (`Ticket.enter`) is notified first and gets 5 s more to exit. If it is
+    /// still running then, its lease is left to expire.
+    ///
     /// A client that is dropped without this call shuts down once its last ticket is gone.
     pub async fn shutdown(&self) -> Result<(), TicketError> {
-        self.embedded()?.broker().close().await;
-        Ok(())
+        Ok(run(self.0.close()).await.map(drop)?)
     }
-}
-
-impl TicketBroker {
-    pub(crate) fn embedded(&self) -> Result<&Embedded, TicketError> {
-        self.0.get()
-    }
-}
-
-fn options(
-    wait: Option<f64>,
-    lease: Option<f64>,
-    min_remaining: Option<f64>,
-) -> Result<AcquireOptions, TicketError> {
-    let mut options = AcquireOptions::default();
-    if let Some(secs) = wait {
-        options.wait = duration("wait", secs)?;
-    }
-    if let Some(secs) = lease {
-        options.lease = duration("lease", secs)?;
-    }
-    if let Some(secs) = min_remaining {
-        options.min_remaining = Some(duration("min_remaining", secs)?);
-    }
-    Ok(options)
 }
 
 /// The status of one connection.

@@ -1,14 +1,12 @@
 //! The Ticketing client for Kotlin, Swift and Ruby.
 //!
-//! This crate only maps names, errors and objects. Protocol handling, retries and timers are in the
-//! `ticketing` crate. The sources in `generated/`, including their documentation, are generated from
-//! the items exported here.
+//! This crate only maps names, errors and objects onto `ticketing::bridge`. Each language's source,
+//! including its documentation, is generated from the items exported here.
 //!
 //! * An acquire is an object rather than a future, because languages differ in what happens to a
 //!   dropped future. See `acquire`.
-//! * Languages with futures await the async methods. Ruby waits on a file descriptor instead, because
-//!   this library's threads must never block on its global VM lock. See `pending`.
-//! * Values inherited across a fork are inaccessible and never dropped. See `process`.
+//! * Kotlin and Swift await the async methods. Ruby waits on a file descriptor instead, because this
+//!   library's threads must never block on its global VM lock. See `waiter` and `ruby`.
 
 #![allow(unsafe_code, reason = "only in UniFFI macro expansions")]
 #![allow(unreachable_pub, reason = "UniFFI macros require `pub` on exported items")]
@@ -16,20 +14,20 @@
 
 mod acquire;
 mod acquire_all;
-mod acquire_state;
-mod acquire_task;
 mod broker;
 mod error;
-mod held;
+mod grant;
 mod kept;
-#[cfg(unix)]
 mod pending;
-mod process;
+#[cfg(unix)]
+mod ruby;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod ticket;
 mod tickets;
 #[cfg(unix)]
-mod waker;
+mod waiter;
 
 uniffi::setup_scaffolding!();
 
@@ -38,4 +36,14 @@ uniffi::setup_scaffolding!();
 #[must_use]
 pub fn version() -> String {
     env!("CARGO_PKG_VERSION").to_owned()
+}
+
+/// Maps any name to a valid key. The result is the same in every language.
+///
+/// A valid key is returned unchanged: 1 to 128 bytes of UTF-8 without a space, CR or LF. Any other name
+/// becomes a readable prefix followed by a hash.
+#[uniffi::export]
+#[must_use]
+pub fn key_for(name: String) -> String {
+    ticketing::key_for(name)
 }

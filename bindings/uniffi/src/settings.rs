@@ -1,10 +1,6 @@
-//! Client settings and duration conversion.
+//! Client settings and acquire options.
 
-use std::time::Duration;
-
-use ticketing::{Builder, Domain, TlsOptions};
-
-use crate::error::TicketError;
+use ticketing::bridge::{AcquireArgs, Config, TlsConfig};
 
 /// Client settings.
 #[derive(uniffi::Record)]
@@ -59,89 +55,49 @@ pub struct TlsSettings {
     pub dangerously_accept_any_certificate: bool,
 }
 
-impl BrokerSettings {
-    pub(crate) fn into_builder(self) -> Result<Builder, TicketError> {
-        let Self { addresses, secret, token, tls, expect_domain, max_pending, only_configured, client_name } =
-            self;
-        let mut builder = Builder::default().addresses(addresses).only_configured(only_configured);
-        if let Some(secret) = secret {
-            builder = builder.secret(secret);
-        }
-        if let Some(secret) = token {
-            builder = builder.token(secret);
-        }
-        if let Some(tls) = tls {
-            builder = builder.tls(tls.into());
-        }
-        if let Some(digits) = expect_domain {
-            let domain = Domain::parse(&digits).ok_or_else(|| {
-                TicketError::invalid(format!(
-                    "the expected domain is {digits:?}; it must be 32 hexadecimal digits"
-                ))
-            })?;
-            builder = builder.expect_domain(domain);
-        }
-        if let Some(requests) = max_pending {
-            builder = builder.max_pending(requests as usize);
-        }
-        if let Some(name) = client_name {
-            builder = builder.client_name(name);
-        }
-        Ok(builder)
+/// The options of an acquire, in seconds.
+#[derive(uniffi::Record)]
+pub struct AcquireOptions {
+    pub(crate) wait: Option<f64>,
+    pub(crate) lease: Option<f64>,
+    pub(crate) min_remaining: Option<f64>,
+    pub(crate) hold_at_least: Option<f64>,
+}
+
+impl From<BrokerSettings> for Config {
+    fn from(settings: BrokerSettings) -> Self {
+        let mut config = Self::default();
+        config.addresses = settings.addresses;
+        config.secret = settings.secret.unwrap_or_default().into();
+        config.legacy_secret = settings.token.unwrap_or_default().into();
+        config.tls = settings.tls.map(Into::into);
+        config.expect_domain = settings.expect_domain;
+        config.max_pending = settings.max_pending.map(|requests| requests as usize);
+        config.only_configured = settings.only_configured;
+        config.client_name = settings.client_name;
+        config
     }
 }
 
-impl From<TlsSettings> for TlsOptions {
-    fn from(tls: TlsSettings) -> Self {
-        let TlsSettings { ca_file, ca_pem, server_name, dangerously_accept_any_certificate } = tls;
-        let mut options = Self::default();
-        options.ca_file = ca_file.map(Into::into);
-        options.ca_pem = ca_pem;
-        options.server_name = server_name;
-        if dangerously_accept_any_certificate {
-            options.dangerously_accept_any_certificate()
-        } else {
-            options
-        }
+impl From<TlsSettings> for TlsConfig {
+    fn from(settings: TlsSettings) -> Self {
+        let mut config = Self::default();
+        config.ca_file = settings.ca_file.map(Into::into);
+        config.ca_pem = settings.ca_pem;
+        config.server_name = settings.server_name;
+        config.dangerously_accept_any_certificate = settings.dangerously_accept_any_certificate;
+        config
     }
 }
 
-/// Converts seconds to a duration, rounding up to a nanosecond so that the core can round up to a second.
-/// Saturates on overflow; the core rejects out-of-range values where it matters.
-pub(crate) fn duration(name: &str, secs: f64) -> Result<Duration, TicketError> {
-    if !secs.is_finite() || secs < 0.0 {
-        return Err(TicketError::invalid(format!(
-            "{name} is {secs}; it must be a finite, non-negative number of seconds"
-        )));
-    }
-    let nearest = Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX);
-    let too_short = nearest.as_secs_f64() < secs;
-    Ok(if too_short { nearest.saturating_add(Duration::from_nanos(1)) } else { nearest })
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test")]
-
-    use super::*;
-
-    #[test]
-    fn seconds_are_never_rounded_down() {
-        for secs in [0.0, 0.1, 1.0, 1.000_000_000_1, 4.35, 249.999_999_999_9, 1e300] {
-            let duration = duration("wait", secs).unwrap();
-            assert!(
-                duration == Duration::MAX || duration.as_secs_f64() >= secs,
-                "{secs} became {duration:?}"
-            );
-        }
-        assert_eq!(duration("wait", 2.0).unwrap(), Duration::from_secs(2));
-    }
-
-    #[test]
-    fn invalid_durations_are_rejected() {
-        for secs in [-1.0, -1e-300, f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-            let result = duration("lease", secs);
-            assert!(matches!(result, Err(TicketError::InvalidInput { .. })), "{secs}: {result:?}");
-        }
+impl From<AcquireOptions> for AcquireArgs {
+    fn from(options: AcquireOptions) -> Self {
+        let default = Self::default();
+        Self::new(
+            options.wait.unwrap_or(default.wait),
+            options.lease.unwrap_or(default.lease),
+            options.min_remaining.unwrap_or(default.min_remaining),
+            options.hold_at_least.unwrap_or(default.hold_at_least),
+        )
     }
 }

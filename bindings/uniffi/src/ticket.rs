@@ -1,10 +1,11 @@
 //! A held lock.
 
-use std::sync::Arc;
+use ticketing::bridge::Handle;
 
 use crate::error::TicketError;
-use crate::held::Held;
+use crate::grant::Grant;
 use crate::kept::Kept;
+use crate::pending::{run, unexpected_output};
 
 /// A held lock.
 ///
@@ -15,51 +16,36 @@ use crate::kept::Kept;
 /// expiry. Store the fencing token with the protected data and, in the same transaction, reject writes
 /// with a smaller token.
 #[derive(Debug, uniffi::Object)]
-pub struct Ticket(pub(crate) Arc<Held>);
-
-/// A held lock as plain data. It is not released on drop; release it by key and token.
-#[derive(uniffi::Record)]
-pub struct Grant {
-    /// The lock's key.
-    pub key: String,
-    /// The fencing token.
-    pub token: u64,
-    /// The owner ID of the acquire.
-    pub owner: u64,
-    /// The fencing domain (32 hexadecimal digits), if the server reported one.
-    pub domain: Option<String>,
-    /// A lower bound on the remaining lease time when the ticket was detached, in seconds.
-    pub remaining: f64,
-}
+pub struct Ticket(pub(crate) Handle);
 
 #[uniffi::export]
 impl Ticket {
     /// The lock's key.
     #[must_use]
     pub fn key(&self) -> String {
-        self.0.key.clone()
+        self.0.first().key.to_string()
     }
 
     /// The fencing token. It is greater than the token of every earlier grant in the domain, for any key.
     #[must_use]
     pub fn token(&self) -> u64 {
-        self.0.token
+        self.0.first().token
     }
 
     /// The owner ID of the acquire, as known to the server.
     #[must_use]
     pub fn owner(&self) -> u64 {
-        self.0.owner.unwrap_or_default()
+        self.0.first().owner
     }
 
     /// The fencing domain (32 hexadecimal digits), if the server reported one. Tokens are comparable only
     /// within a domain.
     #[must_use]
     pub fn domain(&self) -> Option<String> {
-        self.0.domain.clone()
+        self.0.domain().map(|domain| domain.to_string())
     }
 
-    /// A lower bound on the remaining lease time, in seconds. 0 once it has run down, or after `release`,
+    /// A lower bound on the remaining lease time, in seconds. 0 once it has expired, or after `release`,
     /// `detach` or `give_back`.
     #[must_use]
     pub fn remaining(&self) -> f64 {
@@ -74,7 +60,7 @@ impl Ticket {
     /// extend the lease further, or not yet. `Unsupported`: the server is too old. Can also fail with
     /// `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls` or `WrongDomain`.
     pub async fn renew(&self, lease: f64) -> Result<(), TicketError> {
-        Ok(self.0.renew(lease).await?)
+        Ok(run(self.0.renew(lease)).await.map(drop)?)
     }
 
     /// Auto-renews the lease in the background, for at most `up_to` seconds from now.
@@ -84,8 +70,26 @@ impl Ticket {
     ///
     /// Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
     /// is already auto-renewed, with `NotHeld` if it was released or detached, or with `Closed`.
-    pub fn keep(&self, up_to: f64) -> Result<Arc<Kept>, TicketError> {
-        self.0.keep(up_to)
+    pub fn keep(&self, up_to: f64) -> Result<Kept, TicketError> {
+        Ok(Kept(self.0.keep(up_to)?))
+    }
+
+    /// Starts the critical section, which lasts until `exit` or until the ticket is released, detached or
+    /// dropped. `shutdown` never releases the lock of a running section. The returned handle reports when
+    /// the work must stop, with or without `keep`.
+    ///
+    /// Fails with `InsufficientLease`, `NotHeld` or `Closed`; do not start the work then.
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.0.enter()?;
+        Ok(Kept(self.0.monitor()?))
+    }
+
+    /// Ends the critical section and releases the lock. If the lock was reported as lost, other than by
+    /// `shutdown`, this returns immediately and lets the lease expire.
+    ///
+    /// Fails like `release`, including with `NotHeld` if the lease expired before the section ended.
+    pub async fn exit(&self) -> Result<(), TicketError> {
+        Ok(run(self.0.exit()).await.map(drop)?)
     }
 
     /// Releases the lock. Retries for up to 5 s, and continues in the background if the caller stops
@@ -96,27 +100,18 @@ impl Ticket {
     /// arrives within 5 s. With `Closed`, `Auth`, `Tls` or `WrongDomain`, nothing was sent and the lock
     /// stays held until its lease expires. With `ClientCapacity`, nothing was sent either.
     pub async fn release(&self) -> Result<(), TicketError> {
-        Ok(self.0.release().await?)
+        Ok(run(self.0.release()).await.map(drop)?)
     }
 
     /// Converts the ticket to plain data. The lock is then no longer released automatically, except by
-    /// lease expiry.
+    /// lease expiry. Any client can `adopt` the grant.
     pub fn detach(&self) -> Result<Grant, TicketError> {
-        // A `Ticket` holds exactly one lock.
-        self.0.detach()?.pop().map(Grant::from).ok_or_else(|| self.0.not_held_error())
+        Ok(self.0.detach()?.pop().ok_or_else(unexpected_output)?.into())
     }
 
     /// Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
     /// lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
     pub fn give_back(&self) {
-        self.0.give_back();
-    }
-}
-
-impl From<ticketing::Grant> for Grant {
-    fn from(grant: ticketing::Grant) -> Self {
-        let ticketing::Grant { key, token, owner, domain, remaining } = grant;
-        let domain = domain.map(|domain| domain.to_string());
-        Self { key, token, owner, domain, remaining: remaining.as_secs_f64() }
+        self.0.discard();
     }
 }

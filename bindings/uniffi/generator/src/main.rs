@@ -1,6 +1,7 @@
 //! Generates the Kotlin, Swift and Ruby bindings from the metadata in the compiled library.
 //!
-//! Usage: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings`.
+//! Usage: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings` and the gem's `package.rb`.
+//! The library must not be stripped.
 
 use std::fs;
 use std::path::Path;
@@ -41,7 +42,7 @@ fn main() -> Result<()> {
         generate_with_bindgen_paths(options, paths)
             .with_context(|| format!("cannot generate {directory}"))?;
     }
-    resume_elsewhere(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
+    patch_coroutine_resumption(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
 }
 
 /// Patches the generated Kotlin to resume coroutines on `Dispatchers.IO`.
@@ -49,11 +50,14 @@ fn main() -> Result<()> {
 /// By default a coroutine resumes on the thread that wakes it, the client's I/O thread. One without a
 /// dispatcher, such as `suspend fun main`, would keep running there, stalling all renewals and possibly
 /// preventing the JVM from exiting.
-fn resume_elsewhere(kotlin: &Path) -> Result<()> {
+fn patch_coroutine_resumption(kotlin: &Path) -> Result<()> {
     const RESUME: &str = "uniffiContinuationHandleMap.remove(data).resume(pollResult)";
-    const ELSEWHERE: &str =
+    const DISPATCH: &str =
         "kotlinx.coroutines.Dispatchers.IO.dispatch(kotlin.coroutines.EmptyCoroutineContext)";
     let source = fs::read_to_string(kotlin)?;
-    ensure!(source.contains(RESUME), "UniFFI resumes coroutines in a new way: adapt `resume_elsewhere`");
-    Ok(fs::write(kotlin, source.replace(RESUME, &format!("{ELSEWHERE} {{ {RESUME} }}")))?)
+    ensure!(
+        source.contains(RESUME),
+        "UniFFI resumes coroutines in a new way: adapt `patch_coroutine_resumption`"
+    );
+    Ok(fs::write(kotlin, source.replace(RESUME, &format!("{DISPATCH} {{ {RESUME} }}")))?)
 }

@@ -2,6 +2,7 @@
 
 require 'ffi'
 require 'io/wait'
+require 'json'
 
 # Client for Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Fencing tokens
 # let a resource reject writes from a holder whose lease has expired.
@@ -21,7 +22,9 @@ end
 
 require_relative 'ticketing/ticketing_uniffi'
 require_relative 'ticketing/errors'
+require_relative 'ticketing/waiter'
 require_relative 'ticketing/native'
+require_relative 'ticketing/grant'
 require_relative 'ticketing/kept'
 require_relative 'ticketing/holding'
 require_relative 'ticketing/ticket'
@@ -34,4 +37,14 @@ require_relative 'ticketing/broker'
 module Ticketing
   # The version of this client.
   VERSION = TicketingUniffi.version.freeze
+
+  # Maps any String to a valid key. The result is the same in every language.
+  #
+  # A valid key is returned unchanged: 1 to 128 bytes of UTF-8 without a space, CR or LF. Any other name becomes
+  # a readable prefix followed by a hash.
+  def self.key_for(name)
+    name = Native.string('name', name)
+    is_text = name.valid_encoding? && name.encoding != Encoding::BINARY
+    Native.call { TicketingUniffi.key_for_bytes((is_text ? name.encode(Encoding::UTF_8) : name).b) }
+  end
 end

@@ -23,6 +23,7 @@ class ConformanceTest < Minitest::Test
       @acquires = {}
       @tickets = {}
       @errors = {}
+      @blocks = {}
     end
 
     # Starts a call and returns a lambda that waits for its outcome.
@@ -32,10 +33,16 @@ class ConformanceTest < Minitest::Test
       when 'broker'
         @brokers[call['broker']] = open(call)
         -> { { kind: 'done' } }
-      when 'acquire', 'try_acquire' then acquire(broker, call)
-      when 'acquire_all'
-        acquire = @acquires[call['id']] = broker.begin_acquire_all(call['keys'], **acquire_options(call))
-        -> { outcome(call) { acquire.tickets } }
+      when 'acquire', 'acquire_all' then call['block'] ? start_block(broker, call) : acquire(broker, call)
+      # This has no non-blocking form in Ruby, so it runs in the lambda. It never queues.
+      when 'try_acquire' then -> { outcome(call) { broker.try_acquire(key(call), lease: seconds(call['lease'])) } }
+      when 'adopt'
+        -> { outcome(call) { broker.adopt(call['grant'], **{ lease: seconds(call['lease']) }.compact) } }
+      when 'exit'
+        thread, finish = @blocks.delete(call['of'])
+        finish.close
+        -> { thread.join && { kind: 'released' } }
+      when 'key_for' then -> { { kind: 'key', key: Ticketing.key_for(call['name']) } }
       when 'cancel'
         @acquires.fetch(call['of']).cancel
         -> { { kind: 'done' } }
@@ -51,8 +58,8 @@ class ConformanceTest < Minitest::Test
         @tickets[call['of']]&.give_back
         -> { { kind: 'done' } }
       when 'detach'
-        @tickets.fetch(call['of']).detach
-        -> { { kind: 'done' } }
+        json = JSON.generate(@tickets.fetch(call['of']).detach)
+        -> { { kind: 'done', json: json } }
       when 'remaining'
         remaining_ms = @tickets.fetch(call['of']).remaining * 1000
         -> { { kind: 'remaining', remaining_ms: remaining_ms } }
@@ -63,19 +70,19 @@ class ConformanceTest < Minitest::Test
         @tickets.fetch(call['of']).keep(seconds(call['up_to']))
         -> { { kind: 'done' } }
       when 'lost'
-        kept = @tickets.fetch(call['of']).kept
-        -> { { kind: kept.lost ? 'lost' : 'given_back' } }
+        kept = @tickets.fetch(call['of']).monitor
+        -> { kept.lost ? { kind: 'lost', reason: kept.reason } : { kind: 'given_back' } }
       when 'verify'
         error = @errors.fetch(call['of'])
         lambda do
           ticket = error.verify(seconds(call['timeout']))
-          ticket ? keep(call, ticket) : { kind: 'not_acquired' }
+          ticket ? store(call, ticket) : { kind: 'not_acquired' }
         end
       when 'wait_ready'
         -> { broker.wait_ready(seconds(call['timeout'])) && nil || { kind: 'ready' } }
       when 'connections'
-        seen = broker.connections.map { |connection| connection.to_h.except(:domain).merge(node: connection.node&.to_s) }
-        -> { { kind: 'connections', connections: seen } }
+        statuses = broker.connections.map { |connection| connection.to_h.except(:domain).merge(node: connection.node&.to_s) }
+        -> { { kind: 'connections', connections: statuses } }
       when 'close'
         -> { broker.close && nil || { kind: 'done' } }
       else raise "unknown call: #{call['call']}"
@@ -83,6 +90,7 @@ class ConformanceTest < Minitest::Test
     end
 
     def close
+      @blocks.each_value { |_, finish| finish.close }
       @brokers.each_value.map { |broker| Thread.new { broker.close } }.each(&:join)
     end
 
@@ -99,28 +107,43 @@ class ConformanceTest < Minitest::Test
                                                 client_name: call['client_name'])
     end
 
-    # `try_acquire` has no non-blocking form in Ruby, so it runs in the lambda. It never queues.
     def acquire(broker, call)
-      if call['call'] == 'try_acquire'
-        begin_try = -> { broker.try_acquire(key(call), lease: seconds(call['lease'])) }
-        return -> { outcome(call, &begin_try) }
+      acquire = @acquires[call['id']] = broker.public_send("begin_#{call['call']}", target(call), **acquire_options(call))
+      -> { outcome(call) { call['keys'] ? acquire.tickets : acquire.ticket } }
+    end
+
+    # Holds the lock in a block, on its own thread, until `exit`.
+    def start_block(broker, call)
+      entered = Queue.new
+      finish = Queue.new
+      thread = Thread.new do
+        broker.public_send(call['call'], target(call), raise_on_release_error: true, **acquire_options(call)) do |held|
+          entered << held
+          finish.pop
+        end
+      ensure
+        entered.close
       end
-      acquire = @acquires[call['id']] = broker.begin_acquire(key(call), **acquire_options(call))
-      -> { outcome(call) { acquire.ticket } }
+      @blocks[call['id']] = [thread, finish]
+      -> { outcome(call) { entered.pop || thread.value } }
+    end
+
+    def target(call)
+      call['keys'] || key(call)
     end
 
     def acquire_options(call)
-      %w[wait lease min_remaining].to_h { |name| [name.to_sym, seconds(call[name])] }
+      %w[wait lease min_remaining hold_at_least].to_h { |name| [name.to_sym, seconds(call[name])] }
     end
 
     def outcome(call)
-      keep(call, yield)
+      store(call, yield)
     rescue Ticketing::Error => e
       @errors[call['id']] = e
       raise
     end
 
-    def keep(call, ticket)
+    def store(call, ticket)
       @tickets[call['id']] = ticket
       about = { domain: ticket.domain, remaining_ms: ticket.remaining * 1000 }
       if ticket.is_a?(Ticketing::Tickets)
@@ -224,7 +247,7 @@ class ConformanceTest < Minitest::Test
     yield
   rescue Ticketing::Error => e
     others = e.others.map { |other| other.token.to_s }
-    { kind: e.kind, message: e.message, owner: e.owner&.to_s, token: e.token&.to_s,
+    { kind: e.kind, message: e.message, transient: e.transient?, owner: e.owner&.to_s, token: e.token&.to_s,
       others: (others unless others.empty?) }
   rescue StandardError => e
     warn e.full_message

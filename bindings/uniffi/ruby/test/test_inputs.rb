@@ -38,7 +38,29 @@ class InputsTest < Minitest::Test
     end
   end
 
+  def test_key_for_maps_any_string
+    assert_equal 'seat:12', Ticketing.key_for('seat:12')
+    assert_equal 'Main_Hall#9a944fd26a72d6044726d73b90a44b8a', Ticketing.key_for('Main Hall')
+    ['é'.encode('ISO-8859-1'), 'é'.b].each { |name| assert_equal 'é', Ticketing.key_for(name) }
+    refute_equal Ticketing.key_for("\xFF"), Ticketing.key_for("\xFE")
+    assert_match(/name/, assert_raises(TypeError) { Ticketing.key_for(7) }.message)
+  end
+
+  def test_grants
+    ['', '{', '[]', {}, [], { key: 'k', token: 1.5 }, { key: 'k', token: Float::NAN }, "\xFF"].each do |grant|
+      assert_invalid { @broker.adopt(grant) }
+    end
+    [nil, 7, [nil]].each { |grant| assert_match(/grant/, assert_raises(TypeError) { @broker.adopt(grant) }.message) }
+    assert_invalid { Ticketing::Grant.new(key: 'k').to_json }
+  end
+
+  def test_errors_are_transient_or_permanent
+    assert_predicate assert_raises(Ticketing::NotConnected) { @broker.wait_ready(0) }, :transient?
+    [Ticketing::Auth, Ticketing::Cancelled, Ticketing::Error].each { |kind| refute_predicate kind.new, :transient? }
+  end
+
   def test_times
+    [251, -1, Float::NAN].each { |secs| assert_invalid { @broker.acquire('k', hold_at_least: secs) } }
     [256, 1e300, 10**400, -1, -0.001, Float::NAN, Float::INFINITY, -Float::INFINITY].each do |wait|
       assert_invalid { @broker.acquire('k', wait: wait) }
     end

@@ -170,7 +170,7 @@ class ThreadsTest < Minitest::Test
     end
   end
 
-  def test_child_raises_forked_and_parent_is_unaffected
+  def test_inherited_ticket_raises_forked_and_parent_is_unaffected
     broker = connect
     ticket = broker.acquire('k', lease: 200, keep: 3600)
     acquire = broker.begin_acquire('k', wait: 200)
@@ -178,9 +178,8 @@ class ThreadsTest < Minitest::Test
     reader, writer = IO.pipe
     ended = nil
     pid = fork do
-      kinds = [-> { broker.acquire('k') }, -> { ticket.release }, -> { acquire.ticket }, -> { acquire.cancel },
-               -> { ticket.renew(9) }, -> { ticket.keep(9) }, -> { ticket.kept.lost },
-               -> { broker.connections }, -> { broker.close }].map do |attempt|
+      kinds = [-> { ticket.release }, -> { acquire.ticket }, -> { acquire.cancel }, -> { acquire.place },
+               -> { ticket.renew(9) }, -> { ticket.keep(9) }, -> { ticket.kept.lost }].map do |attempt|
         attempt.call
         'nothing'
       rescue Ticketing::Error => e
@@ -188,6 +187,7 @@ class ThreadsTest < Minitest::Test
       end
       writer.puts kinds.uniq.join(' '), ticket.remaining, ticket.kept.lost?
       writer.close
+      broker.close
       # Inherited objects are finalized when the child exits.
     end
     on_teardown { Process.kill('KILL', pid) && Process.wait(pid) unless ended }

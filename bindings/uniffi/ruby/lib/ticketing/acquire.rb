@@ -16,14 +16,10 @@ module Ticketing
       wait_and_take
     end
 
-    def take # :nodoc:
-      Ticket.new(Native.call(@native) { @native.ticket })
-    end
-
     # Queries the server for the current queue position and returns a Place.
     def place
-      seen = Native.request { @native.begin_place }.place
-      Place.new(place: seen.place, waiters: seen.waiters).freeze
+      position = Native.request { @native.begin_place }.place
+      Place.new(place: position.place, waiters: position.waiters).freeze
     end
   end
 end

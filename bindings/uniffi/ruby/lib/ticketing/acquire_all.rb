@@ -12,9 +12,5 @@ module Ticketing
     def tickets
       wait_and_take
     end
-
-    def take # :nodoc:
-      Tickets.new(Native.call(@native) { @native.tickets })
-    end
   end
 end

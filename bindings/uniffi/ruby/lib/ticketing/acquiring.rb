@@ -10,11 +10,21 @@ module Ticketing
     end
 
     def join # :nodoc:
-      Native.request { @native.begin_join }
+      Native.join(@native)
+    end
+
+    def take # :nodoc:
+      ticket_of(Native.response(@native, self))
+    end
+
+    def verify(timeout) # :nodoc:
+      timeout = Native.seconds('timeout', timeout)
+      response = Native.request(self) { @native.begin_verify(timeout) }
+      ticket_of(response) if response.acquired?
     end
 
     # Leaves the queue and fails the acquire with Cancelled. An unclaimed or late grant is released. Does
-    # nothing if the acquire has already failed or its ticket was taken.
+    # nothing if the result was already taken.
     def cancel
       Native.call { @native.cancel }
       nil
@@ -22,13 +32,17 @@ module Ticketing
 
     private
 
+    def ticket_of(response)
+      (response.is_set ? Tickets : Ticket).new(response.tickets, response.grants)
+    end
+
     # Blocks until the acquire completes and takes its result.
     def wait_and_take
       held = nil
       join
       Native.uninterruptible { held = take }
     rescue Exception # rubocop:disable Lint/RescueException
-      held&.give_back
+      held&.abandon
       raise
     end
   end

@@ -5,7 +5,7 @@ module Ticketing
   Connection = Struct.new(:address, :open, :domain, :node, :leads, :extension, :last_error, keyword_init: true)
 
   # The client. Connects to all servers in the background and reconnects automatically. Create one per
-  # process, and list every node of a cluster.
+  # program, and list every node of a cluster. In a forked child, it opens its own connections on first use.
   class Broker
     include ProcessLocal
 
@@ -39,9 +39,10 @@ module Ticketing
       tls = TicketingUniffi::TlsSettings.new(**tls) if tls
       @native = Native.call do
         settings = TicketingUniffi::BrokerSettings.new(
-          addresses: addresses.flatten, secret: secret, token: token, tls: tls || nil, expect_domain: expect_domain,
-          max_pending: max_pending && integer('max_pending', max_pending, 32), only_configured: only_configured,
-          client_name: client_name
+          addresses: addresses.flatten.map { |address| Native.text('address', address) },
+          secret: secret, token: token, tls: tls || nil, expect_domain: expect_domain,
+          max_pending: max_pending && Native.integer('max_pending', max_pending, 32),
+          only_configured: only_configured, client_name: client_name
         )
         TicketingUniffi::TicketBroker.new(settings)
       end
@@ -55,9 +56,15 @@ module Ticketing
     # failed release does not undo the block's work, so it only prints a warning. With
     # +raise_on_release_error+ the failure is raised instead, unless the block itself raised.
     #
-    # +keep+ auto-renews the lease for up to that many seconds, like Ticket#keep. Losing the lock does not
-    # interrupt the block, so poll <tt>ticket.kept.lost?</tt> between steps. If the server does not renew
+    # Losing the lock does not interrupt the block, so poll <tt>ticket.lost?</tt> between steps. After a reported
+    # loss, the lease is left to expire instead of being released.
+    #
+    # +keep+ auto-renews the lease for up to that many seconds, like Ticket#keep. If the server does not renew
     # leases, raises Unsupported without running the block.
+    #
+    # +hold_at_least+ (at most 250 seconds) keeps the lock held for that long after its grant, even if it is
+    # released earlier. If the process exits first, the lock is held until its lease expires, so set +lease+
+    # close to it, with +keep+ for longer jobs.
     #
     # If the wait is interrupted (Timeout.timeout, Thread#raise, a signal), the client leaves the queue and
     # releases any late grant.
@@ -66,14 +73,15 @@ module Ticketing
     # if the request was sent but no response arrived: do not enter the critical section, and resolve the
     # outcome with Indeterminate#verify. Raises InsufficientLease if the ticket arrives expired or with less
     # than +min_remaining+ left.
-    def acquire(key, wait: nil, lease: nil, min_remaining: nil, keep: nil, raise_on_release_error: false, &section)
-      hold(section, keep, raise_on_release_error) do
-        begin_acquire(key, wait: wait, lease: lease, min_remaining: min_remaining)
+    def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, keep: nil,
+                raise_on_release_error: false, &block)
+      hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
+        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:)
       end
     end
 
-    # Acquires 2 to 32 locks, all or none, and returns Tickets. Every client acquires the keys sequentially in
-    # the same order, so calls that list them in different orders cannot deadlock.
+    # Acquires 1 to 32 locks, all or none, and returns Tickets. Duplicate keys are ignored. Every client acquires
+    # the keys sequentially in the same order, so calls that list them in different orders cannot deadlock.
     #
     #   broker.acquire_all(['account:7', 'account:12'], wait: 30) do |both|
     #     puts "write with the tokens #{both.tokens.values.join(' and ')}"
@@ -83,37 +91,52 @@ module Ticketing
     # renewed until the last lock is granted, at which point each must have +min_remaining+ left.
     #
     # Raises the same errors as #acquire, for the lock that could not be acquired.
-    def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, keep: nil, raise_on_release_error: false, &section)
-      hold(section, keep, raise_on_release_error) do
-        begin_acquire_all(keys, wait: wait, lease: lease, min_remaining: min_remaining)
+    def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, keep: nil,
+                    raise_on_release_error: false, &block)
+      hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
+        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:)
       end
     end
 
-    # Tries once without queueing, and raises Timeout if the lock is held. Accepts +keep+ and a block like
-    # #acquire.
-    def try_acquire(key, lease: nil, keep: nil, raise_on_release_error: false, &section)
+    # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
+    def try_acquire(key, lease: nil, hold_at_least: nil, keep: nil, raise_on_release_error: false, &block)
+      acquire(key, wait: 0, lease:, hold_at_least:, keep:, raise_on_release_error:, &block)
+    end
+
+    # Takes over a detached lock from any process or language, and returns a Ticket with the same token. +grant+
+    # is a Grant, its JSON text or the parsed Hash. An Array of grants returns Tickets. Accepts +keep+ and a block
+    # like #acquire.
+    #
+    # The server confirms the grant by renewing it for +lease+ seconds. Raises NotHeld if the grant is no longer
+    # valid, WrongDomain if it belongs to another cluster, or the errors of Ticket#renew. The lock then stays
+    # detached.
+    def adopt(grant, lease: 60, keep: nil, raise_on_release_error: false, &block)
       lease = Native.seconds('lease', lease)
-      hold(section, keep, raise_on_release_error) { Acquire.new(Native.call { @native.try_acquire(key, lease) }) }
+      hold(block, keep, raise_on_release_error, abandon: true) do
+        Acquiring.new(Native.call { @native.begin_adopt(Native.grant_json(grant), lease) })
+      end
     end
 
     # Starts acquiring +key+ and returns an Acquire without blocking. Acquires of the same key queue in the
     # order they were started.
-    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil)
-      options = in_seconds(wait: wait, lease: lease, min_remaining: min_remaining)
-      Acquire.new(Native.call { @native.acquire(key, *options) })
+    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil)
+      options = native_options(wait:, lease:, min_remaining:, hold_at_least:)
+      Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
     end
 
     # Starts #acquire_all and returns an AcquireAll without blocking.
-    def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil)
+    def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil)
       raise TypeError, "keys must be an Enumerable, not #{keys.class}" unless keys.is_a?(Enumerable)
 
-      options = in_seconds(wait: wait, lease: lease, min_remaining: min_remaining)
-      AcquireAll.new(Native.call { @native.acquire_all(keys.to_a, *options) })
+      # The enumeration may be endless. The native library rejects a list that exceeds the limit.
+      keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
+      options = native_options(wait:, lease:, min_remaining:, hold_at_least:)
+      AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
     end
 
     # Releases the lock granted with this token.
     def release(key, token)
-      Native.request { @native.begin_release(key, integer('token', token, 64)) }
+      Native.request { @native.begin_release(Native.text('key', key), Native.integer('token', token, 64)) }
       nil
     end
 
@@ -126,14 +149,17 @@ module Ticketing
 
     # Returns the status of each connection, in address order.
     def connections
-      Native.call { @native.connections }.map do |seen|
-        Connection.new(**Connection.members.to_h { |name| [name, seen.public_send(name)] }).freeze
+      Native.call { @native.connections }.map do |status|
+        Connection.new(**Connection.members.to_h { |name| [name, status.public_send(name)] }).freeze
       end
     end
 
     # Closes the client gracefully, within 5 s, or 2 s if no server responds. Pending acquires fail with
     # Closed, or with Indeterminate if their outcome is unknown. Locks held by tickets are released, so first
     # detach any that must outlive the client. Idempotent.
+    #
+    # A running block keeps its lock: Ticket#lost? becomes true, and the block gets 5 s more to exit. If it is
+    # still running then, its lease is left to expire.
     def close
       Native.request { @native.begin_shutdown }
       nil
@@ -141,28 +167,29 @@ module Ticketing
 
     private
 
-    def in_seconds(named)
-      named.map { |name, secs| Native.seconds(name, secs) }
+    def native_options(options)
+      TicketingUniffi::AcquireOptions.new(**options.to_h { |name, secs| [name, Native.seconds(name, secs)] })
     end
 
-    # Starts an acquire by yielding, then runs +section+ with the ticket. Without +section+, returns the
-    # ticket.
-    def hold(section, keep, raise_on_release_error)
+    # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.
+    #
+    # +abandon+ is for a ticket that a release would not undo if the caller never receives it: an adopted one, or
+    # one with a minimum hold.
+    def hold(block, keep, raise_on_release_error, abandon:)
       keep = Native.seconds('keep', keep)
       unless keep.nil? || (0...Float::INFINITY).cover?(keep)
         # Ticket#keep validates this too, but only after the lock has been acquired.
-        raise InvalidInput, "keep is #{keep}; it must be a finite, non-negative number of seconds"
+        raise InvalidInput, "invalid keep #{keep}: expected a finite, non-negative number of seconds"
       end
 
       acquire = ticket = nil
       Native.uninterruptible { acquire = yield }
       acquire.join
       Native.uninterruptible { ticket = acquire.take }
+      ticket.start_block if block
       ticket.keep(keep) if keep
-      return section.call(ticket) if section
-
-      handed_out = true
-      ticket
+      delivered = true
+      block ? block.call(ticket) : ticket
     rescue Exception # rubocop:disable Lint/RescueException
       failed = true
       raise
@@ -170,13 +197,15 @@ module Ticketing
       if ticket.nil?
         # Has an effect only if the wait was interrupted.
         acquire&.cancel
-      elsif !handed_out
-        release_after_block(ticket, raise_on_release_error, failed)
+      elsif abandon && !delivered
+        ticket.abandon
+      elsif block || !delivered
+        end_block(ticket, raise_on_release_error, failed)
       end
     end
 
-    def release_after_block(ticket, raises, failed)
-      ticket.release unless ticket.over?
+    def end_block(ticket, raises, failed)
+      ticket.end_block
     rescue Error => e
       raise if raises && !failed
 
@@ -185,14 +214,6 @@ module Ticketing
     ensure
       # Has an effect only if the release was interrupted before it started.
       ticket.give_back
-    end
-
-    # The generated code would silently truncate a fraction.
-    def integer(name, value, bits)
-      raise TypeError, "#{name} must be an Integer, not #{value.class}" unless value.is_a?(Integer)
-      raise InvalidInput, "#{name} is #{value}; it must be 0 to 2^#{bits} - 1" unless (0...(1 << bits)).cover?(value)
-
-      value
     end
   end
 end

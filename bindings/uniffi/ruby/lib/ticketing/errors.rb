@@ -3,6 +3,9 @@
 module Ticketing
   # Base class of all errors. Each subclass calls for different handling.
   class Error < StandardError
+    TRANSIENT_KINDS = TicketingUniffi.transient_kinds.map(&:to_sym).freeze
+    private_constant :TRANSIENT_KINDS
+
     # The requested key, if it was valid.
     attr_reader :key
     # The acquire's owner ID, as sent to the server.
@@ -11,13 +14,21 @@ module Ticketing
     attr_reader :token
     # Further errors from the same multi-lock renewal or release, one Error per lock.
     attr_reader :others
+    # If the error reports a lost lock, the reason (see Kept#reason). Otherwise nil.
+    attr_reader :loss_reason
 
-    def initialize(message = nil, key: nil, owner: nil, token: nil, others: [])
+    def initialize(message = nil, key: nil, owner: nil, token: nil, others: [], loss_reason: nil)
       super(message)
       @key = key
       @owner = owner
       @token = token
       @others = others
+      @loss_reason = loss_reason
+    end
+
+    # Whether the same call may succeed later without a change to the program or its configuration.
+    def transient?
+      TRANSIENT_KINDS.include?(kind)
     end
 
     # The language-independent name of the error kind, such as +:not_connected+.
@@ -38,7 +49,7 @@ module Ticketing
   # The acquire was sent and its outcome is unknown. Do not enter the critical section; resolve the outcome
   # with #verify.
   class Indeterminate < Error
-    # The native acquire, set by the code that creates this error.
+    # The Acquire, set by the code that creates this error.
     attr_writer :acquire
 
     # Queries the outcome for up to +timeout+ seconds. Returns a Ticket, with the original acquire's lease, if
@@ -49,9 +60,7 @@ module Ticketing
     def verify(timeout = 10)
       raise InvalidInput, 'this error has no acquire to verify' unless @acquire
 
-      timeout = Native.seconds('timeout', timeout)
-      answer = Native.request { @acquire.begin_verify(timeout) }
-      Ticket.new(Native.call { @acquire.ticket }) if answer.held
+      @acquire.verify(timeout)
     end
 
     # Omits the acquire, which cannot be verified from another process.
@@ -98,7 +107,7 @@ module Ticketing
   # The acquire was cancelled.
   class Cancelled < Error; end
 
-  # The object was inherited from the parent process. Create a new Broker in each child.
+  # The ticket or acquire was inherited from the parent process, which still owns it.
   class Forked < Error; end
 
   # The client panicked, which is a bug. The outcome of the request is unknown.

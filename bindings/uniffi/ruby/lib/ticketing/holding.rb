@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Base class of Ticket and Tickets: renewal, auto-renewal and release.
+  # Base class of Ticket and Tickets: renewal, loss notification and release.
   class Holding
     include ProcessLocal
 
@@ -10,11 +10,10 @@ module Ticketing
     # The Kept returned by #keep, or nil.
     attr_reader :kept
 
-    def initialize(native) # :nodoc:
+    def initialize(native, grants) # :nodoc:
       @native = native
-      @domain = native.domain.freeze
-      @kept = nil
-      @over = false
+      @domain = grants.first.domain.freeze
+      @kept = @monitor = nil
       ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
 
@@ -38,13 +37,30 @@ module Ticketing
 
     # Auto-renews the lease until the ticket is released or detached, but for at most +up_to+ seconds from
     # now. Renewal runs on a native thread, however busy Ruby is. Returns a Kept, which reports when the lock
-    # (or any one of several) is lost.
+    # (or any one of several) is lost. Prints a warning if +up_to+ exceeds the server's <tt>--max-hold</tt>.
     #
     # Raises Unsupported if the server does not renew leases, and InvalidInput if the ticket is already
     # auto-renewed.
     def keep(up_to)
       up_to = Native.seconds('up_to', up_to)
-      Native.uninterruptible { @kept = Kept.new(Native.call { @native.keep(up_to) }) }
+      native = nil
+      Native.uninterruptible { @kept = Kept.new(native = Native.call { @native.keep(up_to) }, self) }
+      native.warning&.then { |warning| warn "ticketing: #{warning}" }
+      @kept
+    end
+
+    # Returns a Kept that reports the loss of the lock, with or without auto-renewal. Raises NotHeld if it is
+    # first called after the release.
+    def monitor
+      @kept || (@monitor ||= Kept.new(Native.call { @native.monitor }, self))
+    end
+
+    # Whether the protected work must stop: the lease is about to expire, or the client is closing. See #monitor
+    # for the reason. Always true in a forked child.
+    def lost?
+      monitor.lost?
+    rescue NotHeld, Forked => e
+      e.is_a?(Forked)
     end
 
     # Releases the lock, retrying for up to 5 s. If the caller is interrupted, the release continues in the
@@ -54,23 +70,33 @@ module Ticketing
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     def release
-      Native.request do
-        @over = true
-        @native.begin_release
-      end
+      Native.request { @native.begin_release }
       nil
     end
 
     # Releases the lock in the background, without blocking.
     def give_back
-      @over = true
       Native.call { @native.give_back }
       nil
     end
 
-    # Whether #release, #give_back or +detach+ was called. Lease expiry does not affect this.
+    # Whether #release, #give_back or +detach+ was called. Lease expiry does not affect this. Always true in a
+    # forked child.
     def over?
-      @over
+      !@native.is_owned
+    end
+
+    def start_block # :nodoc:
+      Native.call { @native.start_block }
+    end
+
+    def end_block # :nodoc:
+      Native.request { @native.begin_exit } unless over?
+    end
+
+    # Undoes the acquire or adoption, because the work never starts.
+    def abandon # :nodoc:
+      @native.abandon
     end
 
     # Returns the finalizer that runs when a ticket is garbage-collected.
@@ -79,7 +105,7 @@ module Ticketing
         # At exit, Ruby runs all remaining finalizers in arbitrary order.
         next unless Thread.main.alive? && native.remaining.positive?
 
-        name, block = describe(native)
+        name, block = describe(native.tokens.map { |lock| lock.key.inspect }.join(', '))
         native.give_back
         warn "ticketing: #{name} released mid-lease because the ticket was garbage-collected. " \
              "Use `#{block}`, or keep a reference and call `release`. To hold a lock until its lease " \
@@ -89,9 +115,8 @@ module Ticketing
 
     private
 
-    # Copies a native grant into a frozen Grant.
-    def plain(grant)
-      Grant.new(**Grant.members.to_h { |name| [name, grant.public_send(name).freeze] }).freeze
+    def detach_all
+      Native.call { @native.detach }.map { |grant| Grant.from_native(grant) }
     end
   end
 end

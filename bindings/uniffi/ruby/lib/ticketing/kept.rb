@@ -1,27 +1,33 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # The auto-renewal status of a lock, returned by Ticket#keep. It does not own the lock, so keep a reference
-  # to the ticket too.
+  # Reports the loss of a lock. Returned by Ticket#keep and Ticket#monitor. It keeps its ticket from being
+  # garbage-collected.
   #
-  # A lock is lost when another client may soon hold it: renewal failed and the lease is about to expire, the
-  # requested or server-side hold limit was reached, or the client was closed. The loss is reported before the
-  # lease expires, by a fifth of its duration or at most 2 s, so that the protected work can stop.
+  # A lock is lost when another client may soon hold it; #reason says why. The loss is reported before the lease
+  # expires, by a fifth of its duration or at most 2 s, so that the protected work can stop.
   class Kept
     include ProcessLocal
 
-    def initialize(native) # :nodoc:
+    def initialize(native, ticket) # :nodoc:
       @native = native
+      @ticket = ticket
     end
 
-    # Blocks until auto-renewal stops. Returns true if the lock is lost, false if it was released normally.
+    # Blocks until the lock is lost (true) or released normally (false).
     def lost
-      Native.request { @native.begin_lost }.lost
+      Native.request { @native.begin_lost }.lost?
     end
 
     # Whether the lock is lost. Does not block. Always true in a forked child.
     def lost?
       Native.call { @native.is_lost }
+    end
+
+    # Why the lock was lost, or nil: +:time_limit+, +:renewal_rejected+, +:renewal_unconfirmed+, +:not_held+,
+    # +:closed+ or +:lease_expiring+. Later versions may add reasons.
+    def reason
+      Native.call { @native.reason }&.to_sym
     end
   end
 end

@@ -7,13 +7,13 @@ module Ticketing
 
     class << self
       # Calls the native library. Native functions never block.
-      def call(acquire = nil)
+      def call
         yield
       rescue *ERRORS => e
-        raise translate(e, acquire), cause: nil
+        raise translate(e), cause: nil
       rescue TicketingUniffi::InternalError => e
         raise Internal, e.message, cause: nil
-      rescue EncodingError, RangeError => e
+      rescue EncodingError, RangeError, JSON::JSONError => e
         raise InvalidInput, e.message, cause: nil
       end
 
@@ -23,18 +23,35 @@ module Ticketing
         Thread.handle_interrupt(Object => :never, &block)
       end
 
-      # Starts a request and blocks until it completes.
-      def request(&start)
-        pending = nil
-        uninterruptible { pending = call(&start) }
-        IO.for_fd(pending.descriptor, autoclose: false).wait_readable
-        answer = call { pending.answer }
-        raise combined_error(answer.errors), cause: nil if answer.failed?
-
-        answer
+      # Starts a request by yielding, and blocks until it completes. An interrupt cancels it.
+      def request(acquire = nil, &start)
+        pending = result = nil
+        call do
+          # The waiter comes first, so that nothing is sent without a descriptor.
+          Waiter.use do |waiter|
+            uninterruptible { pending = start.call }
+            waiter.wait(pending)
+          end
+        end
+        result = response(pending, acquire)
       ensure
-        # Close the descriptor even when interrupted, instead of leaving it to the GC.
-        pending&.close
+        pending&.cancel unless result
+      end
+
+      # Blocks until the request completes. An interrupt does not cancel it.
+      def join(pending)
+        call { Waiter.use { |waiter| waiter.wait(pending) } }
+      end
+
+      # Takes the result of a completed request. An Indeterminate error verifies +acquire+.
+      def response(pending, acquire)
+        response = call { pending.response }
+        return response unless response.failed?
+
+        others = response.others.map { |other| translate(other) }
+        error = translate(response.error, others: others, loss_reason: response.loss_reason&.to_sym)
+        error.acquire = acquire if error.is_a?(Indeterminate)
+        raise error, cause: nil
       end
 
       # Converts a duration to a Float; nil stays nil. The native library validates the range.
@@ -45,18 +62,42 @@ module Ticketing
         value.to_f
       end
 
-      private
+      # The generated code would silently truncate a fraction.
+      def integer(name, value, bits)
+        raise TypeError, "#{name} must be an Integer, not #{value.class}" unless value.is_a?(Integer)
+        return value if (0...(1 << bits)).cover?(value)
 
-      def combined_error(errors)
-        first, *others = errors
-        translate(first, nil, others.map { |error| translate(error, nil) })
+        raise InvalidInput, "invalid #{name} #{value}: expected 0 to 2^#{bits} - 1"
       end
 
-      def translate(error, acquire, others = [])
+      # The generated code would not name the argument.
+      def string(name, value)
+        String.try_convert(value) or raise TypeError, "#{name} must be a String, not #{value.class}"
+      end
+
+      # Converts a string to UTF-8.
+      def text(name, value)
+        text = string(name, value).encode(Encoding::UTF_8)
+        text.valid_encoding? ? text : raise(EncodingError)
+      rescue EncodingError
+        raise InvalidInput, "invalid #{name}: not valid UTF-8", cause: nil
+      end
+
+      # Converts a grant, or an Array of grants, to JSON text.
+      def grant_json(grant)
+        case grant
+        when String then text('grant', grant)
+        when Hash, Grant then JSON.generate(grant.to_h)
+        when Array then "[#{grant.map { |element| grant_json(element) }.join(',')}]"
+        else raise TypeError, "grant must be a Grant, its JSON text or Hash, or an Array of these, not #{grant.class}"
+        end
+      end
+
+      private
+
+      def translate(error, **details)
         kind = Ticketing.const_get(error.class.name.split('::').last)
-        translated = kind.new(error.reason, key: error.key, owner: error.owner, token: error.token, others: others)
-        translated.acquire = acquire if kind == Indeterminate
-        translated
+        kind.new(error.reason, key: error.key, owner: error.owner, token: error.token, **details)
       end
     end
   end

@@ -1,9 +1,6 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A held lock as plain data, never released automatically. Pass its key and token to Broker#release.
-  Grant = Struct.new(:key, :token, :owner, :domain, :remaining, keyword_init: true)
-
   # A held lock.
   #
   # Release it with #release, which reports whether it was still held. A ticket that is garbage-collected
@@ -19,26 +16,24 @@ module Ticketing
     # The acquire's owner ID, as sent to the server.
     attr_reader :owner
 
-    def initialize(native) # :nodoc:
+    def initialize(native, grants) # :nodoc:
       super
-      @key = native.key.freeze
-      @token = native.token
-      @owner = native.owner
+      @key = grants.first.key.freeze
+      @token = grants.first.token
+      @owner = grants.first.owner
     end
 
-    # Converts the ticket to a Grant. The lock stays held until Broker#release is called or its lease expires.
+    # Converts the ticket to a Grant, for Broker#adopt or Broker#release. Until then, the lock stays held for the
+    # rest of its lease.
     def detach
-      grant = Native.call { @native.detach }
-      @over = true
-      plain(grant)
+      detach_all.first
     end
 
     def inspect
       "#<#{self.class} key=#{@key.inspect} token=#{@token} owner=#{@owner} remaining=#{remaining.round(3)}>"
     end
 
-    def self.describe(native) # :nodoc:
-      name = native.key.inspect
+    def self.describe(name) # :nodoc:
       ["lock #{name} was", "broker.acquire(#{name}) { … }"]
     end
     private_class_method :describe

@@ -9,25 +9,22 @@ module Ticketing
     # A hash from key to fencing token, in acquisition order (byte order of the keys).
     attr_reader :tokens
 
-    def initialize(native) # :nodoc:
+    def initialize(native, grants) # :nodoc:
       super
-      @tokens = native.tokens.to_h { |lock| [lock.key.freeze, lock.token] }.freeze
+      @tokens = grants.to_h { |grant| [grant.key.freeze, grant.token] }.freeze
     end
 
-    # Converts the tickets to one Grant per lock, in the order of #tokens. Each lock stays held until
-    # Broker#release is called or its lease expires.
+    # Converts the tickets to one Grant per lock, in the order of #tokens, for Broker#adopt or Broker#release.
+    # Until then, each lock stays held for the rest of its lease.
     def detach
-      grants = Native.call { @native.detach }
-      @over = true
-      grants.map { |grant| plain(grant) }
+      detach_all
     end
 
     def inspect
       "#<#{self.class} tokens=#{@tokens} remaining=#{remaining.round(3)}>"
     end
 
-    def self.describe(native) # :nodoc:
-      names = native.tokens.map { |lock| lock.key.inspect }.join(', ')
+    def self.describe(names) # :nodoc:
       ["locks #{names} were", "broker.acquire_all([#{names}]) { … }"]
     end
     private_class_method :describe

@@ -1,11 +1,12 @@
 # frozen_string_literal: true
 
 require 'rbconfig'
+require 'set'
 
 require_relative 'support'
 
 # Multi-lock acquire: all or none, regardless of argument order.
-class SeveralTest < Minitest::Test
+class MultiLockTest < Minitest::Test
   include Support
 
   # Maximum number of keys per call.
@@ -34,6 +35,13 @@ class SeveralTest < Minitest::Test
       assert_match(/already released or detached/, assert_raises(Ticketing::NotHeld, &attempt).message)
     end
     assert_nil result.give_back
+  end
+
+  def test_single_and_duplicate_keys_are_accepted
+    broker = connect
+    [%w[k], %w[k k], Set['k']].each do |keys|
+      assert_equal ['k'], broker.acquire_all(keys) { |held| held.tokens.keys }
+    end
   end
 
   def test_keep_and_detach
@@ -165,7 +173,7 @@ class SeveralTest < Minitest::Test
 
   def test_invalid_arguments_are_rejected
     broker = connect
-    [[[], '0'], [['k'], '1'], [Array.new(MAX_KEYS + 1, &:to_s), '33'], [%w[k another k], 'duplicate key'],
+    [[[], '0'], [Array.new(MAX_KEYS + 1, &:to_s), '33'], [['k'].cycle, 'keys'],
      [['k', ''], '2'], [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
       error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
       assert_includes error.message, message
@@ -216,7 +224,7 @@ class SeveralTest < Minitest::Test
     acquire = broker.begin_acquire_all(KEYS, wait: 200)
     reader, writer = IO.pipe
     pid = fork do
-      kinds = [-> { broker.acquire_all(KEYS) }, -> { held.release }, -> { held.renew(9) }, -> { held.keep(9) },
+      kinds = [-> { held.release }, -> { held.renew(9) }, -> { held.keep(9) },
                -> { held.detach }, -> { acquire.tickets }, -> { acquire.cancel }].map do |attempt|
         attempt.call
         'nothing'

@@ -1,0 +1,91 @@
+# frozen_string_literal: true
+
+require 'rbconfig'
+
+require_relative 'support'
+
+# The block forms during a close or a loss, and the minimum hold.
+class BlocksTest < Minitest::Test
+  include Support
+
+  CALLS = [[:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[j k]]].freeze
+
+  def test_close_waits_for_a_running_block
+    address = start_server
+    other = connect(address)
+    CALLS.each do |call|
+      broker = connect(address)
+      closing = nil
+      broker.public_send(*call, lease: 250, raise_on_release_error: true) do |held|
+        closing = Thread.new { broker.close }
+        assert_raises(Ticketing::Timeout) { other.acquire('k', wait: 1) }
+        assert held.monitor.lost
+        assert_equal [true, :closed], [held.lost?, held.monitor.reason]
+      end
+      closing.join
+      other.acquire('k').release
+    end
+  end
+
+  def test_close_in_a_signal_handler_leaves_the_lock_held
+    address = start_server
+    program = child(RbConfig.ruby, '-e', <<~'RUBY', address)
+      require 'ticketing'
+      broker = Ticketing::Broker.new(ARGV[0])
+      trap('TERM') { broker.close }
+      broker.acquire('k', lease: 250) do |ticket|
+        Process.kill('TERM', Process.pid)
+        sleep 0.01 until ticket.lost?
+        puts "lost: #{ticket.monitor.reason}"
+      end
+    RUBY
+    program.line(/lost: closed/)
+    assert_predicate program.status, :success?, program.lines.join
+    assert_raises(Ticketing::Timeout) { connect(address).acquire('k', wait: 1) }
+  end
+
+  def test_block_sees_lease_expiry_without_keep
+    broker = connect
+    error = assert_raises(Ticketing::NotHeld) do
+      broker.acquire('k', lease: 2, raise_on_release_error: true) do |ticket|
+        assert ticket.monitor.lost
+        assert_equal :lease_expiring, ticket.monitor.reason
+        Support.until('the lease to expire') { ticket.remaining.zero? }
+      end
+    end
+    assert_equal :lease_expiring, error.loss_reason
+  end
+
+  def test_released_ticket_is_not_lost
+    refute_predicate connect.acquire('k', &:itself), :lost?
+  end
+
+  def test_keep_beyond_max_hold_warns
+    broker = connect(serve('--max-hold', '300').last)
+    _, stderr = capture_io { broker.acquire('k', keep: 3600) { nil } }
+    assert_match(/ticketing: .*--max-hold/, stderr)
+  end
+
+  def test_kept_keeps_its_ticket_alive
+    broker = connect
+    # Use a separate stack, because the conservative GC treats stale stack values as references.
+    kept = Thread.new { broker.acquire('k').keep(3600) }.value
+    3.times { GC.start }
+    assert_raises(Ticketing::Timeout) { broker.acquire('k', wait: 1) }
+    refute_predicate kept, :lost?
+  end
+
+  def test_minimum_hold_outlasts_the_block
+    CALLS.each do |call|
+      broker = connect
+      broker.public_send(*call, hold_at_least: 200) { nil }
+      assert_raises(Ticketing::Timeout) { broker.try_acquire('k') }
+    end
+  end
+
+  def test_minimum_hold_does_not_apply_if_the_block_never_runs
+    broker = connect(serve('--max-hold', '0').last)
+    assert_raises(Ticketing::Unsupported) { broker.acquire('k', hold_at_least: 200, keep: 3600) { flunk } }
+    broker.acquire('k').release
+  end
+end

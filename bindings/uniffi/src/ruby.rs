@@ -1,0 +1,144 @@
+//! The exports that only the Ruby gem uses. Each `begin_` method submits a request, for a `Waiter`.
+
+use std::sync::Arc;
+
+use ticketing::ErrorKind;
+use ticketing::bridge::{ErrorInfo, MAX_KEY_LIST, Output};
+
+use crate::acquire::Place;
+use crate::broker::TicketBroker;
+use crate::error::TicketError;
+use crate::grant::Grant;
+use crate::kept::Kept;
+use crate::pending::Pending;
+use crate::settings::AcquireOptions;
+use crate::tickets::Tickets;
+
+/// The result of a request.
+#[derive(Debug, uniffi::Enum)]
+#[allow(missing_docs, reason = "internal to the gem")]
+pub enum Response {
+    Done,
+    Acquired { tickets: Arc<Tickets>, grants: Vec<Grant>, is_set: bool },
+    Position { place: Place },
+    Lost,
+    Failed { error: TicketError, others: Vec<TicketError>, loss_reason: Option<String> },
+}
+
+#[uniffi::export]
+impl Pending {
+    fn response(&self) -> Response {
+        match self.take() {
+            Ok(Output::Acquired(handle)) => Response::Acquired {
+                grants: handle.grants().into_iter().map(Grant::from).collect(),
+                is_set: handle.is_set(),
+                tickets: Arc::new(Tickets::new(handle)),
+            },
+            Ok(Output::Position(place)) => Response::Position { place: place.into() },
+            Ok(Output::Lost(_)) => Response::Lost,
+            Ok(_) => Response::Done,
+            Err(error) => Response::Failed {
+                others: error.others().iter().cloned().map(TicketError::from).collect(),
+                loss_reason: error.loss_reason().map(|reason| reason.as_str().to_owned()),
+                error: error.into(),
+            },
+        }
+    }
+
+    fn begin_place(&self) -> Self {
+        Self::submit(self.call.position())
+    }
+
+    fn begin_verify(&self, timeout: f64) -> Result<Self, TicketError> {
+        Ok(Self::submit(self.verification(timeout)?))
+    }
+}
+
+#[uniffi::export]
+impl TicketBroker {
+    fn begin_acquire(&self, key: String, options: AcquireOptions) -> Result<Pending, TicketError> {
+        Ok(Pending::submit(self.0.acquire(key, options.into()).validate()?))
+    }
+
+    fn begin_acquire_all(&self, keys: Vec<String>, options: AcquireOptions) -> Result<Pending, TicketError> {
+        Ok(Pending::submit(self.0.acquire_all(keys, options.into()).validate()?))
+    }
+
+    /// A JSON array is adopted as a set.
+    fn begin_adopt(&self, json: String, lease: f64) -> Result<Pending, TicketError> {
+        let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
+            ticketing::Grant::list_from_json(&json).map(|grants| self.0.adopt_all(grants, lease))
+        } else {
+            ticketing::Grant::from_json(&json).map(|grant| self.0.adopt(grant, lease))
+        };
+        Ok(Pending::submit(request.map_err(ErrorInfo::from)?))
+    }
+
+    fn begin_release(&self, key: String, token: u64) -> Pending {
+        Pending::submit(self.0.release(key, token))
+    }
+
+    fn begin_wait_ready(&self, timeout: f64) -> Pending {
+        Pending::submit(self.0.wait_ready(timeout))
+    }
+
+    fn begin_shutdown(&self) -> Pending {
+        Pending::submit(self.0.close())
+    }
+}
+
+/// The gem uses `Tickets` for a single lock too.
+#[uniffi::export]
+impl Tickets {
+    fn begin_renew(&self, lease: f64) -> Pending {
+        Pending::submit(self.handle.renew(lease))
+    }
+
+    fn begin_release(&self) -> Pending {
+        Pending::submit(self.handle.release())
+    }
+
+    fn begin_exit(&self) -> Pending {
+        Pending::submit(self.handle.exit())
+    }
+
+    /// `enter` without the monitor, which most blocks never need.
+    fn start_block(&self) -> Result<(), TicketError> {
+        Ok(self.handle.enter()?)
+    }
+
+    fn monitor(&self) -> Result<Kept, TicketError> {
+        Ok(Kept(self.handle.monitor()?))
+    }
+
+    fn abandon(&self) {
+        self.handle.abandon();
+    }
+
+    fn is_owned(&self) -> bool {
+        self.handle.is_owned()
+    }
+}
+
+#[uniffi::export]
+impl Kept {
+    fn begin_lost(&self) -> Pending {
+        Pending::submit(self.0.lost())
+    }
+}
+
+/// A Ruby string need not be valid UTF-8.
+#[uniffi::export]
+fn key_for_bytes(name: Vec<u8>) -> String {
+    ticketing::key_for(name)
+}
+
+#[uniffi::export]
+fn max_key_list() -> u64 {
+    MAX_KEY_LIST as u64
+}
+
+#[uniffi::export]
+fn transient_kinds() -> Vec<String> {
+    ErrorKind::ALL.iter().filter(|kind| kind.is_transient()).map(ToString::to_string).collect()
+}
