@@ -8,7 +8,8 @@
  * Threads: all functions are thread-safe, including concurrent calls with the same handle.
  *
  * Errors: functions that return int return TICKETING_OK (0) or another TICKETING_ status. The last
- * error is thread-local; see ticketing_last_message and ticketing_last_error.
+ * error is thread-local; see ticketing_last_message and ticketing_last_error. ticketing_submit and
+ * ticketing_execute also return errors as values, for callers that move between threads.
  *
  * Pointers: a required pointer that is NULL yields TICKETING_NULL_ARGUMENT. Any other pointer must
  * be valid for reads (writes, for outputs) of as many bytes as its length or size field says. A
@@ -17,6 +18,6 @@
  *
  * Durations: seconds, as double. NaN, infinite and negative values yield TICKETING_INVALID_INPUT.
  *
- * fork: a client's connections and I/O thread do not survive a fork. In the child, inherited
- * handles yield TICKETING_FORKED; open a new client there.
+ * fork: in the child, an inherited client reconnects on first use. Every other inherited handle
+ * belongs to the parent and yields TICKETING_FORKED.
  */

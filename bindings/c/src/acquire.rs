@@ -1,16 +1,16 @@
-//! Acquiring a lock.
-
-#![allow(unsafe_code, reason = "exported, with pointers of the caller")]
+//! The functions that obtain a ticket.
 
 use std::ffi::{c_char, c_int, c_void};
 
-use crate::call::{Callback, Done, start};
-use crate::failure::Failure;
-use crate::guard::{guarded, wait};
+use crate::dispatch::Done;
+use crate::failure::guarded;
+use crate::handles::{BrokerHandle, CallHandle, DetailsHandle, TicketHandle, UncertainHandle};
 use crate::options::AcquireOptions;
-use crate::raw::{Out, key as read_key, seconds};
-use crate::registry::{BrokerHandle, CallHandle, TicketHandle, here};
-use crate::ticket::keep;
+use crate::raw::Out;
+use crate::request::{
+    Request, TICKETING_OP_ACQUIRE, TICKETING_OP_ACQUIRE_ALL, TICKETING_OP_ADOPT, TICKETING_OP_PLACE,
+    TICKETING_OP_VERIFY,
+};
 
 /// Acquires a lock, blocking in the key's FIFO queue. options may be NULL for the defaults. Pass
 /// the ticket to ticketing_release, ticketing_ticket_detach or ticketing_ticket_free.
@@ -29,16 +29,7 @@ pub unsafe extern "C" fn ticketing_acquire(
     options: *const AcquireOptions,
     ticket: *mut TicketHandle,
 ) -> c_int {
-    guarded(|| {
-        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
-        let out = unsafe { Out::new(ticket, "ticket") }?;
-        let broker = here().broker(broker)?;
-        // SAFETY: as above.
-        let (key, options) = unsafe { (read_key(key, key_len)?, AcquireOptions::read(options)?) };
-        let ticket = wait(broker.broker().acquire_with(key, options))?;
-        out.set(keep(ticket.map_err(|error| Failure::told(error, &broker))?, &broker)?);
-        Ok(())
-    })
+    Request { broker, key, key_len, options, ..Request::new(TICKETING_OP_ACQUIRE) }.run_for_ticket(ticket)
 }
 
 /// Like ticketing_acquire, but never queues. Returns TICKETING_TIMEOUT if the lock is held.
@@ -50,16 +41,8 @@ pub unsafe extern "C" fn ticketing_try_acquire(
     lease: f64,
     ticket: *mut TicketHandle,
 ) -> c_int {
-    guarded(|| {
-        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
-        let out = unsafe { Out::new(ticket, "ticket") }?;
-        let broker = here().broker(broker)?;
-        // SAFETY: as above.
-        let key = unsafe { read_key(key, key_len) }?;
-        let ticket = wait(broker.broker().try_acquire(key, seconds(lease, "lease")?))?;
-        out.set(keep(ticket.map_err(|error| Failure::told(error, &broker))?, &broker)?);
-        Ok(())
-    })
+    let options = AcquireOptions { size: size_of::<AcquireOptions>(), lease, ..Default::default() };
+    ticketing_acquire(broker, key, key_len, &raw const options, ticket)
 }
 
 /// Starts an acquire without blocking; done receives the outcome. Acquires of the same key queue in
@@ -75,14 +58,112 @@ pub unsafe extern "C" fn ticketing_acquire_start(
     user_data: *mut c_void,
     call: *mut CallHandle,
 ) -> c_int {
+    Request { broker, key, key_len, options, ..Request::new(TICKETING_OP_ACQUIRE) }
+        .start(done, user_data, call)
+}
+
+/// Acquires 1 to 32 distinct locks, all or none, under one ticket. Duplicate keys are ignored.
+/// key_lens holds the key lengths, or is NULL if the keys are NUL-terminated. options may be NULL;
+/// its wait applies to the whole call.
+///
+/// Keys are acquired sequentially in byte order, so calls with overlapping keys cannot deadlock.
+/// Earlier leases are renewed while later keys are pending. If one acquire fails, the other locks
+/// are released and ticketing_last_error reports the failed key.
+///
+/// Renew, auto-renew, check, release and free the ticket like a single-lock ticket.
+/// ticketing_ticket_info_all returns each lock's token.
+///
+/// TICKETING_INDETERMINATE: treat none of the locks as held. Any that were granted are released in
+/// the background.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_acquire_all(
+    broker: BrokerHandle,
+    keys: *const *const c_char,
+    key_lens: *const usize,
+    key_count: usize,
+    options: *const AcquireOptions,
+    ticket: *mut TicketHandle,
+) -> c_int {
+    Request { broker, keys, key_lens, key_count, options, ..Request::new(TICKETING_OP_ACQUIRE_ALL) }
+        .run_for_ticket(ticket)
+}
+
+/// Starts ticketing_acquire_all without blocking; done receives the outcome. call may be NULL
+/// unless it is needed for ticketing_cancel; ticketing_place does not apply. The keys and options
+/// are copied.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_acquire_all_start(
+    broker: BrokerHandle,
+    keys: *const *const c_char,
+    key_lens: *const usize,
+    key_count: usize,
+    options: *const AcquireOptions,
+    done: Done,
+    user_data: *mut c_void,
+    call: *mut CallHandle,
+) -> c_int {
+    Request { broker, keys, key_lens, key_count, options, ..Request::new(TICKETING_OP_ACQUIRE_ALL) }
+        .start(done, user_data, call)
+}
+
+/// Queries the queue position of an asynchronous acquire, blocking for up to 5 s. Sets *place to
+/// the position (1 is the head; 0 means not queued, because the acquire is unsent or complete) and
+/// *waiters to the queue length.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_place(call: CallHandle, place: *mut u32, waiters: *mut u32) -> c_int {
     guarded(|| {
-        let callback = Callback::new(done, user_data)?;
-        let broker = here().broker(broker)?;
-        // SAFETY: each pointer is NULL or valid, as the header's preamble requires.
-        let (key, options) = unsafe { (read_key(key, key_len)?, AcquireOptions::read(options)?) };
-        let acquire = broker.broker().acquire_with(key, options);
-        let placement = Some(acquire.placement());
-        // SAFETY: as above.
-        unsafe { start(&broker, acquire, placement, keep, callback, call) }
+        let (place, waiters) = (Out::new(place, "place")?, Out::new(waiters, "waiters")?);
+        let event = Request { call, ..Request::new(TICKETING_OP_PLACE) }.run()?;
+        place.set(event.place);
+        waiters.set(event.waiters);
+        Ok(())
     })
+}
+
+/// Takes over a detached lock, whichever client or language acquired it. json is a grant, or an
+/// array of 1 to 32 grants, as ticketing_grant_to_json writes it. The server confirms each grant by
+/// renewing it for lease seconds from now; the token stays the same. Hand a grant to only one process.
+///
+/// On failure, the lock is still detached. The statuses are those of ticketing_renew, and:
+/// TICKETING_NOT_HELD: the lease has expired, the lock was released, or the grant was never issued.
+/// TICKETING_WRONG_DOMAIN: the grant comes from another fencing domain.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_adopt(
+    broker: BrokerHandle,
+    json: *const c_char,
+    json_len: usize,
+    lease: f64,
+    ticket: *mut TicketHandle,
+) -> c_int {
+    Request { broker, json, json_len, seconds: lease, ..Request::new(TICKETING_OP_ADOPT) }
+        .run_for_ticket(ticket)
+}
+
+/// Queries the leader for the outcome of an indeterminate acquire, blocking for up to timeout
+/// seconds. The uncertain handle stays valid.
+///
+/// TICKETING_OK: the lock is held with the original acquire's lease, and *ticket is set.
+/// TICKETING_NOT_ACQUIRED: the lock was not granted and never will be.
+/// TICKETING_INDETERMINATE: the outcome is still unknown; the call can be retried.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_verify(
+    uncertain: UncertainHandle,
+    timeout: f64,
+    ticket: *mut TicketHandle,
+) -> c_int {
+    let details = DetailsHandle { id: uncertain.id };
+    Request { details, seconds: timeout, ..Request::new(TICKETING_OP_VERIFY) }.run_for_ticket(ticket)
+}
+
+/// Starts ticketing_verify without blocking; done receives the outcome. call may be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_verify_start(
+    uncertain: UncertainHandle,
+    timeout: f64,
+    done: Done,
+    user_data: *mut c_void,
+    call: *mut CallHandle,
+) -> c_int {
+    let details = DetailsHandle { id: uncertain.id };
+    Request { details, seconds: timeout, ..Request::new(TICKETING_OP_VERIFY) }.start(done, user_data, call)
 }

@@ -1,20 +1,17 @@
 //! Opening, closing and querying a client.
 
-#![allow(unsafe_code, reason = "exported, with pointers of the caller")]
-
 use std::ffi::{c_char, c_int, c_uint};
-use std::sync::Arc;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use ticketing::ConnectionStatus;
-use ticketing::embed::Embedded;
+use ticketing::bridge::Client;
 
-use crate::failure::Failure;
-use crate::guard::{guarded, is_called_back, wait};
+use crate::dispatch::check_may_block;
+use crate::failure::guarded;
+use crate::handles::{BROKERS, BrokerHandle};
 use crate::options::{BrokerOptions, TICKETING_ABI_VERSION};
-use crate::raw::{Out, seconds};
-use crate::registry::{BrokerHandle, here};
-use crate::status::TICKETING_BUFFER_TOO_SMALL;
+use crate::raw::{Out, write_string};
+use crate::request::{Request, TICKETING_OP_OPEN, TICKETING_OP_WAIT_READY};
 
 /// Returns the library's ABI version. See TICKETING_ABI_VERSION.
 #[unsafe(no_mangle)]
@@ -38,15 +35,8 @@ pub unsafe extern "C" fn ticketing_broker_open(
     options: *const BrokerOptions,
     broker: *mut BrokerHandle,
 ) -> c_int {
-    guarded(|| {
-        // SAFETY: NULL, or valid for writing a handle.
-        let out = unsafe { Out::new(broker, "broker") }?;
-        // SAFETY: NULL, or valid options as described by their size and fields.
-        let builder = unsafe { BrokerOptions::read(options) }?;
-        let embedded = Embedded::start(builder)?;
-        out.set(BrokerHandle { id: here().brokers.insert(Arc::new(embedded)) });
-        Ok(())
-    })
+    let request = Request { broker_options: options, ..Request::new(TICKETING_OP_OPEN) };
+    guarded(|| Out::new(broker, "broker").and_then(|out| request.run().map(|event| out.set(event.broker))))
 }
 
 /// Closes the client gracefully. New acquires are rejected, pending acquires fail with
@@ -58,14 +48,13 @@ pub unsafe extern "C" fn ticketing_broker_open(
 /// Afterwards, the client's tickets have no lease remaining and releasing them returns
 /// TICKETING_CLOSED. Locks detached with ticketing_ticket_detach stay held.
 ///
+/// The lock of a running block (see ticketing_ticket_enter) is not released. The block is notified
+/// and has a further 5 s to exit; after that, its lease is left to expire.
+///
 /// When called from a callback, starts the shutdown and returns immediately.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_broker_close(broker: BrokerHandle) -> c_int {
-    guarded(|| {
-        let embedded = here().broker(broker)?;
-        close(&embedded);
-        Ok(())
-    })
+    guarded(|| BROKERS.get(broker.id).map(|client| close(&client)))
 }
 
 /// Closes the client like ticketing_broker_close and frees its handle. Safe while other threads are
@@ -73,25 +62,12 @@ pub extern "C" fn ticketing_broker_close(broker: BrokerHandle) -> c_int {
 /// handle is ignored.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_broker_free(broker: BrokerHandle) -> c_int {
-    guarded(|| {
-        if broker.id == 0 {
-            return Ok(());
-        }
-        let things = here();
-        let embedded = things.brokers.take(broker.id).ok_or_else(|| things.missing(broker.id, "broker"))?;
-        close(&embedded);
-        Ok(())
-    })
+    BROKERS.free(broker.id, |client| close(&client))
 }
 
-fn close(embedded: &Embedded) {
-    if is_called_back() {
-        // The callback may belong to another client, whose thread must not block on this one.
-        let broker = embedded.broker().clone();
-        embedded.submit(async move { broker.close().await }, drop);
-    } else {
-        embedded.close();
-    }
+fn close(client: &Client) {
+    // A callback may belong to another client, whose thread must not block on this one.
+    if check_may_block().is_ok() { client.join() } else { drop(client.close().submit()) }
 }
 
 /// Blocks for up to timeout seconds until a connection is ready to serve acquires.
@@ -101,12 +77,8 @@ fn close(embedded: &Embedded) {
 /// TICKETING_NOT_CONNECTED: the timeout elapsed.
 /// TICKETING_CLOSED: the client is closed.
 #[unsafe(no_mangle)]
-pub extern "C" fn ticketing_wait_ready(broker: BrokerHandle, timeout: f64) -> c_int {
-    guarded(|| {
-        let broker = here().broker(broker)?;
-        let timeout = seconds(timeout, "timeout")?;
-        wait(broker.broker().wait_ready(timeout))?.map_err(|error| Failure::told(error, &broker))
-    })
+pub unsafe extern "C" fn ticketing_wait_ready(broker: BrokerHandle, timeout: f64) -> c_int {
+    Request { broker, seconds: timeout, ..Request::new(TICKETING_OP_WAIT_READY) }.run_for_status()
 }
 
 /// Writes the connection status as a NUL-terminated JSON array, in address order. Each element has
@@ -123,30 +95,13 @@ pub unsafe extern "C" fn ticketing_connections(
     size: usize,
     length: *mut usize,
 ) -> c_int {
-    guarded(|| {
-        // SAFETY: NULL, or valid for writing a size.
-        let length = unsafe { Out::new(length, "length") }?;
-        let broker = here().broker(broker)?;
-        let list: Vec<_> = broker.broker().connections().into_iter().map(connection).collect();
-        let text = serde_json::Value::from(list).to_string();
-        length.set(text.len());
-        if text.len() >= size {
-            let message = format!("buffer too small: {size} bytes, need {}", text.len() + 1);
-            return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
-        }
-        if buffer.is_null() {
-            return Err(Failure::null("buffer"));
-        }
-        // SAFETY: the buffer has `size` bytes, which exceeds the length of the text.
-        unsafe {
-            buffer.cast::<u8>().copy_from_nonoverlapping(text.as_ptr(), text.len());
-            buffer.add(text.len()).write(0);
-        }
-        Ok(())
-    })
+    let list = || {
+        Ok(Value::from_iter(BROKERS.get(broker.id)?.connections()?.into_iter().map(connection)).to_string())
+    };
+    guarded(|| write_string((buffer, size, length), list))
 }
 
-fn connection(status: ConnectionStatus) -> serde_json::Value {
+fn connection(status: ConnectionStatus) -> Value {
     let ConnectionStatus { address, open, domain, node, leads, extension, last_error } = status;
     json!({
         "address": address,

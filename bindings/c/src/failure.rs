@@ -2,101 +2,88 @@
 
 use std::cell::RefCell;
 use std::ffi::{CString, c_int};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use ticketing::TicketError;
-use ticketing::embed::{self, Embedded};
+use ticketing::bridge::{ErrorInfo, catch_panic};
 
-use crate::status::{self, TICKETING_INVALID_INPUT, TICKETING_NULL_ARGUMENT, TICKETING_PANIC};
+use crate::status::{self, TICKETING_NULL_ARGUMENT, TICKETING_OK};
 
+/// An error with its status. Cheap to clone; clones share the strings that C points to.
+#[derive(Clone)]
 pub(crate) struct Failure {
     pub(crate) status: c_int,
-    pub(crate) message: String,
-    /// The underlying core error, if any.
-    pub(crate) about: Option<About>,
+    pub(crate) error: ErrorInfo,
+    /// Those of the error, followed by those of its `others`.
+    pub(crate) strings: Arc<[Strings]>,
 }
 
-/// A core error and the client it came from. Does not keep the client alive.
-#[derive(Clone)]
-pub(crate) struct About {
-    pub(crate) error: Arc<TicketError>,
-    pub(crate) broker: Weak<Embedded>,
+pub(crate) struct Strings {
+    pub(crate) message: CString,
+    pub(crate) key: Option<CString>,
+    pub(crate) loss_reason: Option<CString>,
+}
+
+thread_local! {
+    static LAST: RefCell<Option<Failure>> = const { RefCell::new(None) };
 }
 
 impl Failure {
     pub(crate) fn new(status: c_int, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), about: None }
+        Self { status, ..Self::invalid(message) }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        ErrorInfo::invalid(message).into()
     }
 
     pub(crate) fn null(name: &str) -> Self {
         Self::new(TICKETING_NULL_ARGUMENT, format!("{name} is NULL or zero"))
     }
 
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self::new(TICKETING_INVALID_INPUT, message)
+    /// Returns the last failure of this thread.
+    pub(crate) fn last() -> Option<Self> {
+        LAST.try_with(|last| last.borrow().clone()).ok()?
     }
 
-    pub(crate) fn panicked() -> Self {
-        Self::new(
-            TICKETING_PANIC,
-            "the ticketing library panicked (this is a bug); if the call was an acquire, its outcome is unknown",
-        )
-    }
-
-    /// Wraps an error that `broker` returned.
-    pub(crate) fn told(error: TicketError, broker: &Arc<Embedded>) -> Self {
-        let about = About { error: Arc::new(error), broker: Arc::downgrade(broker) };
-        Self {
-            status: status::of(about.error.kind()),
-            message: embed::message(&about.error),
-            about: Some(about),
-        }
+    /// Makes this the last failure of this thread, unless the thread is exiting, and returns its status.
+    pub(crate) fn record(self) -> c_int {
+        let status = self.status;
+        drop(LAST.try_with(|last| last.replace(Some(self))));
+        status
     }
 }
 
-/// For a client that could not be opened.
+impl From<ErrorInfo> for Failure {
+    fn from(error: ErrorInfo) -> Self {
+        // An interior NUL would truncate the string.
+        let c_string = |text: &str| CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default();
+        let strings = [&error].into_iter().chain(error.others()).map(|error| Strings {
+            message: c_string(error.message()),
+            key: error.key().map(c_string),
+            loss_reason: error.loss_reason().map(|reason| c_string(reason.as_str())),
+        });
+        Self { status: status::of(error.code()), strings: strings.collect(), error }
+    }
+}
+
 impl From<TicketError> for Failure {
     fn from(error: TicketError) -> Self {
-        Self::new(status::of(error.kind()), embed::message(&error))
+        ErrorInfo::from(error).into()
     }
 }
 
-/// A thread's last failure, in a form that C can read.
-pub(crate) struct Last {
-    pub(crate) status: c_int,
-    /// The strings of the failure, then those of each further error it contains.
-    pub(crate) texts: Vec<Texts>,
-    pub(crate) about: Option<About>,
+/// Runs the body of an exported function and returns its status. A panic also becomes a status.
+pub(crate) fn guarded(body: impl FnOnce() -> Result<(), Failure>) -> c_int {
+    caught(body).map_or_else(Failure::record, |()| TICKETING_OK)
 }
 
-pub(crate) struct Texts {
-    pub(crate) message: CString,
-    pub(crate) key: Option<CString>,
+/// Turns a panic into a failure.
+pub(crate) fn caught<T>(body: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    catch_panic(body)?
 }
 
-thread_local! {
-    pub(crate) static LAST: RefCell<Option<Last>> = const { RefCell::new(None) };
-}
-
-/// Records a failure and returns its status.
-pub(crate) fn set_last(failure: Failure) -> c_int {
-    let Failure { status, message, about } = failure;
-    let error = about.as_ref().map(|about| &*about.error);
-    let mut texts = vec![Texts { message: text(&message), key: error.and_then(TicketError::key).map(text) }];
-    texts.extend(
-        error
-            .into_iter()
-            .flat_map(TicketError::others)
-            .map(|other| Texts { message: text(&embed::message(other)), key: other.key().map(text) }),
-    );
-    let last = Last { status, texts, about };
-    // An exiting thread has no caller left to read it.
-    let before = LAST.try_with(|slot| slot.borrow_mut().replace(last));
-    drop(before);
-    status
-}
-
-fn text(text: &str) -> CString {
-    // An interior NUL would truncate the string.
-    CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default()
+#[test]
+fn a_panic_is_a_status() {
+    assert_eq!(guarded(|| panic!("injected")), status::TICKETING_PANIC);
 }

@@ -1,30 +1,38 @@
-//! The Ticketing client for C.
+//! The Ticketing client for C: a conversion layer over `ticketing::bridge`.
 //!
-//! This crate maps names, errors and handles. The protocol, retries and timers are all in the
-//! `ticketing` crate. The user documentation, `include/ticketing.h`, is generated from the doc comments
-//! here.
+//! The user documentation, `include/ticketing.h`, is generated from the doc comments here.
 //!
-//! * A handle is a number that is looked up in `registry`, so a handle that is freed,
-//!   stale or forged yields an error code, never a dangling pointer.
-//! * Each exported function runs inside `guard::guarded`, which catches panics.
-//! * Only `raw` and `sized` read and write raw memory.
+//! * Every operation is a `request::Request`. `dispatch` runs it on the calling thread or with a callback, and
+//!   `queue` with a completion queue. Functions such as `ticketing_acquire` only fill in a request.
+//! * A handle is a number that is looked up in `handles`, so a stale or forged one yields a status, never a
+//!   dangling pointer.
+//! * Each exported function that can fail runs inside `failure::guarded`, which catches panics.
+//! * Only `raw` and `sized` access the caller's memory. Every other unsafe function has one precondition, which
+//!   it passes on to them: its pointers are valid as the head of `ticketing.h` defines.
 
 #![allow(unreachable_pub, reason = "exported to C")]
-#![allow(clippy::missing_safety_doc, reason = "the head of ticketing.h says once what every pointer must be")]
+#![allow(unsafe_code, unsafe_op_in_unsafe_fn, clippy::missing_safety_doc, reason = "see the last item above")]
+
+// In the order of the header.
+mod status;
+
+mod broker;
 
 mod acquire;
-mod acquire_all;
-mod broker;
-mod call;
-mod failure;
-mod guard;
-mod last;
-mod options;
-mod raw;
-mod registry;
 mod release;
 mod renewal;
-mod sized;
-mod status;
 mod ticket;
-mod verify;
+
+mod error;
+mod grant;
+
+mod dispatch;
+mod event;
+mod queue;
+mod request;
+
+mod failure;
+mod handles;
+mod options;
+mod raw;
+mod sized;

@@ -1,16 +1,14 @@
 //! Client and acquire options.
 
-#![allow(unsafe_code, reason = "pointers in structs of the caller are followed here")]
-
 use std::ffi::{c_char, c_int, c_uint};
 use std::mem::offset_of;
-use std::slice;
 
-use ticketing::{Builder, Domain, TicketBroker, TlsOptions};
+use ticketing::Domain;
+use ticketing::bridge::{AcquireArgs, Config, TlsConfig};
 
 use crate::failure::Failure;
-use crate::raw::{bytes, seconds, text};
-use crate::sized::{self, Growing};
+use crate::raw::{MAX_BYTES, array, string};
+use crate::sized::{Extensible, Structs};
 
 /// The ABI version. It changes when programs must be recompiled.
 pub const TICKETING_ABI_VERSION: c_uint = 1;
@@ -20,7 +18,6 @@ const MAX_ADDRESSES: usize = 1024;
 
 /// Client options. Initialize with TICKETING_BROKER_OPTIONS_INIT.
 #[repr(C)]
-#[derive(Clone, Copy)]
 pub struct BrokerOptions {
     /// sizeof(ticketing_broker_options).
     pub size: usize,
@@ -67,7 +64,7 @@ pub struct BrokerOptions {
 /// Acquire options. Initialize with TICKETING_ACQUIRE_OPTIONS_INIT. Durations are in seconds;
 /// fractions are rounded up to whole seconds, and values are never clamped.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Default)]
 pub struct AcquireOptions {
     /// sizeof(ticketing_acquire_options).
     pub size: usize,
@@ -78,48 +75,36 @@ pub struct AcquireOptions {
     /// Minimum lease remaining when the grant arrives. With less, the lock is released and the call
     /// returns TICKETING_INSUFFICIENT_LEASE. Default: 0, which accepts any unexpired lease.
     pub min_remaining: f64,
+    /// Minimum hold, up to 250 s from the grant; a shorter lease is raised to it. An earlier release
+    /// returns immediately and takes effect then. If the client is closed or the process exits
+    /// first, the lock is held until its lease expires. Default: 0.
+    pub hold_at_least: f64,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
-unsafe impl Growing for BrokerOptions {
-    // The first version of the struct ended before this field.
+unsafe impl Extensible for BrokerOptions {
     const FIRST_SIZE: usize = offset_of!(Self, only_configured);
-
-    fn size(&mut self) -> &mut usize {
-        &mut self.size
-    }
 }
 
 // SAFETY: as above.
-unsafe impl Growing for AcquireOptions {
-    fn size(&mut self) -> &mut usize {
-        &mut self.size
-    }
+unsafe impl Extensible for AcquireOptions {
+    const FIRST_SIZE: usize = offset_of!(Self, hold_at_least);
 }
 
 impl AcquireOptions {
-    /// # Safety
-    /// The pointer is NULL, for the defaults, or meets the requirements of [`sized::read`].
-    pub(crate) unsafe fn read(from: *const Self) -> Result<ticketing::AcquireOptions, Failure> {
+    pub(crate) unsafe fn read(from: *const Self) -> Result<AcquireArgs, Failure> {
         if from.is_null() {
-            return Ok(ticketing::AcquireOptions::default());
+            return Ok(AcquireArgs::default());
         }
-        // SAFETY: guaranteed by the caller.
-        let given = unsafe { sized::read(from, "options") }?;
-        Ok(ticketing::AcquireOptions {
-            wait: seconds(given.wait, "wait")?,
-            lease: seconds(given.lease, "lease")?,
-            min_remaining: Some(seconds(given.min_remaining, "min_remaining")?),
-        })
+        let Self { wait, lease, min_remaining, hold_at_least, .. } =
+            Structs::new(from, "options")?.read(0)?;
+        Ok(AcquireArgs::new(wait, lease, min_remaining, hold_at_least))
     }
 }
 
 impl BrokerOptions {
-    /// # Safety
-    /// The pointer meets the requirements of [`sized::read`], and its pointer fields are valid.
-    pub(crate) unsafe fn read(from: *const Self) -> Result<Builder, Failure> {
-        // SAFETY: guaranteed by the caller.
-        let given = unsafe { sized::read(from, "options") }?;
+    pub(crate) unsafe fn read(from: *const Self) -> Result<Config, Failure> {
+        let given = Structs::new(from, "options")?.read(0)?;
         if given.abi_version != TICKETING_ABI_VERSION {
             return Err(Failure::invalid(format!(
                 "ABI version mismatch: the program uses {}, the library {TICKETING_ABI_VERSION}; \
@@ -127,73 +112,34 @@ impl BrokerOptions {
                 given.abi_version
             )));
         }
-        let mut builder = TicketBroker::builder();
-        // SAFETY: guaranteed by the caller.
-        for address in unsafe { given.addresses() }? {
-            // SAFETY: guaranteed by the caller.
-            let address = unsafe { text(*address, "an address") }?;
-            builder = builder.address(address.ok_or_else(|| Failure::null("an address"))?);
-        }
-        // SAFETY: guaranteed by the caller.
-        let secret = unsafe { bytes(given.secret, given.secret_len, "secret") }?;
-        // SAFETY: guaranteed by the caller.
-        let older = unsafe { bytes(given.token, given.token_len, "token") }?;
-        builder = builder.secret(secret.to_vec()).token(older.to_vec());
-        // SAFETY: guaranteed by the caller.
-        if let Some(tls) = unsafe { given.tls() }? {
-            builder = builder.tls(tls);
-        }
-        if given.has_expect_domain != 0 {
-            builder = builder.expect_domain(Domain(given.expect_domain));
-        }
-        if given.max_pending != 0 {
-            builder = builder.max_pending(given.max_pending);
-        }
-        // SAFETY: guaranteed by the caller.
-        if let Some(name) = unsafe { text(given.client_name, "client_name") }? {
-            builder = builder.client_name(name);
-        }
-        Ok(builder.only_configured(given.only_configured != 0))
-    }
+        let bytes = |from: *const u8, len, name| array(from, len, MAX_BYTES, name).map(<[u8]>::to_vec);
+        let text =
+            |from: *const c_char, name| (!from.is_null()).then(|| string(from, None, 0, name)).transpose();
 
-    /// # Safety
-    /// `addresses` is NULL or points to `address_count` pointers.
-    unsafe fn addresses<'a>(&self) -> Result<&'a [*const c_char], Failure> {
-        match (self.addresses.is_null(), self.address_count) {
-            // The core reports the error for an empty address list.
-            (_, 0) => Ok(&[]),
-            (true, _) => Err(Failure::null("addresses")),
-            (false, count) if count > MAX_ADDRESSES => {
-                Err(Failure::invalid(format!("too many addresses: {count}, maximum {MAX_ADDRESSES}")))
-            }
-            // SAFETY: guaranteed by the caller.
-            (false, count) => Ok(unsafe { slice::from_raw_parts(self.addresses, count) }),
+        let mut config = Config::default();
+        for &address in array(given.addresses, given.address_count, MAX_ADDRESSES, "addresses")? {
+            config.addresses.push(string(address, None, 0, "an address")?);
         }
-    }
+        config.secret = bytes(given.secret, given.secret_len, "secret")?.into();
+        config.legacy_secret = bytes(given.token, given.token_len, "token")?.into();
+        config.expect_domain =
+            (given.has_expect_domain != 0).then(|| Domain(given.expect_domain).to_string());
+        config.max_pending = Some(given.max_pending).filter(|&limit| limit != 0);
+        config.only_configured = given.only_configured != 0;
+        config.client_name = text(given.client_name, "client_name")?;
 
-    /// # Safety
-    /// The pointer fields are valid as documented.
-    unsafe fn tls(&self) -> Result<Option<TlsOptions>, Failure> {
-        let mut options = TlsOptions::default();
-        // SAFETY: guaranteed by the caller.
-        let (ca_file, server_name) =
-            unsafe { (text(self.ca_file, "ca_file")?, text(self.server_name, "server_name")?) };
-        options.ca_file = ca_file.map(Into::into);
-        options.server_name = server_name.map(str::to_owned);
-        if !self.ca_pem.is_null() {
-            // SAFETY: guaranteed by the caller.
-            options.ca_pem = Some(unsafe { bytes(self.ca_pem, self.ca_pem_len, "ca_pem") }?.to_vec());
+        let mut tls = TlsConfig::default();
+        tls.ca_file = text(given.ca_file, "ca_file")?.map(Into::into);
+        tls.ca_pem =
+            (!given.ca_pem.is_null()).then(|| bytes(given.ca_pem, given.ca_pem_len, "ca_pem")).transpose()?;
+        tls.server_name = text(given.server_name, "server_name")?;
+        tls.dangerously_accept_any_certificate = given.dangerously_accept_any_certificate != 0;
+        // A caller that configures a certificate must not use plaintext by accident.
+        let is_set = tls.ca_file.is_some() || tls.ca_pem.is_some() || tls.server_name.is_some();
+        if given.tls == 0 && (is_set || tls.dangerously_accept_any_certificate) {
+            return Err(Failure::invalid("TLS options are set but tls is 0; set it to 1"));
         }
-        let any = self.dangerously_accept_any_certificate != 0;
-        if self.tls == 0 {
-            // A caller that configures a certificate must not use plaintext by accident.
-            let set = ca_file.is_some() || server_name.is_some() || options.ca_pem.is_some() || any;
-            return if set {
-                Err(Failure::invalid("TLS options are set but tls is 0; set it to 1"))
-            } else {
-                Ok(None)
-            };
-        }
-        Ok(Some(if any { options.dangerously_accept_any_certificate() } else { options }))
+        config.tls = (given.tls != 0).then_some(tls);
+        Ok(config)
     }
 }

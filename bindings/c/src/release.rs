@@ -1,17 +1,10 @@
 //! Releasing locks.
 
-#![allow(unsafe_code, reason = "exported, with pointers of the caller")]
-
 use std::ffi::{c_char, c_int, c_void};
 
-use ticketing::TicketBroker;
-
-use crate::call::{Callback, Done, start};
-use crate::failure::Failure;
-use crate::guard::{guarded, may_wait, wait};
-use crate::raw::key as read_key;
-use crate::registry::{BrokerHandle, CallHandle, Held, TicketHandle, here};
-use crate::ticket::take;
+use crate::dispatch::Done;
+use crate::handles::{BrokerHandle, CallHandle, TicketHandle};
+use crate::request::{Request, TICKETING_OP_RELEASE, TICKETING_OP_RELEASE_TOKEN};
 
 /// Releases a lock and reports whether it was still held. Retries for up to 5 s on any usable
 /// connection. Frees the handle on every outcome except TICKETING_WOULD_DEADLOCK.
@@ -23,12 +16,8 @@ use crate::ticket::take;
 /// The locks of a ticketing_acquire_all ticket are released concurrently. If several fail, the
 /// status describes one of them and ticketing_last_other reports the rest.
 #[unsafe(no_mangle)]
-pub extern "C" fn ticketing_release(ticket: TicketHandle) -> c_int {
-    guarded(|| {
-        may_wait()?;
-        let Held { locks, broker, .. } = take(ticket)?;
-        wait(locks.release())?.map_err(|error| Failure::told(error, &broker))
-    })
+pub unsafe extern "C" fn ticketing_release(ticket: TicketHandle) -> c_int {
+    Request { ticket, ..Request::new(TICKETING_OP_RELEASE) }.run_for_status()
 }
 
 /// Starts a release without blocking; done receives the outcome and no ticket. Frees the handle
@@ -40,12 +29,7 @@ pub unsafe extern "C" fn ticketing_release_start(
     user_data: *mut c_void,
     call: *mut CallHandle,
 ) -> c_int {
-    guarded(|| {
-        let callback = Callback::new(done, user_data)?;
-        let Held { locks, broker, .. } = take(ticket)?;
-        // SAFETY: NULL, or valid for writing a handle.
-        unsafe { start(&broker, locks.release(), None, |(), _| Ok(TicketHandle::default()), callback, call) }
-    })
+    Request { ticket, ..Request::new(TICKETING_OP_RELEASE) }.start(done, user_data, call)
 }
 
 /// Releases the lock granted with this token, regardless of which client acquired it. Use it for
@@ -57,12 +41,7 @@ pub unsafe extern "C" fn ticketing_release_token(
     key_len: usize,
     token: u64,
 ) -> c_int {
-    guarded(|| {
-        let broker = here().broker(broker)?;
-        // SAFETY: NULL, or valid for reading `key_len` bytes.
-        let key = unsafe { read_key(key, key_len) }?;
-        wait(broker.broker().release(key, token))?.map_err(|error| Failure::told(error, &broker))
-    })
+    Request { broker, key, key_len, token, ..Request::new(TICKETING_OP_RELEASE_TOKEN) }.run_for_status()
 }
 
 /// Starts ticketing_release_token without blocking; done receives the outcome and no ticket. call
@@ -77,16 +56,6 @@ pub unsafe extern "C" fn ticketing_release_token_start(
     user_data: *mut c_void,
     call: *mut CallHandle,
 ) -> c_int {
-    guarded(|| {
-        let callback = Callback::new(done, user_data)?;
-        let broker = here().broker(broker)?;
-        // SAFETY: NULL, or valid for reading `key_len` bytes.
-        let release = release(broker.broker().clone(), unsafe { read_key(key, key_len) }?.to_owned(), token);
-        // SAFETY: NULL, or valid for writing a handle.
-        unsafe { start(&broker, release, None, |(), _| Ok(TicketHandle::default()), callback, call) }
-    })
-}
-
-async fn release(broker: TicketBroker, key: String, token: u64) -> Result<(), ticketing::TicketError> {
-    broker.release(&key, token).await
+    Request { broker, key, key_len, token, ..Request::new(TICKETING_OP_RELEASE_TOKEN) }
+        .start(done, user_data, call)
 }

@@ -3,6 +3,7 @@
 use std::ffi::{CStr, c_char, c_int};
 
 use ticketing::ErrorKind;
+use ticketing::bridge::ErrorCode;
 
 /// Success.
 pub const TICKETING_OK: c_int = 0;
@@ -46,32 +47,19 @@ pub const TICKETING_NULL_ARGUMENT: c_int = 32;
 pub const TICKETING_STALE_HANDLE: c_int = 33;
 /// A blocking function was called from a callback, which would stall the client's connections.
 pub const TICKETING_WOULD_DEADLOCK: c_int = 34;
-/// The handle was inherited through fork. Open a new client in this process.
+/// The handle belongs to the parent process. Only a client can be used after fork.
 pub const TICKETING_FORKED: c_int = 35;
 /// The buffer is too small. The required size was stored in the output argument.
 pub const TICKETING_BUFFER_TOO_SMALL: c_int = 36;
 /// The library panicked, which is a bug. If the call was an acquire, its outcome is unknown.
 pub const TICKETING_PANIC: c_int = 37;
-/// A lock auto-renewed by ticketing_keep is lost or about to expire. Stop the protected work.
+/// The lock is lost or about to expire. Stop the protected work.
 pub const TICKETING_LOST: c_int = 38;
 
-pub(crate) fn of(kind: ErrorKind) -> c_int {
-    match kind {
-        ErrorKind::Timeout => TICKETING_TIMEOUT,
-        ErrorKind::Busy => TICKETING_BUSY,
-        ErrorKind::NotConnected => TICKETING_NOT_CONNECTED,
-        ErrorKind::Indeterminate => TICKETING_INDETERMINATE,
-        ErrorKind::InsufficientLease => TICKETING_INSUFFICIENT_LEASE,
-        ErrorKind::NotHeld => TICKETING_NOT_HELD,
-        ErrorKind::ReleaseUnconfirmed => TICKETING_RELEASE_UNCONFIRMED,
-        ErrorKind::Auth => TICKETING_AUTH,
-        ErrorKind::Tls => TICKETING_TLS,
-        ErrorKind::WrongDomain => TICKETING_WRONG_DOMAIN,
-        ErrorKind::InvalidInput => TICKETING_INVALID_INPUT,
-        ErrorKind::ClientCapacity => TICKETING_CLIENT_CAPACITY,
-        ErrorKind::Closed => TICKETING_CLOSED,
-        ErrorKind::Unsupported => TICKETING_UNSUPPORTED,
-    }
+/// Returns the status that has the same language-independent name as the code.
+pub(crate) fn of(code: ErrorCode) -> c_int {
+    let has_name = |&status: &c_int| words(status).0.to_bytes() == code.as_str().as_bytes();
+    (TICKETING_TIMEOUT..=TICKETING_LOST).find(has_name).unwrap_or(TICKETING_PANIC)
 }
 
 /// Returns the language-independent name and the description of a status.
@@ -113,17 +101,16 @@ fn words(status: c_int) -> (&'static CStr, &'static CStr) {
         TICKETING_NULL_ARGUMENT => (c"null_argument", c"a pointer or a handle is NULL or zero"),
         TICKETING_STALE_HANDLE => (c"stale_handle", c"stale handle: freed, completed or never issued"),
         TICKETING_WOULD_DEADLOCK => (c"would_deadlock", c"cannot block in a callback"),
-        TICKETING_FORKED => (c"forked", c"the handle belongs to the parent process; open a new broker"),
+        TICKETING_FORKED => (c"forked", c"the handle belongs to the parent process"),
         TICKETING_BUFFER_TOO_SMALL => (c"buffer_too_small", c"the buffer is too small"),
         TICKETING_PANIC => (c"panic", c"the ticketing library panicked (this is a bug)"),
-        TICKETING_LOST => (c"lost", c"the auto-renewed lock is lost or about to expire"),
+        TICKETING_LOST => (c"lost", c"the lock is lost or about to expire"),
         _ => (c"unknown", c"unknown status code"),
     }
 }
 
 /// Returns a human-readable description of a status. The string is static and never NULL.
 #[unsafe(no_mangle)]
-#[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_strerror(status: c_int) -> *const c_char {
     words(status).1.as_ptr()
 }
@@ -131,19 +118,18 @@ pub extern "C" fn ticketing_strerror(status: c_int) -> *const c_char {
 /// Returns the language-independent name of a status, such as "not_connected". The string is static
 /// and never NULL.
 #[unsafe(no_mangle)]
-#[allow(unsafe_code, reason = "exported")]
 pub extern "C" fn ticketing_status_name(status: c_int) -> *const c_char {
     words(status).0.as_ptr()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Returns nonzero if a call that failed with this status may succeed later without a change to the
+/// program or its configuration.
+#[unsafe(no_mangle)]
+pub extern "C" fn ticketing_is_transient(status: c_int) -> c_int {
+    ErrorKind::ALL.into_iter().any(|kind| kind.is_transient() && of(ErrorCode::Kind(kind)) == status).into()
+}
 
-    #[test]
-    fn every_kind_has_a_status_with_the_shared_name() {
-        for kind in ErrorKind::ALL {
-            assert_eq!(words(of(kind)).0.to_str(), Ok(kind.as_str()));
-        }
-    }
+#[test]
+fn every_error_kind_has_a_status() {
+    assert!(ErrorKind::ALL.into_iter().all(|kind| of(ErrorCode::Kind(kind)) != TICKETING_PANIC));
 }

@@ -94,6 +94,50 @@ fn multi_lock_acquire_works() {
 }
 
 #[test]
+fn completion_queue_works() {
+    let server = Server::start(&[]);
+    for check in Check::BUILT_IN {
+        Program::new("queue.c").check(check).run(&[&server.addr().to_string()]);
+    }
+}
+
+#[test]
+fn blocks_and_grants_work() {
+    for check in Check::BUILT_IN {
+        let server = Server::start(&[]);
+        Program::new("blocks.c").check(check).run(&[&server.addr().to_string()]);
+    }
+}
+
+#[test]
+fn programs_compiled_against_the_released_header_work() {
+    let server = Server::start(&[]);
+    for source in ["layout.c", "live.c", "several.c"] {
+        Program::new(source).with_released_header().run(&[&server.addr().to_string()]);
+    }
+}
+
+/// The compiler rejects a function, constant or type that differs from its earlier declaration.
+#[test]
+fn released_declarations_are_unchanged() {
+    let released = std::fs::read_to_string(tool::tests().join("released/ticketing.h")).unwrap();
+    let constants = released.lines().filter(|line| {
+        let value = line.split(' ').nth(2);
+        line.starts_with("#define") && value.is_some_and(|value| value.parse::<u8>().is_ok())
+    });
+    let functions = &released[released.find("extern \"C\" {").unwrap()..released.rfind(");").unwrap() + 2];
+    let declarations = constants.chain(functions.lines().skip(2));
+    let source = tempfile::Builder::new().suffix(".c").tempfile().unwrap();
+    std::fs::write(
+        &source,
+        declarations.fold("#include <ticketing.h>".to_owned(), |all, line| all + "\n" + line),
+    )
+    .unwrap();
+    let mut gcc = Command::new("gcc");
+    assert_success(gcc.args(["-Werror", "-fsyntax-only", "-I"]).arg(tool::include()).arg(source.path()));
+}
+
+#[test]
 fn lock_guarantees_hold_on_cluster() {
     let cluster = Cluster::start(3, false);
     let addresses = cluster.clients();
@@ -117,7 +161,7 @@ fn renewals_pass_under_valgrind() {
 #[test]
 #[ignore = "requires valgrind"]
 fn misuse_and_locking_pass_under_valgrind() {
-    for source in ["misuse.c", "live.c", "several.c"] {
+    for source in ["misuse.c", "live.c", "several.c", "queue.c", "blocks.c"] {
         let server = Server::start(&[]);
         Program::new(source).check(Check::Valgrind).run(&[&server.addr().to_string()]);
     }
@@ -137,7 +181,7 @@ fn run_renewals(checks: &[Check]) {
 }
 
 #[test]
-fn inherited_handles_fail_fast_after_fork() {
+fn only_the_client_is_usable_after_fork() {
     let server = Server::start(&[]);
     Program::new("forked.c").run(&[&server.addr().to_string()]);
 }

@@ -4,30 +4,37 @@
  *
  * conformance start: asynchronous calls with callbacks.
  * conformance block: blocking calls, one thread each.
+ * conformance queue: ticketing_submit, with one reader thread.
  */
 #include "check.h"
 #include "json.h"
 
-
-enum { MAX_CALLS = 4096, MAX_KEYS = 32 };
+enum { MAX_CALLS = 4096, MAX_KEYS = 32, MAX_LIST = 256 };
 
 /* One call, indexed by its ID. */
 typedef struct call {
     unsigned long id;
     char *line;
     double start;
-    ticketing_broker broker;
+    ticketing_request request;
+    ticketing_acquire_options options;
+    /* The outcome kind if the call succeeds. */
+    const char *success;
     ticketing_ticket ticket;
     ticketing_call call;
     ticketing_uncertain uncertain;
+    /* The error, if it came through the queue. */
+    ticketing_details details;
     struct call *of;
-    /* For an auto-renewed ticket: whether renewal stopped, its status, and the call waiting for it. */
-    int keep_stopped, end;
+    /* For an auto-renewed ticket: whether renewal stopped, why, and the call waiting for it. */
+    int is_kept, keep_stopped;
+    char *loss_reason;
     struct call *waiter;
 } call;
 
 static call calls[MAX_CALLS];
-static int blocks;
+static enum { CALLBACKS, BLOCKING, QUEUE } form;
+static ticketing_queue queue;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER, keep_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct {
@@ -70,13 +77,25 @@ static void reply(call *of, const char *kind)
     end();
 }
 
-static void reply_failure(call *of, int status)
+/* Returns the error of a call (index 0), or one of its further errors. */
+static ticketing_error error_of(const call *of, size_t index)
 {
     ticketing_error error = TICKETING_ERROR_INIT;
-    OK(ticketing_last_error(&error));
-    CHECK(error.status == status);
+    if (of->details.id != 0) {
+        OK(ticketing_details_get(of->details, index, &error));
+    } else {
+        OK(index == 0 ? ticketing_last_error(&error) : ticketing_last_other(index - 1, &error));
+    }
+    return error;
+}
+
+static void reply_failure(call *of, int status)
+{
+    ticketing_error error = error_of(of, 0);
+    size_t i;
+    CHECK(error.status == status && !error.transient == !ticketing_is_transient(status));
     begin(of, ticketing_status_name(status));
-    printf(",\"message\":");
+    printf(",\"transient\":%s,\"message\":", error.transient ? "true" : "false");
     put_text(error.message);
     if (error.has_owner) {
         printf(",\"owner\":\"%llu\"", (unsigned long long)error.owner);
@@ -84,13 +103,9 @@ static void reply_failure(call *of, int status)
     if (error.has_token) {
         printf(",\"token\":\"%llu\"", (unsigned long long)error.token);
     }
-    if (error.others > 0) {
-        size_t i, others = error.others;
-        for (i = 0; i < others; i++) {
-            OK(ticketing_last_other(i, &error));
-            printf("%s\"%llu\"", i == 0 ? ",\"others\":[" : ",", (unsigned long long)error.token);
-        }
-        putchar(']');
+    for (i = 1; i <= error.others; i++) {
+        printf("%s\"%llu\"%s", i == 1 ? ",\"others\":[" : ",", (unsigned long long)error_of(of, i).token,
+               i == error.others ? "]" : "");
     }
     end();
 }
@@ -120,15 +135,20 @@ static double remaining_ms(ticketing_ticket ticket, ticketing_grant *grants, siz
     return least * 1000;
 }
 
+static int is_set(const call *of)
+{
+    return strcmp(of->success, "tickets") == 0;
+}
+
 static void reply_ticket(call *of)
 {
     ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
     size_t count, i;
     double left = remaining_ms(of->ticket, grants, &count);
-    begin(of, count > 1 ? "tickets" : "ticket");
+    begin(of, of->success);
     printf(",\"remaining_ms\":%.6f", left);
     put_domain(grants);
-    if (count == 1) {
+    if (!is_set(of)) {
         printf(",\"token\":\"%llu\",\"owner\":\"%llu\"", (unsigned long long)grants->token,
                (unsigned long long)grants->owner);
     } else {
@@ -142,10 +162,21 @@ static void reply_ticket(call *of)
     end();
 }
 
-/* Reports the outcome of a call: an error, a ticket, or the given kind. */
-static void reply_outcome(call *of, int status, ticketing_ticket ticket, const char *kind)
+static int flag(const call *of, const char *name)
 {
-    if (status == TICKETING_INDETERMINATE && of->uncertain.id == 0) {
+    const char *value = json_get(of->line, name);
+    return value != NULL && *value == 't';
+}
+
+/* Reports the outcome of a call. Also the callback of the _start functions. */
+static void complete(void *user_data, int status, ticketing_ticket ticket)
+{
+    call *of = user_data;
+    CHECK((ticket.id != 0) == (status == TICKETING_OK && strncmp(of->success, "ticket", 6) == 0));
+    if (ticket.id != 0 && flag(of, "block")) {
+        status = ticketing_ticket_enter(ticket);
+    }
+    if (status == TICKETING_INDETERMINATE && form != QUEUE && of->uncertain.id == 0) {
         OK(ticketing_uncertain_keep(&of->uncertain));
     }
     if (status != TICKETING_OK) {
@@ -154,39 +185,52 @@ static void reply_outcome(call *of, int status, ticketing_ticket ticket, const c
         of->ticket = ticket;
         reply_ticket(of);
     } else {
-        reply(of, kind);
+        reply(of, of->success);
     }
 }
 
-static void released(void *of, int status, ticketing_ticket ticket)
+static void reply_place(call *of, uint32_t place, uint32_t waiters)
 {
-    CHECK(ticket.id == 0);
-    reply_outcome(of, status, ticket, "released");
+    begin(of, "place");
+    printf(",\"place\":%u,\"waiters\":%u", place, waiters);
+    end();
 }
 
-static void renewed(void *of, int status, ticketing_ticket ticket)
+static void reply_text(call *of, const char *kind, const char *name, const char *text)
 {
-    CHECK(ticket.id == 0);
-    reply_outcome(of, status, ticket, "renewed");
+    begin(of, kind);
+    printf(",\"%s\":", name);
+    put_text(text);
+    end();
 }
 
-static void reply_end(call *of, int status)
+/* Returns a copy of the loss reason, or NULL after a release. */
+static char *loss_reason(const call *of, int status)
 {
     CHECK(status == TICKETING_OK || status == TICKETING_LOST);
-    reply(of, status == TICKETING_OK ? "given_back" : "lost");
+    return status == TICKETING_OK ? NULL : strdup(error_of(of, 0).loss_reason);
+}
+
+static void reply_loss(call *of, const char *reason)
+{
+    if (reason == NULL) {
+        reply(of, "given_back");
+    } else {
+        reply_text(of, "lost", "reason", reason);
+    }
 }
 
 static void on_keep_stopped(void *user_data, int status, ticketing_ticket ticket)
 {
-    call *of = user_data, *waiter;
+    call *keep = user_data, *of = keep->of, *waiter;
     pthread_mutex_lock(&keep_lock);
     CHECK(!of->keep_stopped && ticket.id == 0);
     of->keep_stopped = 1;
-    of->end = status;
+    of->loss_reason = loss_reason(keep, status);
     waiter = of->waiter;
     pthread_mutex_unlock(&keep_lock);
     if (waiter != NULL) {
-        reply_end(waiter, status);
+        reply_loss(waiter, of->loss_reason);
     }
 }
 
@@ -199,14 +243,8 @@ static void wait_for_end(call *of)
     of->of->waiter = of;
     pthread_mutex_unlock(&keep_lock);
     if (keep_stopped) {
-        reply_end(of, of->of->end);
+        reply_loss(of, of->of->loss_reason);
     }
-}
-
-static void granted(void *of, int status, ticketing_ticket ticket)
-{
-    CHECK((status == TICKETING_OK) == (ticket.id != 0));
-    reply_outcome(of, status, ticket, NULL);
 }
 
 static double number(const call *of, const char *name, double fallback)
@@ -221,12 +259,16 @@ static char *text_of(const char *object, const char *name)
     return value == NULL ? NULL : json_text(value, NULL);
 }
 
-/* Returns the key without a NUL, so that memory checkers detect an over-read. */
+/* Returns the key, if any, without a NUL, so that memory checkers detect an over-read. */
 static char *key_of(const call *of, size_t *len)
 {
-    const char *hex = json_get(of->line, "key_hex");
-    char *text = json_text(hex != NULL ? hex : json_get(of->line, "key"), len), *key;
+    const char *hex = json_get(of->line, "key_hex"), *value = hex != NULL ? hex : json_get(of->line, "key");
+    char *text, *key;
     size_t i;
+    if (value == NULL) {
+        return NULL;
+    }
+    text = json_text(value, len);
     if (hex != NULL) {
         *len /= 2;
         for (i = 0; i < *len; i++) {
@@ -262,7 +304,7 @@ static void free_all(char **texts, size_t count)
 static void open_one(call *of)
 {
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
-    const char *tls = json_get(of->line, "tls"), *verify, *requests, *only;
+    const char *tls = json_get(of->line, "tls"), *verify, *requests;
     char *addresses[16], *secret, *token, *domain, *name;
     ticketing_broker broker;
     int status, i;
@@ -292,8 +334,7 @@ static void open_one(call *of)
     }
     requests = json_get(of->line, "max_pending");
     options.max_pending = requests == NULL ? 0 : (size_t)strtoul(requests, NULL, 10);
-    only = json_get(of->line, "only_configured");
-    options.only_configured = only != NULL && *only == 't';
+    options.only_configured = flag(of, "only_configured");
     name = text_of(of->line, "client_name");
     options.client_name = name;
     status = ticketing_broker_open(&options, &broker);
@@ -320,7 +361,7 @@ static void connections(call *of)
 {
     char text[16384], *domain, *rest;
     size_t length;
-    OK(ticketing_connections(of->broker, text, sizeof text, &length));
+    OK(ticketing_connections(of->request.broker, text, sizeof text, &length));
     /* Scenarios do not expect the domain field. */
     while ((domain = strstr(text, "\"domain\":")) != NULL) {
         rest = (char *)json_end(domain + strlen("\"domain\":"));
@@ -332,158 +373,231 @@ static void connections(call *of)
     end();
 }
 
-/* Runs a blocking call on its own thread. */
-static void *block(void *argument)
+static int is_call(const call *of, const char *name)
+{
+    const char *kind = json_get(of->line, "call") + 1;
+    return strncmp(kind, name, strlen(name)) == 0 && kind[strlen(name)] == '"';
+}
+
+/* Decodes the arguments of a call. They are never freed, because the process runs only one case. */
+static void parse(call *of)
+{
+    static const struct {
+        const char *name;
+        int operation;
+        const char *seconds, *success;
+    } kinds[] = {
+        { "acquire", TICKETING_OP_ACQUIRE, "", "ticket" },
+        { "try_acquire", TICKETING_OP_ACQUIRE, "", "ticket" },
+        { "acquire_all", TICKETING_OP_ACQUIRE_ALL, "", "tickets" },
+        { "adopt", TICKETING_OP_ADOPT, "lease", "ticket" },
+        { "release", TICKETING_OP_RELEASE, "", "released" },
+        { "release_token", TICKETING_OP_RELEASE_TOKEN, "", "released" },
+        { "exit", TICKETING_OP_EXIT, "", "released" },
+        { "renew", TICKETING_OP_RENEW, "lease", "renewed" },
+        { "keep", TICKETING_OP_KEEP, "up_to", "done" },
+        { "lost", TICKETING_OP_WAIT_LOST, "", "lost" },
+        { "verify", TICKETING_OP_VERIFY, "timeout", "ticket" },
+        { "place", TICKETING_OP_PLACE, "", "place" },
+        { "wait_ready", TICKETING_OP_WAIT_READY, "timeout", "ready" },
+        { "close", TICKETING_OP_CLOSE, "", "done" },
+    };
+    ticketing_request *request = &of->request;
+    char *broker = text_of(of->line, "broker");
+    size_t i;
+    request->size = sizeof *request;
+    request->tag = of->id;
+    for (i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
+        if (is_call(of, kinds[i].name)) {
+            request->operation = kinds[i].operation;
+            request->seconds = number(of, kinds[i].seconds, 0);
+            of->success = kinds[i].success;
+        }
+    }
+    for (i = 0; broker != NULL && brokers[i].name != NULL; i++) {
+        if (strcmp(broker, brokers[i].name) == 0) {
+            request->broker = brokers[i].broker;
+        }
+    }
+    if (of->of != NULL) {
+        request->ticket = of->of->ticket;
+        request->call = of->of->call;
+        request->details = of->of->details;
+        of->uncertain = of->of->uncertain;
+    }
+    request->key = key_of(of, &request->key_len);
+    if (json_get(of->line, "keys") != NULL) {
+        char **keys = calloc(MAX_LIST, sizeof *keys);
+        request->key_count = list_of(of, "keys", keys, MAX_LIST);
+        request->keys = (const char *const *)keys;
+    }
+    if (json_get(of->line, "grant") != NULL) {
+        request->json = json_text(json_get(of->line, "grant"), &request->json_len);
+        of->success = request->json[strspn(request->json, " \r\n\t")] == '[' ? "tickets" : "ticket";
+    }
+    if (request->operation == TICKETING_OP_RELEASE_TOKEN) {
+        request->token = strtoull(json_get(of->line, "token") + 1, NULL, 10);
+    }
+    of->options.size = sizeof of->options;
+    of->options.wait = number(of, "wait", 0);
+    of->options.lease = number(of, "lease", 0);
+    of->options.min_remaining = number(of, "min_remaining", 0);
+    of->options.hold_at_least = number(of, "hold_at_least", 0);
+    request->options = &of->options;
+}
+
+/* The thread of a blocking call. */
+static void *run_blocking(void *argument)
 {
     call *of = argument;
-    const char *kind = json_get(of->line, "call");
+    const ticketing_request *r = &of->request;
     ticketing_ticket ticket = { 0 };
-    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
-    size_t len = 0;
-    char *key = json_get(of->line, "key") || json_get(of->line, "key_hex") ? key_of(of, &len) : NULL;
-    options.wait = number(of, "wait", 0);
-    options.lease = number(of, "lease", 0);
-    options.min_remaining = number(of, "min_remaining", 0);
-    if (strncmp(kind, "\"acquire_all", 12) == 0) {
-        char *keys[MAX_KEYS + 1];
-        size_t count = list_of(of, "keys", keys, MAX_KEYS + 1);
-        int status = ticketing_acquire_all(of->broker, (const char *const *)keys, NULL, count, &options, &ticket);
-        reply_outcome(of, status, ticket, NULL);
-        free_all(keys, count);
-    } else if (strncmp(kind, "\"acquire", 8) == 0) {
-        reply_outcome(of, ticketing_acquire(of->broker, key, len, &options, &ticket), ticket, NULL);
-    } else if (strncmp(kind, "\"try", 4) == 0) {
-        reply_outcome(of, ticketing_try_acquire(of->broker, key, len, options.lease, &ticket), ticket, NULL);
-    } else if (strncmp(kind, "\"release\"", 9) == 0) {
-        reply_outcome(of, ticketing_release(of->of->ticket), ticket, "released");
-    } else if (strncmp(kind, "\"release_token", 14) == 0) {
-        uint64_t token = strtoull(json_get(of->line, "token") + 1, NULL, 10);
-        reply_outcome(of, ticketing_release_token(of->broker, key, len, token), ticket, "released");
-    } else if (strncmp(kind, "\"renew", 6) == 0) {
-        reply_outcome(of, ticketing_renew(of->of->ticket, options.lease), ticket, "renewed");
-    } else if (strncmp(kind, "\"lost", 5) == 0) {
-        int status;
-        while ((status = ticketing_is_lost(of->of->ticket)) == TICKETING_OK) {
+    uint32_t place, waiters;
+    int status;
+    switch (r->operation) {
+    case TICKETING_OP_ACQUIRE:
+        status = is_call(of, "acquire") ? ticketing_acquire(r->broker, r->key, r->key_len, r->options, &ticket)
+                                        : ticketing_try_acquire(r->broker, r->key, r->key_len, of->options.lease, &ticket);
+        break;
+    case TICKETING_OP_ACQUIRE_ALL:
+        status = ticketing_acquire_all(r->broker, r->keys, NULL, r->key_count, r->options, &ticket);
+        break;
+    case TICKETING_OP_ADOPT: status = ticketing_adopt(r->broker, r->json, r->json_len, r->seconds, &ticket); break;
+    case TICKETING_OP_RELEASE: status = ticketing_release(r->ticket); break;
+    case TICKETING_OP_RELEASE_TOKEN: status = ticketing_release_token(r->broker, r->key, r->key_len, r->token); break;
+    case TICKETING_OP_EXIT: status = ticketing_ticket_exit(r->ticket); break;
+    case TICKETING_OP_RENEW: status = ticketing_renew(r->ticket, r->seconds); break;
+    case TICKETING_OP_VERIFY: status = ticketing_verify(of->uncertain, r->seconds, &ticket); break;
+    case TICKETING_OP_WAIT_READY: status = ticketing_wait_ready(r->broker, r->seconds); break;
+    case TICKETING_OP_CLOSE: status = ticketing_broker_close(r->broker); break;
+    case TICKETING_OP_WAIT_LOST:
+        while ((status = ticketing_is_lost(r->ticket)) == TICKETING_OK) {
             pause_ms(2);
         }
         /* A released ticket's handle is stale. */
-        reply_end(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status);
-    } else if (strncmp(kind, "\"verify", 7) == 0) {
-        of->uncertain = of->of->uncertain;
-        reply_outcome(of, ticketing_verify(of->of->uncertain, number(of, "timeout", 0), &ticket), ticket, NULL);
-    } else if (strncmp(kind, "\"wait_ready", 11) == 0) {
-        reply_outcome(of, ticketing_wait_ready(of->broker, number(of, "timeout", 0)), ticket, "ready");
-    } else if (strncmp(kind, "\"close", 6) == 0) {
-        reply_outcome(of, ticketing_broker_close(of->broker), ticket, "done");
-    } else {
-        uint32_t place, waiters;
-        int status = ticketing_place(of->of->call, &place, &waiters);
-        CHECK(strncmp(kind, "\"place", 6) == 0);
-        if (status != TICKETING_OK) {
-            reply_failure(of, status);
-        } else {
-            begin(of, "place");
-            printf(",\"place\":%u,\"waiters\":%u", place, waiters);
-            end();
+        reply_loss(of, loss_reason(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status));
+        return NULL;
+    default:
+        CHECK(r->operation == TICKETING_OP_PLACE);
+        if ((status = ticketing_place(r->call, &place, &waiters)) == TICKETING_OK) {
+            reply_place(of, place, waiters);
+            return NULL;
         }
     }
-    free(key);
+    complete(of, status, ticket);
     return NULL;
 }
 
-static void spawn_blocking(call *of)
+static void spawn(void *(*run)(void *), call *of)
 {
     pthread_t thread;
-    CHECK(pthread_create(&thread, NULL, block, of) == 0);
+    CHECK(pthread_create(&thread, NULL, run, of) == 0);
     pthread_detach(thread);
 }
 
-/* Starts a call asynchronously, preserving input order. Returns 0 if it has no such form. */
-static int begin_call(call *of, const char *kind)
+/* Starts a call with a callback, or on a thread if it has no such form. */
+static int start(call *of)
 {
-    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
-    size_t len = 0;
-    char *key = json_get(of->line, "key") || json_get(of->line, "key_hex") ? key_of(of, &len) : NULL;
-    int status;
-    options.wait = number(of, "wait", 0);
-    options.lease = number(of, "lease", 0);
-    options.min_remaining = number(of, "min_remaining", 0);
-    if (strncmp(kind, "\"acquire_all", 12) == 0) {
-        char *keys[MAX_KEYS + 1];
-        size_t count = list_of(of, "keys", keys, MAX_KEYS + 1);
-        status = ticketing_acquire_all_start(of->broker, (const char *const *)keys, NULL, count, &options, granted, of,
-                                             &of->call);
-        free_all(keys, count);
-    } else if (strncmp(kind, "\"acquire", 8) == 0 || strncmp(kind, "\"try", 4) == 0) {
-        status = ticketing_acquire_start(of->broker, key, len, &options, granted, of, &of->call);
-    } else if (strncmp(kind, "\"release\"", 9) == 0) {
-        status = ticketing_release_start(of->of->ticket, released, of, NULL);
-    } else if (strncmp(kind, "\"release_token", 14) == 0) {
-        uint64_t token = strtoull(json_get(of->line, "token") + 1, NULL, 10);
-        status = ticketing_release_token_start(of->broker, key, len, token, released, of, NULL);
-    } else if (strncmp(kind, "\"renew", 6) == 0) {
-        status = ticketing_renew_start(of->of->ticket, options.lease, renewed, of, NULL);
-    } else if (strncmp(kind, "\"verify", 7) == 0) {
-        of->uncertain = of->of->uncertain;
-        status = ticketing_verify_start(of->uncertain, number(of, "timeout", 0), granted, of, NULL);
-    } else {
-        free(key);
-        return 0;
+    const ticketing_request *r = &of->request;
+    switch (r->operation) {
+    case TICKETING_OP_ACQUIRE:
+        return ticketing_acquire_start(r->broker, r->key, r->key_len, r->options, complete, of, &of->call);
+    case TICKETING_OP_ACQUIRE_ALL:
+        return ticketing_acquire_all_start(r->broker, r->keys, NULL, r->key_count, r->options, complete, of, &of->call);
+    case TICKETING_OP_RELEASE: return ticketing_release_start(r->ticket, complete, of, NULL);
+    case TICKETING_OP_RELEASE_TOKEN:
+        return ticketing_release_token_start(r->broker, r->key, r->key_len, r->token, complete, of, NULL);
+    case TICKETING_OP_RENEW: return ticketing_renew_start(r->ticket, r->seconds, complete, of, NULL);
+    case TICKETING_OP_VERIFY: return ticketing_verify_start(of->uncertain, r->seconds, complete, of, NULL);
+    default: spawn(run_blocking, of); return TICKETING_OK;
     }
-    free(key);
+}
+
+static int submit(call *of)
+{
+    ticketing_details details;
+    int status = ticketing_submit(queue, &of->request, &of->call, &details);
+    /* After a success, the reader may already be using the field. */
     if (status != TICKETING_OK) {
-        reply_failure(of, status);
+        of->details = details;
     }
-    return 1;
+    return status;
+}
+
+static void *read_queue(void *unused)
+{
+    for (;;) {
+        ticketing_event event = TICKETING_EVENT_INIT;
+        size_t count;
+        call *of;
+        OK(ticketing_queue_take(queue, 60, &event, 1, &count));
+        if (count == 0) {
+            continue;
+        }
+        of = &calls[event.tag];
+        of->details = event.details;
+        if (of->request.operation == TICKETING_OP_KEEP) {
+            on_keep_stopped(of, event.status, event.ticket);
+        } else if (of->request.operation == TICKETING_OP_WAIT_LOST) {
+            reply_loss(of, loss_reason(of, event.status));
+        } else if (of->request.operation == TICKETING_OP_PLACE && event.status == TICKETING_OK) {
+            reply_place(of, event.place, event.waiters);
+        } else {
+            complete(of, event.status, event.ticket);
+        }
+    }
+    return unused;
 }
 
 static void dispatch(call *of)
 {
-    const char *kind = json_get(of->line, "call");
-    char *name = text_of(of->line, "broker");
+    const ticketing_request *r = &of->request;
+    ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
     ticketing_ticket none = { 0 };
-    int i;
-    for (i = 0; name != NULL && brokers[i].name != NULL; i++) {
-        if (strcmp(name, brokers[i].name) == 0) {
-            of->broker = brokers[i].broker;
-        }
-    }
-    free(name);
-    if (strncmp(kind, "\"broker\"", 8) == 0) {
+    char text[1024 * MAX_KEYS];
+    size_t count, length;
+    int status;
+    if (is_call(of, "broker")) {
         open_one(of);
-    } else if (strncmp(kind, "\"connections", 12) == 0) {
+    } else if (is_call(of, "connections")) {
         connections(of);
-    } else if (strncmp(kind, "\"drop", 5) == 0) {
-        ticketing_ticket_free(of->of->ticket);
+    } else if (is_call(of, "drop")) {
+        ticketing_ticket_free(r->ticket);
         reply(of, "done");
-    } else if (strncmp(kind, "\"detach", 7) == 0) {
-        ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
-        size_t count;
-        OK(ticketing_ticket_detach_all(of->of->ticket, grants, MAX_KEYS, &count));
-        reply(of, "done");
-    } else if (strncmp(kind, "\"remaining", 10) == 0) {
-        ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
-        size_t count;
-        double left = remaining_ms(of->of->ticket, grants, &count);
+    } else if (is_call(of, "detach")) {
+        OK(ticketing_ticket_detach_all(r->ticket, grants, MAX_KEYS, &count));
+        OK(is_set(of->of) ? ticketing_grants_to_json(grants, count, text, sizeof text, &length)
+                          : ticketing_grant_to_json(grants, text, sizeof text, &length));
+        reply_text(of, "done", "json", text);
+    } else if (is_call(of, "key_for")) {
+        char *name = json_text(json_get(of->line, "name"), &count);
+        OK(ticketing_key_for(name, count, text, sizeof text, &length));
+        reply_text(of, "key", "key", text);
+    } else if (is_call(of, "remaining")) {
+        double left = remaining_ms(r->ticket, grants, &count);
         begin(of, "remaining");
         printf(",\"remaining_ms\":%.6f", left);
         end();
-    } else if (strncmp(kind, "\"keep", 5) == 0) {
-        double up_to = number(of, "up_to", 0);
-        reply_outcome(of, ticketing_keep(of->of->ticket, up_to, blocks ? NULL : on_keep_stopped, of->of), none, "done");
-    } else if (!blocks && strncmp(kind, "\"lost", 5) == 0) {
-        wait_for_end(of);
-    } else if (strncmp(kind, "\"cancel", 7) == 0) {
-        if (blocks) {
-            reply(of, "inexpressible");
-        } else {
-            ticketing_cancel(of->of->call); /* it may have completed */
-            reply(of, "done");
-        }
-    } else if (blocks && strncmp(kind, "\"place", 6) == 0) {
+    } else if (is_call(of, "keep")) {
+        status = form == QUEUE ? submit(of)
+                               : ticketing_keep(r->ticket, r->seconds, form == CALLBACKS ? on_keep_stopped : NULL, of);
+        of->of->is_kept |= status == TICKETING_OK;
+        complete(of, status, none);
+    } else if (form == BLOCKING && (is_call(of, "cancel") || is_call(of, "place"))) {
         reply(of, "inexpressible");
-    } else if (blocks || !begin_call(of, kind)) {
-        spawn_blocking(of);
+    } else if (form == BLOCKING) {
+        spawn(run_blocking, of);
+    } else if (is_call(of, "lost") && of->of->is_kept) {
+        wait_for_end(of);
+    } else if (is_call(of, "cancel")) {
+        ticketing_cancel(r->call); /* it may have completed */
+        reply(of, "done");
+    } else if ((status = form == QUEUE ? submit(of) : start(of)) != TICKETING_OK) {
+        if (is_call(of, "lost") && status == TICKETING_STALE_HANDLE) {
+            reply_loss(of, NULL);
+        } else {
+            reply_failure(of, status);
+        }
     }
 }
 
@@ -492,7 +606,12 @@ int main(int argc, char **argv)
     char *line = NULL;
     size_t room = 0;
     int i;
-    blocks = argc > 1 && strcmp(argv[1], "block") == 0;
+    CHECK(argc == 2);
+    form = strcmp(argv[1], "block") == 0 ? BLOCKING : strcmp(argv[1], "queue") == 0 ? QUEUE : CALLBACKS;
+    if (form == QUEUE) {
+        OK(ticketing_queue_open(&queue));
+        spawn(read_queue, NULL);
+    }
     while (getline(&line, &room, stdin) > 0) {
         call *of;
         unsigned long id;
@@ -506,8 +625,14 @@ int main(int argc, char **argv)
         of->id = id;
         of->line = strdup(line);
         of->of = json_get(line, "of") ? &calls[strtoul(json_get(line, "of"), NULL, 10)] : NULL;
+        parse(of);
         of->start = now();
         dispatch(of);
+    }
+    for (i = 0; i < MAX_CALLS; i++) {
+        if (calls[i].line != NULL && flag(&calls[i], "block")) {
+            ticketing_ticket_free(calls[i].ticket);
+        }
     }
     for (i = 0; brokers[i].name != NULL; i++) {
         ticketing_broker_free(brokers[i].broker);

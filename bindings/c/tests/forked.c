@@ -1,9 +1,10 @@
-/* After fork, inherited handles fail fast and a new client works. Usage: forked ADDRESS... */
+/* After fork, an inherited client works and other handles fail fast. Usage: forked ADDRESS... */
 #include "check.h"
 
 #include <sys/wait.h>
 
 static ticketing_broker broker;
+static ticketing_queue queue;
 static volatile int stop;
 
 /* Keeps the handle tables busy, so that forks happen while their mutexes are held. */
@@ -21,12 +22,20 @@ static void *busy(void *unused)
 
 static int child(ticketing_ticket held, ticketing_call call, int count, char **addresses)
 {
+    ticketing_acquire_options once = { sizeof once, 0, 10, 0, 0 };
     ticketing_broker own;
     ticketing_ticket ticket;
     ticketing_grant grant = TICKETING_GRANT_INIT;
+    completion result = COMPLETION_INIT;
+    int fd;
     alarm(30); /* a hang is a failure */
-    EXPECT(TICKETING_FORKED, ticketing_acquire(broker, "k", 1, NULL, &ticket));
-    EXPECT(TICKETING_FORKED, ticketing_acquire_start(broker, "k", 1, NULL, on_complete, NULL, NULL));
+    OK(ticketing_acquire(broker, "k", 1, NULL, &ticket));
+    OK(ticketing_release(ticket));
+    OK(ticketing_acquire_start(broker, "held", 4, &once, on_complete, &result, NULL));
+    EXPECT(TICKETING_TIMEOUT, wait_for_status(&result));
+    EXPECT(TICKETING_FORKED, ticketing_queue_fd(queue, &fd));
+    EXPECT(TICKETING_FORKED, ticketing_queue_free(queue));
+    EXPECT(TICKETING_FORKED, ticketing_ticket_enter(held));
     EXPECT(TICKETING_FORKED, ticketing_release(held));
     EXPECT(TICKETING_FORKED, ticketing_ticket_info(held, &grant));
     EXPECT(TICKETING_FORKED, ticketing_ticket_check(held));
@@ -36,8 +45,8 @@ static int child(ticketing_ticket held, ticketing_call call, int count, char **a
     EXPECT(TICKETING_FORKED, ticketing_is_lost(held));
     EXPECT(TICKETING_FORKED, ticketing_ticket_free(held));
     EXPECT(TICKETING_FORKED, ticketing_cancel(call));
-    EXPECT(TICKETING_FORKED, ticketing_broker_close(broker));
-    EXPECT(TICKETING_FORKED, ticketing_broker_free(broker));
+    OK(ticketing_broker_close(broker));
+    OK(ticketing_broker_free(broker));
     own = open_broker(count, addresses);
     EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(own, "held", 4, 10, &ticket));
     OK(ticketing_acquire(own, "child", 5, NULL, &ticket));
@@ -81,6 +90,7 @@ int main(int argc, char **argv)
     servers = argv + 1;
     server_count = argc - 1;
     broker = open_broker(argc - 1, argv + 1);
+    OK(ticketing_queue_open(&queue));
     OK(ticketing_acquire(broker, "held", 4, NULL, &held));
     OK(ticketing_keep(held, 3600, NULL, NULL));
     OK(ticketing_acquire_start(broker, "held", 4, NULL, on_complete, &result, &call));
@@ -103,6 +113,7 @@ int main(int argc, char **argv)
     OK(ticketing_release(held));
     OK(wait_for_status(&result));
     OK(ticketing_release(result.ticket));
+    OK(ticketing_queue_free(queue));
     OK(ticketing_broker_free(broker));
     puts("ok");
     return 0;

@@ -14,11 +14,13 @@ int main(void)
     ticketing_acquire_options acquire_options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     ticketing_error error = TICKETING_ERROR_INIT;
+    ticketing_request request = TICKETING_REQUEST_INIT;
+    ticketing_event event = TICKETING_EVENT_INIT;
     ticketing_broker broker = { 0 };
     ticketing_call call = { 0 };
     uint64_t max_token = grant.token - 1;
     if (ticketing_broker_open(&options, &broker) == TICKETING_OK) {
         return ticketing_acquire_start(broker, "k", 1, &acquire_options, done, &max_token, &call);
     }
-    return ticketing_last_error(&error);
+    return ticketing_last_error(&error) + ticketing_execute(&request, &event);
 }

@@ -139,7 +139,7 @@ static void on_lost(void *user_data, int status, ticketing_ticket ticket)
 {
     lock *of = (lock *)((char *)user_data - offsetof(lock, end));
     CHECK(ticket.id == 0);
-    CHECK(strstr(ticketing_last_message(), "is lost: no renewal was confirmed") != NULL);
+    CHECK(strstr(ticketing_last_message(), "lost: no renewal was confirmed") != NULL);
     EXPECT(TICKETING_LOST, ticketing_is_lost(of->ticket));
     EXPECT(TICKETING_WOULD_DEADLOCK, ticketing_renew(of->ticket, 10));
     on_complete(user_data, status, ticket);

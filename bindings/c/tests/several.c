@@ -60,6 +60,29 @@ static void max_keys_in_byte_order(void)
     CHECK(is_free("all:00") && is_free("all:31"));
 }
 
+/* The limit applies to distinct keys, and a list may have only one. */
+static void lists_from_data(void)
+{
+    char names[MAX_KEYS + 1][16];
+    const char *distinct[MAX_KEYS + 1], *repeated[MAX_KEYS + 1];
+    ticketing_grant grants[2] = { TICKETING_GRANT_INIT };
+    ticketing_ticket ticket;
+    size_t count, i;
+    for (i = 0; i <= MAX_KEYS; i++) {
+        sprintf(names[i], "list:%d", (int)i);
+        distinct[i] = names[i];
+        repeated[i] = names[i % 2];
+    }
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, distinct, NULL, MAX_KEYS + 1, NULL, &ticket));
+    OK(ticketing_acquire_all(broker, repeated, NULL, MAX_KEYS + 1, NULL, &ticket));
+    OK(ticketing_ticket_info_all(ticket, grants, 2, &count));
+    CHECK(count == 2);
+    OK(ticketing_release(ticket));
+    OK(ticketing_acquire_all(broker, distinct, NULL, 1, NULL, &ticket));
+    OK(ticketing_ticket_info(ticket, grants));
+    OK(ticketing_release(ticket));
+}
+
 /* Explicit key lengths, auto-renewal and detach. */
 static void keep_and_detach(void)
 {
@@ -149,12 +172,8 @@ static void invalid_arguments(void)
     ticketing_ticket ticket;
     completion done = COMPLETION_INIT;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, NULL, NULL, 0, NULL, &ticket));
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, 1, NULL, &ticket));
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, 33, NULL, &ticket));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, SIZE_MAX, NULL, &ticket));
-    CHECK(strstr(ticketing_last_message(), "33") != NULL);
-    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, twice, NULL, 3, NULL, &ticket));
-    CHECK(strstr(ticketing_last_message(), "\"a\"") != NULL);
+    CHECK(strstr(ticketing_last_message(), "keys") != NULL);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, empty, NULL, 2, NULL, &ticket));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire_all(broker, broken, NULL, 2, NULL, &ticket));
     CHECK(strstr(ticketing_last_message(), "keys[1]") != NULL);
@@ -163,7 +182,7 @@ static void invalid_arguments(void)
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all(broker, missing, NULL, 2, NULL, &ticket));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all(broker, twice, NULL, 2, NULL, NULL));
     EXPECT(TICKETING_NULL_ARGUMENT, ticketing_acquire_all_start(broker, twice, NULL, 2, NULL, NULL, NULL, NULL));
-    OK(ticketing_acquire_all_start(broker, twice, NULL, 3, NULL, on_complete, &done, NULL));
+    OK(ticketing_acquire_all_start(broker, empty, NULL, 2, NULL, on_complete, &done, NULL));
     EXPECT(TICKETING_INVALID_INPUT, wait_for_status(&done));
     CHECK(is_free("a") && is_free("b"));
 }
@@ -172,6 +191,7 @@ int main(int argc, char **argv)
 {
     broker = open_broker(argc - 1, argv + 1);
     max_keys_in_byte_order();
+    lists_from_data();
     keep_and_detach();
     all_or_none();
     not_held();

@@ -1,4 +1,4 @@
-//! Runs the conformance scenarios through a C program, once with callbacks and once with blocking calls.
+//! Runs the conformance scenarios through a C program, with callbacks, blocking calls and a queue.
 //! `CONFORMANCE_ONLY=text` selects the cases whose name contains `text`.
 
 use std::fmt::Write as _;
@@ -26,6 +26,12 @@ fn callback_api_passes_conformance() {
 #[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
 fn blocking_api_passes_conformance() {
     run_scenarios("c-blocking", "block");
+}
+
+#[test]
+#[ignore = "slow: some scenarios wait for real timeouts of up to 15 s"]
+fn queue_api_passes_conformance() {
+    run_scenarios("c-queue", "queue");
 }
 
 fn run_scenarios(language: &str, form: &str) {

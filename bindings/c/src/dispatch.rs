@@ -1,0 +1,138 @@
+//! Runs a request on the calling thread, or with a callback.
+
+use std::cell::Cell;
+use std::ffi::{c_int, c_void};
+use std::sync::{Arc, OnceLock};
+
+use ticketing::bridge::{Call, catch_panic, fork_generation};
+
+use crate::event::Event;
+use crate::failure::{Failure, caught, guarded};
+use crate::handles::{CALLS, CallHandle, TicketHandle};
+use crate::raw::Out;
+use crate::request::{Request, TICKETING_OP_PLACE};
+use crate::sized::Structs;
+use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
+
+/// Completion callback. Invoked exactly once if the call was started with TICKETING_OK, even after
+/// a close or cancel, and never otherwise.
+///
+/// It runs on the client's I/O thread and stalls all of the client's connections, so keep it short.
+/// Functions that block on any client return TICKETING_WOULD_DEADLOCK here; starting, cancelling,
+/// freeing and querying a ticket are allowed. It may run before the function that started the call
+/// returns. It must not throw: an escaping C++ exception aborts the process.
+///
+/// status is the outcome. Unless it is TICKETING_OK, ticketing_last_message and
+/// ticketing_last_error have the details. ticket is the lock if the call acquired one, and zero
+/// otherwise. The callback takes ownership of it.
+pub type Done =
+    Option<unsafe extern "C-unwind" fn(user_data: *mut c_void, status: c_int, ticket: TicketHandle)>;
+
+thread_local! {
+    /// The fork generation in which this thread is running a callback. A child that was forked from a
+    /// callback has no connections that it could stall.
+    static CALLBACK: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Fails in a callback, where blocking would stall every connection of its client.
+pub(crate) fn check_may_block() -> Result<(), Failure> {
+    if CALLBACK.get() == Some(fork_generation()) {
+        let message = "cannot block in a callback; use a *_start function, or block on another thread";
+        return Err(Failure::new(TICKETING_WOULD_DEADLOCK, message));
+    }
+    Ok(())
+}
+
+impl Request {
+    /// Runs the request on the calling thread.
+    pub(crate) unsafe fn run(&self) -> Result<Event, Failure> {
+        if let Some(event) = self.run_immediate()? {
+            return Ok(event);
+        }
+        check_may_block()?;
+        let request = self.prepare()?;
+        if self.operation != TICKETING_OP_PLACE {
+            return Event::of(request.run()?);
+        }
+        // Only a submission is ordered after the acquire that it queries.
+        let call = request.submit();
+        let _ = call.wait(None);
+        Event::of(call.claim()?)
+    }
+
+    /// The body of a blocking function without outputs.
+    pub(crate) unsafe fn run_for_status(&self) -> c_int {
+        guarded(|| self.run().map(drop))
+    }
+
+    /// The body of a blocking function that returns a ticket.
+    pub(crate) unsafe fn run_for_ticket(&self, ticket: *mut TicketHandle) -> c_int {
+        guarded(|| Out::new(ticket, "ticket").and_then(|out| self.run().map(|event| out.set(event.ticket))))
+    }
+
+    /// The body of a function with a callback.
+    pub(crate) unsafe fn start(&self, done: Done, user_data: *mut c_void, call: *mut CallHandle) -> c_int {
+        guarded(|| {
+            let out = Out::optional(call);
+            let done = done.ok_or_else(|| Failure::null("done"))?;
+            let request = self.prepare()?;
+            let slot = Arc::new(OnceLock::new());
+            let (id, user_data) = (CALLS.insert(Arc::clone(&slot)), user_data.expose_provenance());
+            let created = |call: &Call| {
+                let _ = slot.set(call.clone());
+                out.set(CallHandle { id });
+            };
+            let callback = move |call: Call| {
+                let (status, ticket) = match finish(id, &call) {
+                    Ok(event) => (TICKETING_OK, event.ticket),
+                    Err(failure) => (failure.record(), TicketHandle::default()),
+                };
+                let outer = CALLBACK.replace(Some(fork_generation()));
+                // This does not catch foreign exceptions, which abort the process.
+                let _ =
+                    catch_panic(|| done(std::ptr::with_exposed_provenance_mut(user_data), status, ticket));
+                CALLBACK.set(outer);
+            };
+            request.submit_with(created, callback).map_err(|error| {
+                drop(CALLS.take(id));
+                out.set(CallHandle::default());
+                error.into()
+            })
+        })
+    }
+}
+
+/// Frees the handle of a completed call, and takes its result.
+pub(crate) fn finish(id: u64, call: &Call) -> Result<Event, Failure> {
+    drop(CALLS.take(id));
+    caught(|| Event::of(call.claim()?))
+}
+
+/// Runs a request on the calling thread, fills *event with its outcome and returns event->status.
+/// It blocks only if the function that the operation names does. Unless event itself is invalid,
+/// every error is in event->details, so the caller needs no thread-local state.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_execute(request: *const Request, event: *mut Event) -> c_int {
+    guarded(|| {
+        let (out, mut tag) = (Structs::new(event, "event")?, 0);
+        let outcome = caught(|| {
+            let request = Structs::new(request, "request")?.read(0)?;
+            tag = request.tag;
+            request.run()
+        });
+        let failure = outcome.as_ref().err().cloned();
+        out.write(0, &Event { tag, ..outcome.unwrap_or_else(Event::failed) });
+        failure.map_or(Ok(()), Err)
+    })
+}
+
+/// Cancels an asynchronous call. Its callback or event still follows, with TICKETING_CANCELLED or,
+/// if the call completed first, with its outcome.
+///
+/// An unsent acquire is dropped, a waiter leaves its queue, and a late grant is released. A
+/// cancelled release continues, and a cancelled renewal may still take effect. Returns
+/// TICKETING_STALE_HANDLE, which is harmless, if the outcome was already delivered.
+#[unsafe(no_mangle)]
+pub extern "C" fn ticketing_cancel(call: CallHandle) -> c_int {
+    guarded(|| call.get().map(|call| call.cancel()))
+}

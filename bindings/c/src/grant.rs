@@ -1,0 +1,180 @@
+//! Locks as plain data: grants, their JSON form, and keys.
+
+use std::ffi::{c_char, c_int};
+use std::mem::offset_of;
+
+use ticketing::bridge::{MULTI_LOCK_KEYS, seconds};
+use ticketing::{Domain, key_for};
+use ticketing_protocol::limits::MAX_KEY_BYTES;
+
+use crate::event::domain_fields;
+use crate::failure::{Failure, guarded};
+use crate::handles::{TICKETS, TicketHandle};
+use crate::raw::{MAX_BYTES, Out, array, string, write_string};
+use crate::sized::{Extensible, Structs};
+use crate::status::TICKETING_BUFFER_TOO_SMALL;
+
+/// A lock as plain data. Set size to sizeof(ticketing_grant), as TICKETING_GRANT_INIT does.
+#[repr(C)]
+pub struct Grant {
+    /// sizeof(ticketing_grant).
+    pub size: usize,
+    /// The fencing token, greater than that of every earlier grant in the domain.
+    pub token: u64,
+    /// The acquire's owner ID, as sent to the server.
+    pub owner: u64,
+    /// Lower bound on the remaining lease, in seconds; 0 once it has expired.
+    pub remaining: f64,
+    /// Nonzero if the server reported its fencing domain.
+    pub has_domain: c_int,
+    /// The fencing domain: the scope in which tokens are comparable.
+    pub domain: [u8; 16],
+    /// The key, NUL-terminated.
+    pub key: [c_char; 129],
+    /// Length of the key in bytes. A key may contain NUL.
+    pub key_len: usize,
+}
+
+// SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
+unsafe impl Extensible for Grant {
+    const FIRST_SIZE: usize = offset_of!(Self, key_len);
+}
+
+impl Grant {
+    fn of(grant: &ticketing::Grant) -> Self {
+        let (bytes, (has_domain, domain)) = (grant.key.as_bytes(), domain_fields(grant.domain));
+        let key: [_; MAX_KEY_BYTES + 1] = std::array::from_fn(|at| *bytes.get(at).unwrap_or(&0) as c_char);
+        let (token, owner, remaining) = (grant.token, grant.owner, grant.remaining.as_secs_f64());
+        Self { size: 0, token, owner, remaining, has_domain, domain, key, key_len: bytes.len() }
+    }
+
+    unsafe fn to_json(&self) -> Result<String, Failure> {
+        let terminator = || self.key.iter().take_while(|&&byte| byte != 0).count();
+        let key_len = if self.key_len == 0 { terminator() } else { self.key_len };
+        let key = string(self.key.as_ptr(), Some(key_len), MAX_KEY_BYTES, "key")?;
+        let domain = (self.has_domain != 0).then_some(Domain(self.domain));
+        let remaining = seconds("remaining", self.remaining)?;
+        Ok(ticketing::Grant { key, token: self.token, owner: self.owner, domain, remaining }.to_json())
+    }
+}
+
+unsafe fn write_one(ticket: TicketHandle, grant: *mut Grant) -> Result<(), Failure> {
+    match &TICKETS.get(ticket.id)?.handle.grants()[..] {
+        [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(only))),
+        all => Err(Failure::invalid(format!(
+            "this ticket holds {} locks; use ticketing_ticket_info_all or ticketing_ticket_detach_all",
+            all.len()
+        ))),
+    }
+}
+
+unsafe fn write_all(
+    ticket: TicketHandle,
+    to: *mut Grant,
+    room: usize,
+    count: *mut usize,
+) -> Result<(), Failure> {
+    let (count, grants) = (Out::new(count, "count")?, TICKETS.get(ticket.id)?.handle.grants());
+    count.set(grants.len());
+    if room < grants.len() {
+        let message = format!("grants is too small: capacity {room}, need {}", grants.len());
+        return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
+    }
+    let out = Structs::new(to, "grants")?;
+    grants.iter().enumerate().for_each(|(index, grant)| out.write(index, &Grant::of(grant)));
+    Ok(())
+}
+
+/// Call this after writing the grants, or a failure would lose the tokens.
+fn detach(ticket: TicketHandle) -> Result<(), Failure> {
+    Ok(TICKETS.take(ticket.id)?.handle.detach().map(drop)?)
+}
+
+/// Fills *grant with the details of a held lock, including its token and remaining lease. Returns
+/// TICKETING_INVALID_INPUT if the ticket holds several locks.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_ticket_info(ticket: TicketHandle, grant: *mut Grant) -> c_int {
+    guarded(|| write_one(ticket, grant))
+}
+
+/// Fills grants with the details of each lock from ticketing_acquire_all, in byte order of the
+/// keys, and sets *count to the number of locks. room is the capacity of grants. The size field of
+/// the first element is the stride, so initialize the array with { TICKETING_GRANT_INIT }.
+///
+/// TICKETING_BUFFER_TOO_SMALL: there are more than room locks, and grants is unchanged.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_ticket_info_all(
+    ticket: TicketHandle,
+    grants: *mut Grant,
+    room: usize,
+    count: *mut usize,
+) -> c_int {
+    guarded(|| write_all(ticket, grants, room, count))
+}
+
+/// Converts a ticket to plain data and frees its handle. The lock then stays held, even after the
+/// client is closed, until its lease expires, ticketing_release_token releases it or ticketing_adopt
+/// takes it over. Returns TICKETING_INVALID_INPUT if the ticket holds several locks.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *mut Grant) -> c_int {
+    guarded(|| write_one(ticket, grant).and_then(|()| detach(ticket)))
+}
+
+/// Detaches every lock from ticketing_acquire_all. The arguments are those of
+/// ticketing_ticket_info_all. On failure, the ticket stays valid.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_ticket_detach_all(
+    ticket: TicketHandle,
+    grants: *mut Grant,
+    room: usize,
+    count: *mut usize,
+) -> c_int {
+    guarded(|| write_all(ticket, grants, room, count).and_then(|()| detach(ticket)))
+}
+
+/// Writes a grant as the JSON object that every SDK can adopt. A key_len of 0 means that the key is
+/// NUL-terminated. The output is as for ticketing_connections; 1,024 bytes always suffice.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_grant_to_json(
+    grant: *const Grant,
+    buffer: *mut c_char,
+    size: usize,
+    length: *mut usize,
+) -> c_int {
+    guarded(|| write_string((buffer, size, length), || Structs::new(grant, "grant")?.read(0)?.to_json()))
+}
+
+/// Like ticketing_grant_to_json, but writes an array of count grants (1 to 32).
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_grants_to_json(
+    grants: *const Grant,
+    count: usize,
+    buffer: *mut c_char,
+    size: usize,
+    length: *mut usize,
+) -> c_int {
+    let list = || {
+        if !MULTI_LOCK_KEYS.contains(&count) {
+            return Err(Failure::invalid(format!("invalid count {count}: expected 1 to 32 grants")));
+        }
+        let grants = Structs::new(grants, "grants")?;
+        let objects = (0..count).map(|index| grants.read(index)?.to_json());
+        Ok(format!("[{}]", objects.collect::<Result<Vec<_>, _>>()?.join(",")))
+    };
+    guarded(|| write_string((buffer, size, length), list))
+}
+
+/// Maps any bytes to a valid key, the same in every language and version. A valid key (1 to 128
+/// bytes of UTF-8 without a space, CR or LF) is unchanged. Any other name becomes a readable prefix
+/// and a hash. The output is as for ticketing_connections; 129 bytes always suffice.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_key_for(
+    name: *const c_char,
+    name_len: usize,
+    buffer: *mut c_char,
+    size: usize,
+    length: *mut usize,
+) -> c_int {
+    let key = || array(name.cast::<u8>(), name_len, MAX_BYTES, "name").map(key_for);
+    guarded(|| write_string((buffer, size, length), key))
+}

@@ -1,0 +1,138 @@
+//! Handles, and the objects that they refer to.
+
+use std::ffi::c_int;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use ticketing::bridge::{Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
+
+use crate::failure::{Failure, guarded};
+use crate::status::{TICKETING_FORKED, TICKETING_STALE_HANDLE};
+
+/// A client, with its connections and I/O thread.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct BrokerHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+/// A held lock, or the set of locks from ticketing_acquire_all.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct TicketHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+/// A pending asynchronous call. The handle becomes stale when its callback starts or its event is
+/// taken, and needs no freeing.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct CallHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+/// An acquire whose outcome is unknown.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct UncertainHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+/// An error or a log message as a value. Read it with ticketing_details_get.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct DetailsHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+/// A completion queue.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct QueueHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
+pub(crate) static BROKERS: Registry<Client> =
+    Registry { table: Table::new(), name: "broker", survives_fork: true };
+pub(crate) static TICKETS: Registry<Arc<Ticket>> = Registry::new("ticket");
+/// A call is registered before it is submitted, because it may complete immediately.
+pub(crate) static CALLS: Registry<Arc<OnceLock<Call>>> = Registry::new("call");
+/// Also the uncertain acquires.
+pub(crate) static DETAILS: Registry<Failure> = Registry::new("error");
+
+pub(crate) struct Ticket {
+    pub(crate) handle: Handle,
+    /// Set if the ticket is auto-renewed.
+    pub(crate) kept: OnceLock<Monitor>,
+    pub(crate) is_entered: AtomicBool,
+}
+
+impl Ticket {
+    pub(crate) fn keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
+        self.handle.keep(up_to).map(|monitor| self.kept.get_or_init(|| monitor).clone())
+    }
+
+    pub(crate) fn monitor(&self) -> Result<Monitor, ErrorInfo> {
+        self.kept.get().cloned().map_or_else(|| self.handle.monitor(), Ok)
+    }
+}
+
+impl TicketHandle {
+    /// Uses the ticket. If that fails because another thread has just freed it, the handle is stale.
+    pub(crate) fn with<T>(self, body: impl FnOnce(&Ticket) -> Result<T, ErrorInfo>) -> Result<T, Failure> {
+        body(&*TICKETS.get(self.id)?).map_err(|error| TICKETS.get(self.id).err().unwrap_or(error.into()))
+    }
+}
+
+impl CallHandle {
+    pub(crate) fn get(self) -> Result<Call, Failure> {
+        CALLS.get(self.id)?.get().cloned().ok_or_else(|| CALLS.missing(self.id))
+    }
+}
+
+/// The objects of one kind, each with the fork generation that created it.
+pub(crate) struct Registry<T> {
+    table: Table<(T, u64)>,
+    name: &'static str,
+    survives_fork: bool,
+}
+
+impl<T: Clone> Registry<T> {
+    pub(crate) const fn new(name: &'static str) -> Self {
+        Self { table: Table::new(), name, survives_fork: false }
+    }
+
+    pub(crate) fn insert(&self, object: T) -> u64 {
+        self.table.insert((object, fork_generation()))
+    }
+
+    pub(crate) fn get(&self, id: u64) -> Result<T, Failure> {
+        let (object, generation) = self.table.get(id).ok_or_else(|| self.missing(id))?;
+        if self.survives_fork || generation == fork_generation() {
+            return Ok(object);
+        }
+        Err(Failure::new(TICKETING_FORKED, format!("{} {id} belongs to the parent process", self.name)))
+    }
+
+    /// Removes the object. Only one caller receives it, and the handle becomes stale.
+    pub(crate) fn take(&self, id: u64) -> Result<T, Failure> {
+        self.get(id)?;
+        self.table.remove(id).map(|(object, _)| object).ok_or_else(|| self.missing(id))
+    }
+
+    /// The body of a `free` function.
+    pub(crate) fn free(&self, id: u64, dispose: impl FnOnce(T)) -> c_int {
+        guarded(|| if id == 0 { Ok(()) } else { self.take(id).map(dispose) })
+    }
+
+    pub(crate) fn missing(&self, id: u64) -> Failure {
+        let message = format!("stale {} handle {id}: freed, completed or never issued", self.name);
+        if id == 0 { Failure::null(self.name) } else { Failure::new(TICKETING_STALE_HANDLE, message) }
+    }
+}

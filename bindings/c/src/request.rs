@@ -1,0 +1,154 @@
+//! Requests: the one description of every operation, however it is run.
+
+use std::ffi::{c_char, c_int};
+use std::sync::atomic::Ordering;
+
+use ticketing::Grant;
+use ticketing::bridge::{self, Client, Output};
+use ticketing_protocol::limits::MAX_KEY_BYTES;
+
+use crate::event::Event;
+use crate::failure::Failure;
+use crate::handles::{BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, TICKETS, TicketHandle};
+use crate::options::{AcquireOptions, BrokerOptions};
+use crate::raw::{self, MAX_BYTES};
+use crate::sized::Extensible;
+
+/// ticketing_acquire, with broker, key and options.
+pub const TICKETING_OP_ACQUIRE: c_int = 1;
+/// ticketing_acquire_all, with broker, keys and options.
+pub const TICKETING_OP_ACQUIRE_ALL: c_int = 2;
+/// ticketing_adopt, with broker, json and seconds (the lease).
+pub const TICKETING_OP_ADOPT: c_int = 3;
+/// ticketing_release, with ticket.
+pub const TICKETING_OP_RELEASE: c_int = 4;
+/// ticketing_release_token, with broker, key and token.
+pub const TICKETING_OP_RELEASE_TOKEN: c_int = 5;
+/// ticketing_ticket_exit, with ticket.
+pub const TICKETING_OP_EXIT: c_int = 6;
+/// ticketing_renew, with ticket and seconds (the lease).
+pub const TICKETING_OP_RENEW: c_int = 7;
+/// ticketing_keep, with ticket and seconds (up_to), followed by TICKETING_OP_WAIT_LOST.
+pub const TICKETING_OP_KEEP: c_int = 8;
+/// Waits until ticket is lost (TICKETING_LOST) or released, detached or freed (TICKETING_OK). Works
+/// with and without auto-renewal. Cancelling the wait does not affect the ticket.
+pub const TICKETING_OP_WAIT_LOST: c_int = 9;
+/// ticketing_verify, with details (of an indeterminate acquire) and seconds (the timeout).
+pub const TICKETING_OP_VERIFY: c_int = 10;
+/// ticketing_place, with call.
+pub const TICKETING_OP_PLACE: c_int = 11;
+/// ticketing_wait_ready, with broker and seconds (the timeout).
+pub const TICKETING_OP_WAIT_READY: c_int = 12;
+/// ticketing_broker_close, with broker. Other calls of the client may complete after this one.
+pub const TICKETING_OP_CLOSE: c_int = 13;
+/// ticketing_broker_open, with broker_options. Only for ticketing_execute.
+pub const TICKETING_OP_OPEN: c_int = 14;
+/// ticketing_ticket_check, with ticket. Only for ticketing_execute.
+pub const TICKETING_OP_CHECK: c_int = 15;
+/// ticketing_ticket_enter, with ticket. Only for ticketing_execute.
+pub const TICKETING_OP_ENTER: c_int = 16;
+/// ticketing_is_lost, with ticket. Only for ticketing_execute.
+pub const TICKETING_OP_IS_LOST: c_int = 17;
+
+/// An operation and its arguments, for ticketing_submit or ticketing_execute. Initialize with
+/// TICKETING_REQUEST_INIT. Each TICKETING_OP_ constant names the function that defines its behaviour
+/// and the fields that it reads; it ignores the others.
+#[repr(C)]
+#[derive(Default)]
+pub struct Request {
+    /// sizeof(ticketing_request).
+    pub size: usize,
+    /// A TICKETING_OP_ constant.
+    pub operation: c_int,
+    /// Any number. It is copied to the event.
+    pub tag: u64,
+    pub broker: BrokerHandle,
+    pub ticket: TicketHandle,
+    pub call: CallHandle,
+    pub details: DetailsHandle,
+    pub key: *const c_char,
+    pub key_len: usize,
+    pub keys: *const *const c_char,
+    /// NULL if the keys are NUL-terminated.
+    pub key_lens: *const usize,
+    pub key_count: usize,
+    /// NULL for the defaults.
+    pub options: *const AcquireOptions,
+    pub broker_options: *const BrokerOptions,
+    pub json: *const c_char,
+    pub json_len: usize,
+    pub token: u64,
+    pub seconds: f64,
+}
+
+// SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
+unsafe impl Extensible for Request {}
+
+impl Request {
+    pub(crate) fn new(operation: c_int) -> Self {
+        Self { operation, ..Self::default() }
+    }
+
+    /// Converts an operation that may have to wait.
+    pub(crate) unsafe fn prepare(&self) -> Result<bridge::Request, Failure> {
+        let &Self { ticket, seconds, .. } = self;
+        let client = || BROKERS.get(self.broker.id);
+        let key = || raw::string(self.key, Some(self.key_len), MAX_KEY_BYTES, "key");
+        let keys = || raw::keys(self.keys, self.key_lens, self.key_count);
+        let request = match self.operation {
+            TICKETING_OP_ACQUIRE => client()?.acquire(key()?, AcquireOptions::read(self.options)?),
+            TICKETING_OP_ACQUIRE_ALL => client()?.acquire_all(keys()?, AcquireOptions::read(self.options)?),
+            TICKETING_OP_ADOPT => {
+                let json = raw::string(self.json, Some(self.json_len), MAX_BYTES, "json")?;
+                if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
+                    client()?.adopt_all(Grant::list_from_json(&json)?, seconds)
+                } else {
+                    client()?.adopt(Grant::from_json(&json)?, seconds)
+                }
+            }
+            TICKETING_OP_RELEASE => TICKETS.take(ticket.id)?.handle.release(),
+            TICKETING_OP_RELEASE_TOKEN => client()?.release(key()?, self.token),
+            TICKETING_OP_EXIT => TICKETS.take(ticket.id)?.handle.exit(),
+            TICKETING_OP_RENEW => ticket.with(|ticket| ticket.handle.renew(seconds).validate())?,
+            TICKETING_OP_KEEP => ticket.with(|ticket| ticket.keep(seconds))?.lost(),
+            TICKETING_OP_WAIT_LOST => ticket.with(|ticket| Ok(ticket.monitor()?.lost()))?,
+            TICKETING_OP_VERIFY => DETAILS.get(self.details.id)?.error.verify(seconds),
+            TICKETING_OP_PLACE => self.call.get()?.position(),
+            TICKETING_OP_WAIT_READY => client()?.wait_ready(seconds),
+            TICKETING_OP_CLOSE => client()?.close(),
+            other => {
+                return Err(Failure::invalid(format!("operation {other} is unknown or cannot be submitted")));
+            }
+        };
+        Ok(request.validate()?)
+    }
+
+    /// Runs an operation that never waits. Returns `None` for any other.
+    pub(crate) unsafe fn run_immediate(&self) -> Result<Option<Event>, Failure> {
+        let mut event = Event::default();
+        // A ticket that fails the check or cannot be entered no longer owns its locks.
+        let free = |_: &Failure| drop(TICKETS.take(self.ticket.id));
+        match self.operation {
+            TICKETING_OP_OPEN => {
+                event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);
+            }
+            TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.handle.check()).inspect_err(free)?,
+            TICKETING_OP_ENTER => {
+                self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?;
+                TICKETS.get(self.ticket.id)?.is_entered.store(true, Ordering::Release);
+            }
+            TICKETING_OP_IS_LOST => {
+                let loss = self.ticket.with(|ticket| {
+                    if ticket.kept.get().is_none() && !ticket.is_entered.load(Ordering::Acquire) {
+                        let message = "auto-renewal is not enabled; call ticketing_keep or ticketing_ticket_enter first";
+                        return Err(bridge::ErrorInfo::invalid(message));
+                    }
+                    Ok(ticket.monitor()?.loss())
+                });
+                event = Event::of(loss?.map_or(Output::Done, Output::Lost))?;
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(event))
+    }
+}
