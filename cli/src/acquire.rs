@@ -1,20 +1,20 @@
 //! `ticketing acquire` and `ticketing release`: hold a lock beyond the lifetime of one process.
 
-use std::borrow::Cow;
+use std::slice;
 
-use comfy_table::{Table, presets};
 use serde_json::json;
-use ticketing::{AcquireOptions, Ticket};
+use ticketing::{AcquireOptions, Grant, Ticket};
 
 use crate::args::{Acquire, Connection, Release};
 use crate::failure::Failure;
-use crate::grant;
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::signals::Signals;
+use crate::{grant, grant_format};
 
 /// Acquires a lock, prints the grant and leaves the lock held. Returns the exit code.
 pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -> Result<u8, Failure> {
+    args.validate()?;
     runtime()?.block_on(async {
         let broker = connection.broker()?;
         let mut signals =
@@ -24,7 +24,8 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             lease: args.request.lease,
             min_remaining: args.request.min_remaining,
         };
-        let result = match grant::wait_for(&broker, &args.key, options, &mut signals).await {
+        let acquire = grant::wait_for(&broker, &args.key, options);
+        let result = match grant::interruptible(acquire, slice::from_ref(&args.key), &mut signals).await {
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
         };
@@ -36,56 +37,24 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
 /// Prints the grant. Releases the lock if printing fails, because the caller would have no token to
 /// release it with.
 async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result<u8, Failure> {
-    let text = match format {
-        _ if token_only => ticket.token().to_string(),
-        Format::Human => render_text(&ticket),
-        Format::Json => render_json(&ticket),
-    };
+    let (key, token) = (ticket.key().to_owned(), ticket.token());
+    let grant =
+        Grant { key, token, owner: ticket.owner(), domain: ticket.domain(), remaining: ticket.remaining() };
+    let text = if token_only { token.to_string() } else { grant_format::render(&grant, format) };
     if let Err(error) = output::try_line(&text) {
-        let (key, token) = (ticket.key().to_owned(), ticket.token());
         // Report the write error even if the release fails too.
         let _ = ticket.release().await;
-        return Err(Failure::system("cannot print the token (lock released)", error).with_lock(&key, token));
+        return Err(
+            Failure::system("cannot print the token (lock released)", error).with_lock(&grant.key, token)
+        );
     }
     let _ = ticket.detach();
     Ok(0)
 }
 
-fn render_text(ticket: &Ticket) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
-    table.add_row(["key", ticket.key()]);
-    table.add_row(["token", &ticket.token().to_string()]);
-    table.add_row(["owner", &ticket.owner().to_string()]);
-    table.add_row(["domain", &ticket.domain().map_or("unknown".to_owned(), |domain| domain.to_string())]);
-    table.add_row(["remaining", &format!("{:.1} s", ticket.remaining().as_secs_f64())]);
-    table.add_row([
-        "release",
-        &format!("ticketing release {} --token {}", quoted(ticket.key()), ticket.token()),
-    ]);
-    table.trim_fmt()
-}
-
-/// Quotes a word for a POSIX shell.
-fn quoted(word: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+,".contains(c);
-    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', "'\\''")).into() }
-}
-
-fn render_json(ticket: &Ticket) -> String {
-    json!({
-        "key": ticket.key(),
-        // Strings, because many JSON parsers cannot represent 64-bit integers.
-        "token": ticket.token().to_string(),
-        "owner": ticket.owner().to_string(),
-        "domain": ticket.domain().map(|domain| domain.to_string()),
-        "remaining_ms": u64::try_from(ticket.remaining().as_millis()).unwrap_or(u64::MAX),
-    })
-    .to_string()
-}
-
 /// Releases a lock by token. Returns the exit code.
 pub(crate) fn release(args: &Release, connection: &Connection, format: Format) -> Result<u8, Failure> {
+    args.validate()?;
     // clap requires --token unless --force is given. No valid token is 0.
     let token = args.token.unwrap_or_default();
     runtime()?.block_on(async {
@@ -102,16 +71,4 @@ pub(crate) fn release(args: &Release, connection: &Connection, format: Format) -
         broker.close().await;
         Ok(result.map(|()| 0)?)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_shell_quoted() {
-        assert_eq!(quoted("seat:12/row-a"), "seat:12/row-a");
-        assert_eq!(quoted("$(reboot);"), "'$(reboot);'");
-        assert_eq!(quoted("it's"), "'it'\\''s'");
-    }
 }

@@ -1,6 +1,8 @@
 //! Command-line arguments and help text.
 
+mod hints;
 mod operator;
+mod validate;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -13,6 +15,7 @@ use clap::{
     ValueEnum,
 };
 
+pub(crate) use crate::args::hints::with_hints;
 pub(crate) use crate::args::operator::{AdminAddresses, ForcedReleases, Ls, Show, Sort, Status, Top};
 use crate::duration;
 use crate::exit::{self, Exit};
@@ -62,10 +65,10 @@ const NO_ADMIN_ADDRESS: &str = "this command uses the admin address, which --ser
 
 const MAIN_EXAMPLES: &str = "\
 Examples:
-  Run the nightly job on one host at a time; the others wait up to 30 s:
-    ticketing lock nightly -- /usr/local/bin/nightly.sh
-  Do not wait; exit code 102 means that the lock is already held:
-    ticketing lock nightly --wait 0 -- ./nightly.sh; echo $?
+  Run one deployment at a time; the others wait up to 30 s:
+    ticketing lock deploy -- ./deploy.sh
+  Run a cron job once, although every host starts it; the others exit with 102:
+    ticketing lock nightly --wait 0 --hold-at-least 1m -- ./nightly.sh
   Check which servers are reachable:
     ticketing --server lock1:5225,lock2:5225 ping
 
@@ -151,7 +154,9 @@ pub(crate) struct Output {
 pub(crate) enum Command {
     Lock(Lock),
     Acquire(Acquire),
+    Renew(Renew),
     Release(Release),
+    KeyFor(KeyFor),
     Ls(Ls),
     Show(Show),
     ForcedReleases(ForcedReleases),
@@ -170,6 +175,8 @@ impl Command {
             Self::Ls(_) | Self::Show(_) | Self::ForcedReleases(_) | Self::Status(_) | Self::Top(_) => true,
             Self::Lock(_)
             | Self::Acquire(_)
+            | Self::Renew(_)
+            | Self::KeyFor(_)
             | Self::Ping(_)
             | Self::Bench(_)
             | Self::Completions(_)
@@ -221,6 +228,8 @@ impl Request {
 #[command(after_help = LOCK_HELP, after_long_help = format!("{LOCK_HELP}\n\n{}", exit::table()))]
 pub(crate) struct Lock {
     /// Lock key: 1 to 128 bytes, no spaces or line breaks. Multiple keys are acquired all or nothing.
+    ///
+    /// `ticketing key-for` maps any name to a valid key. A repeated key is locked once.
     #[arg(required = true, value_name = "KEY")]
     pub(crate) keys: Vec<String>,
 
@@ -231,12 +240,20 @@ pub(crate) struct Lock {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) grace: Option<Duration>,
 
-    /// Auto-renew the lease while the command runs, for at most this long.
+    /// Auto-renew the lease so that the command can run for this long.
     ///
     /// For work that exceeds the maximum lease or has an unknown duration. --lease then
     /// determines how soon the lock is released if this host crashes.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) keep: Option<Duration>,
+
+    /// Keep the lock held for at least this long, even if the command ends earlier: at most 250 s.
+    ///
+    /// Stops a host with a late clock from repeating a short cron job; use it with
+    /// --wait 0. ticketing exits when the command ends, whatever its exit code, and
+    /// the lease expires shortly after this time.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) hold_at_least: Option<Duration>,
 
     /// Command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
@@ -249,9 +266,9 @@ Environment of the command:
   TICKETING_TOKEN    fencing token of this grant, greater than all earlier ones
   TICKETING_DOMAIN   fencing domain within which tokens are comparable
 
-With multiple locks (up to 32), each has its own token. Keys and tokens are
-numbered in command-line order: TICKETING_KEY_1, TICKETING_TOKEN_1,
-TICKETING_KEY_2, and so on. TICKETING_KEY and TICKETING_TOKEN are then unset.
+Each lock (up to 32) has its own token. Keys and tokens are also numbered in
+command-line order: TICKETING_KEY_1, TICKETING_TOKEN_1, TICKETING_KEY_2, and so
+on. With multiple locks, TICKETING_KEY and TICKETING_TOKEN are unset.
 Such invocations cannot deadlock, regardless of the order of their keys.
 
 Pass the token to the protected resource, which should reject any token lower
@@ -275,13 +292,14 @@ Examples:
     ticketing lock account:7 account:12 -- ./transfer.sh
   Pass the fencing token to SQL, to reject a stale holder:
     ticketing lock report -- sh -c 'psql -v token=$TICKETING_TOKEN -f report.sql'
-  Run a cron job on one host; the others exit immediately with 102:
-    ticketing lock nightly --quiet --wait 0 --lease 4m -- ./nightly.sh";
+  Run a cron job once, on hosts whose clocks differ by less than a minute:
+    ticketing lock nightly --quiet --wait 0 --hold-at-least 1m --lease 4m -- ./nightly.sh";
 
 /// Acquire a lock and leave it held.
 ///
 /// The lock is not tied to a process: it is held until `ticketing release` or until
-/// its lease expires. Prefer `ticketing lock` if the work is a single command.
+/// its lease expires. `ticketing renew` extends the lease. Prefer `ticketing lock`
+/// if the work is a single command.
 #[derive(Args, Debug)]
 #[command(after_help = ACQUIRE_HELP)]
 pub(crate) struct Acquire {
@@ -298,6 +316,7 @@ pub(crate) struct Acquire {
 
 const ACQUIRE_HELP: &str = "\
 In JSON, token and owner are strings: many parsers cannot represent 64-bit integers.
+`ticketing renew` and the `adopt` call of every SDK accept the JSON.
 
 Examples:
   Hold a lock across several steps of a script:
@@ -306,6 +325,50 @@ Examples:
     ticketing release migration --token \"$token\"
   Show all fields of the grant:
     ticketing --json acquire migration | jq .";
+
+/// Extend the lease of a held lock, from any host.
+///
+/// The token does not change, and a lease is never shortened. Prints the grant as
+/// `ticketing acquire` does. Exits with 108 if the lock is no longer held with this
+/// token, and with 103 if the server's --max-hold does not allow the full lease.
+#[derive(Args, Debug)]
+#[command(
+    override_usage = "ticketing renew [OPTIONS] <KEY> --token <N>\n       ticketing renew [OPTIONS] [GRANT]"
+)]
+#[command(after_help = "\
+Examples:
+  ticketing renew migration --token 1929438249810722816 --lease 2m
+  ticketing acquire migration > grant.json
+  ticketing renew --lease 2m < grant.json")]
+pub(crate) struct Renew {
+    /// With --token, the lock key. Otherwise a grant, or an array of grants, as JSON from
+    /// `ticketing acquire` or an SDK. If omitted or `-`, the JSON is read from stdin.
+    #[arg(value_name = "KEY|GRANT")]
+    pub(crate) lock: Option<String>,
+
+    /// Fencing token of the grant.
+    #[arg(long, value_name = "N", requires = "lock")]
+    pub(crate) token: Option<u64>,
+
+    /// New lease, counted from now: 1 to 250 s.
+    ///
+    /// If more than this remains, the lease is extended to at most twice the remaining time.
+    #[arg(long, value_name = "DURATION", default_value = "60", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) lease: Duration,
+}
+
+/// Print the lock key for any name.
+///
+/// A valid key is printed unchanged. Any other name (with spaces, or over 128 bytes)
+/// is shortened and gets a hash. The result equals that of `key_for` in every SDK.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  ticketing lock \"$(ticketing key-for -- \"file:$path\")\" -- gzip \"$path\"")]
+pub(crate) struct KeyFor {
+    /// Name of the resource.
+    pub(crate) name: OsString,
+}
 
 /// Release a lock by token from any host, or by force.
 ///
@@ -329,15 +392,15 @@ pub(crate) struct Release {
     /// Lock key.
     pub(crate) key: String,
 
-    /// Fencing token of the grant.
+    /// Fencing token of the grant. Required unless --force is given.
     #[arg(long, value_name = "N", group = "which")]
     pub(crate) token: Option<u64>,
 
-    /// Release the lock regardless of its holder, through the admin API.
+    /// Release the lock regardless of its holder, through the admin API. A --reason is required.
     #[arg(long, requires = "reason", group = "which")]
     pub(crate) force: bool,
 
-    /// Reason for the forced release, recorded in the server log.
+    /// Reason for the forced release, recorded in the server log. Required with --force.
     #[arg(long, value_name = "TEXT", requires = "force")]
     pub(crate) reason: Option<String>,
 

@@ -2,25 +2,42 @@
 
 use std::time::Duration;
 
-/// Parses `30`, `1.5`, `250ms`, `30s`, `2m` or `1h`. A bare number is in seconds.
+/// Parses `30`, `1.5`, `250ms`, `2m`, `1d`, `10min` or `1h30m`. A bare number is in seconds.
 /// The error lists the accepted forms.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    // Allowing only digits and dots rules out negative numbers, NaN and infinity.
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit_secs = match unit {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err(invalid()),
-    };
-    let number: f64 = number.parse().map_err(|_| invalid())?;
-    Duration::try_from_secs_f64(number * unit_secs).map_err(|_| invalid())
+    let secs = if text.chars().all(is_numeric) { text.parse().ok() } else { sum_of_parts(text) };
+    secs.and_then(|secs| Duration::try_from_secs_f64(secs).ok()).ok_or_else(|| {
+        "expected a duration in seconds or with a unit: 30, 1.5, 250ms, 30s, 2m, 1h30m, 1d".to_owned()
+    })
 }
 
-fn invalid() -> String {
-    "expected a duration in seconds or with a unit: 30, 1.5, 250ms, 30s, 2m, 1h".to_owned()
+/// Adds up numbers with units, in seconds.
+fn sum_of_parts(mut text: &str) -> Option<f64> {
+    let mut secs = 0.0;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
+        let (unit, rest) = rest.split_at(rest.find(is_numeric).unwrap_or(rest.len()));
+        secs += number.parse::<f64>().ok()? * unit_secs(unit)?;
+        text = rest;
+    }
+    Some(secs)
+}
+
+/// Allowing only digits and dots rules out negative numbers, NaN and infinity.
+const fn is_numeric(c: char) -> bool {
+    c.is_ascii_digit() || c == '.'
+}
+
+fn unit_secs(unit: &str) -> Option<f64> {
+    Some(match unit {
+        "ms" => 0.001,
+        "s" | "sec" | "secs" | "second" | "seconds" => 1.0,
+        "m" | "min" | "mins" | "minute" | "minutes" => 60.0,
+        "h" | "hr" | "hrs" | "hour" | "hours" => 3600.0,
+        "d" | "day" | "days" => 86_400.0,
+        "w" | "week" | "weeks" => 604_800.0,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -40,6 +57,11 @@ mod tests {
             ("2m", 120_000),
             ("0.5m", 30_000),
             ("1h", 3_600_000),
+            ("1d", 86_400_000),
+            ("2w", 1_209_600_000),
+            ("10min", 600_000),
+            ("1h30m", 5_400_000),
+            ("1m0.5s", 60_500),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -56,7 +78,10 @@ mod tests {
             "1e3",
             "nan",
             "inf",
-            "1d",
+            "1y",
+            "1M",
+            "1h30",
+            "1h-5m",
             "1 s",
             "1s ",
             "1.2.3",

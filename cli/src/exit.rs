@@ -20,7 +20,7 @@ pub(crate) enum Exit {
     Violation = 80,
     /// the wait timed out; the lock was not acquired
     Timeout = 102,
-    /// the server rejected the request as busy; retry later
+    /// the server rejected the request as busy, or limited a renewal
     Busy = 103,
     /// no server was reachable within the wait; no request was sent
     NotConnected = 104,
@@ -30,7 +30,7 @@ pub(crate) enum Exit {
     Lost = 106,
     /// the grant arrived with too little of its lease remaining
     InsufficientLease = 107,
-    /// the lock was no longer held with this token at release
+    /// the lock to release or renew was not held with this token
     NotHeld = 108,
     /// no response to the release; the lock is released at lease expiry at the latest
     ReleaseUnconfirmed = 109,

@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::io;
 
 use serde_json::json;
-use ticketing::TicketError;
+use ticketing::{LossReason, TicketError};
 
 use crate::exit::{self, Exit};
 use crate::output::{self, Format};
@@ -18,6 +18,7 @@ pub(crate) struct Failure {
     key: Option<String>,
     owner: Option<u64>,
     token: Option<u64>,
+    loss_reason: Option<LossReason>,
 }
 
 impl Failure {
@@ -29,6 +30,7 @@ impl Failure {
             key: None,
             owner: None,
             token: None,
+            loss_reason: None,
         }
     }
 
@@ -50,6 +52,11 @@ impl Failure {
     pub(crate) fn with_lock(mut self, key: &str, token: u64) -> Self {
         self.key = Some(key.to_owned());
         self.token = Some(token);
+        self
+    }
+
+    pub(crate) const fn with_loss_reason(mut self, reason: LossReason) -> Self {
+        self.loss_reason = Some(reason);
         self
     }
 
@@ -82,9 +89,12 @@ impl Failure {
             "exit_code": self.code,
             "message": self.message,
         });
-        for (name, value) in
-            [("key", self.key.clone()), ("owner", number(self.owner)), ("token", number(self.token))]
-        {
+        for (name, value) in [
+            ("key", self.key.clone()),
+            ("owner", number(self.owner)),
+            ("token", number(self.token)),
+            ("reason", self.loss_reason.map(|reason| reason.as_str().to_owned())),
+        ] {
             if let Some(value) = value {
                 object[name] = value.into();
             }

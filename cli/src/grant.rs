@@ -1,4 +1,4 @@
-//! Waits for a grant. Signals cancel the wait, and a terminal shows the queue position.
+//! Waits for a grant. A terminal shows the queue position.
 
 use std::convert::Infallible;
 use std::future;
@@ -27,46 +27,45 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Acquires the lock. Anything but a confirmed grant is an error. A termination signal cancels the request.
+/// Acquires the lock. Anything but a confirmed grant is an error.
 pub(crate) async fn wait_for(
     broker: &TicketBroker,
     key: &str,
     options: AcquireOptions,
-    signals: &mut Signals,
 ) -> Result<Ticket, Failure> {
-    let attempt = async |options| acquire(broker, key, options).await;
-    interruptible(queue(attempt, options), &format!("{key:?}"), signals).await
+    queue(async |options| acquire(broker, key, options).await, options).await
 }
 
-/// Like [`wait_for`], for one or more locks.
+/// Like [`wait_for`], for one or more locks. A repeated key is acquired once.
 pub(crate) async fn wait_for_all(
     broker: &TicketBroker,
     keys: &[String],
     options: AcquireOptions,
-    signals: &mut Signals,
 ) -> Result<HeldLocks, Failure> {
-    if let [key] = keys {
-        return wait_for(broker, key, options, signals).await.map(HeldLocks::One);
+    if let [first, rest @ ..] = keys
+        && rest.iter().all(|key| key == first)
+    {
+        return wait_for(broker, first, options).await.map(HeldLocks::One);
     }
     let names = format_keys(keys);
     let attempt = async |options| {
         let acquire = broker.acquire_all_with(keys, options);
         with_progress(acquire, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
-    interruptible(queue(attempt, options), &names, signals).await
+    queue(attempt, options).await
 }
 
 /// Runs `wait` until a termination signal arrives. Dropping the future cancels the request.
-async fn interruptible<T>(
+pub(crate) async fn interruptible<T>(
     wait: impl Future<Output = Result<T, Failure>>,
-    names: &str,
+    keys: &[String],
     signals: &mut Signals,
 ) -> Result<T, Failure> {
     tokio::select! {
         biased;
         result = wait => result,
         signal = signals.next_termination() => {
-            Err(Failure::interrupted(signal, &format!("the wait for {names}")))
+            Err(Failure::interrupted(signal, &format!("the wait for {}", format_keys(keys))))
         }
     }
 }

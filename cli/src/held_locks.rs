@@ -1,12 +1,11 @@
 //! The locks that `ticketing lock` holds while its command runs.
 
+use std::collections::BTreeSet;
+use std::env;
 use std::process::Command;
 use std::time::Duration;
 
 use ticketing::{Kept, Ticket, TicketError, Tickets};
-
-/// Maximum number of locks in one multi-lock acquire.
-const MAX_LOCKS: usize = 32;
 
 /// One lock or several.
 #[derive(Debug)]
@@ -23,27 +22,26 @@ impl From<Ticket> for HeldLocks {
 
 impl HeldLocks {
     /// Sets the command's lock environment variables and removes any inherited from an enclosing
-    /// `ticketing lock`. Multiple locks are numbered in command-line order, given by `keys`.
+    /// `ticketing lock`. `keys` are numbered as they were given, so that a script works with any list.
     pub(crate) fn export(&self, keys: &[String], command: &mut Command) {
-        command.env_remove("TICKETING_KEY").env_remove("TICKETING_TOKEN");
-        for number in 1..=MAX_LOCKS {
-            command.env_remove(format!("TICKETING_KEY_{number}"));
-            command.env_remove(format!("TICKETING_TOKEN_{number}"));
+        for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_lock_variable)) {
+            command.env_remove(name);
         }
         let domain = match self {
             Self::One(ticket) => {
                 command.env("TICKETING_KEY", ticket.key()).env("TICKETING_TOKEN", ticket.token().to_string());
                 ticket.domain()
             }
-            Self::Several(tickets) => {
-                for (number, key) in (1..).zip(keys) {
-                    let token = tickets.token(key).unwrap_or_default();
-                    command.env(format!("TICKETING_KEY_{number}"), key);
-                    command.env(format!("TICKETING_TOKEN_{number}"), token.to_string());
-                }
-                tickets.domain()
-            }
+            Self::Several(tickets) => tickets.domain(),
         };
+        for (number, key) in (1..).zip(keys) {
+            let token = match self {
+                Self::One(ticket) => ticket.token(),
+                Self::Several(tickets) => tickets.token(key).unwrap_or_default(),
+            };
+            command.env(format!("TICKETING_KEY_{number}"), key);
+            command.env(format!("TICKETING_TOKEN_{number}"), token.to_string());
+        }
         match domain {
             Some(domain) => command.env("TICKETING_DOMAIN", domain.to_string()),
             None => command.env_remove("TICKETING_DOMAIN"),
@@ -81,6 +79,13 @@ impl HeldLocks {
         }
     }
 
+    pub(crate) async fn renew(&self, lease: Duration) -> Result<(), TicketError> {
+        match self {
+            Self::One(ticket) => ticket.renew(lease).await,
+            Self::Several(tickets) => tickets.renew(lease).await,
+        }
+    }
+
     pub(crate) async fn release(self) -> Result<(), TicketError> {
         match self {
             Self::One(ticket) => ticket.release().await,
@@ -97,8 +102,14 @@ impl HeldLocks {
     }
 }
 
-/// Formats keys for messages.
+/// Whether [`HeldLocks::export`] may set this key or token variable.
+fn is_lock_variable(name: &str) -> bool {
+    let numbered = name.rsplit_once('_').filter(|(_, number)| number.parse::<u32>().is_ok());
+    matches!(numbered.map_or(name, |(stem, _)| stem), "TICKETING_KEY" | "TICKETING_TOKEN")
+}
+
+/// Formats the distinct keys for messages.
 pub(crate) fn format_keys(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let names = names.into_iter().map(|name| format!("{:?}", name.as_ref()));
-    names.collect::<Vec<_>>().join(" and ")
+    let names: BTreeSet<_> = names.into_iter().map(|name| format!("{:?}", name.as_ref())).collect();
+    Vec::from_iter(names).join(" and ")
 }

@@ -1,22 +1,18 @@
 //! `ticketing lock`: runs a command while holding a lock.
 
-use std::time::Duration;
-
-use ticketing::{AcquireOptions, Kept, LossReason};
+use ticketing::LossReason;
 
 use crate::args::{Connection, Lock};
+use crate::command_lease::CommandLease;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::grant;
-use crate::held_locks::HeldLocks;
+use crate::lease_plan::LeasePlan;
 use crate::outcome::CommandOutcome;
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::exec;
-use crate::system::supervise::{Grace, Supervisor};
-
-/// Upper limit of the default grace period.
-const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(5);
+use crate::system::supervise::Supervisor;
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
@@ -30,40 +26,26 @@ pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
 }
 
 async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
-    let grace = Grace::new(args.grace.unwrap_or_else(|| (args.request.lease / 10).min(MAX_DEFAULT_GRACE)));
-    if args.grace.is_some() && grace.min_lease() >= args.request.lease {
-        return Err(Failure::new(Exit::Usage, "--grace must be shorter than --lease"));
-    }
-    if args.keep.is_some_and(|keep| keep <= args.request.lease) {
-        return Err(Failure::new(Exit::Usage, "--keep must be longer than --lease"));
-    }
-    // Renewal starts when two thirds of the lease remain, and needs time to complete.
-    if args.keep.is_some() && args.grace.is_some_and(|grace| grace > args.request.lease / 2) {
-        let message = "with --keep, --grace must be at most half of --lease: a longer one would terminate \
-            the command before the lease is renewed";
-        return Err(Failure::new(Exit::Usage, message));
-    }
+    args.validate()?;
     // Report a mistyped command before waiting for the lock.
     let mut command = exec::find(&args.command)?;
 
     let broker = connection.broker()?;
     let mut supervisor = Supervisor::start()?;
 
-    let options = AcquireOptions {
-        wait: args.request.wait,
-        lease: args.request.lease,
-        min_remaining: Some(args.request.min_remaining.unwrap_or_default().max(grace.min_lease())),
-    };
-    let result = match grant::wait_for_all(&broker, &args.keys, options, supervisor.signals()).await {
-        Ok(held) => {
-            held.export(&args.keys, &mut command);
-            let renewal = args.keep.map(|up_to| held.keep(up_to)).transpose();
-            let kept = renewal.as_ref().ok().cloned().flatten();
-            let outcome = match renewal {
-                Ok(renewal) => supervisor.run(command, &held, renewal, grace).await,
-                Err(error) => Err(error.into()),
+    let acquire = CommandLease::acquire(&broker, &args.keys, args.request.wait, LeasePlan::new(args));
+    let result = match grant::interruptible(acquire, &args.keys, supervisor.signals()).await {
+        Ok(lease) => {
+            if let Some(warning) = lease.warning() {
+                output::note(&format!("warning: {warning}"));
+            }
+            lease.held().export(&args.keys, &mut command);
+            let outcome = tokio::select! {
+                biased;
+                outcome = supervisor.run(command, &lease) => outcome,
+                never = lease.extend() => match never {},
             };
-            finish(outcome, held, kept).await
+            finish(outcome, lease).await
         }
         Err(failure) => Err(failure),
     };
@@ -72,47 +54,46 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
     result
 }
 
-/// Releases the lock. The command's exit code is returned even if the release fails, because its
-/// work is done.
-async fn finish(
-    outcome: Result<CommandOutcome, Failure>,
-    held: HeldLocks,
-    kept: Option<Kept>,
-) -> Result<i32, Failure> {
-    let (names, single) = (held.names(), held.single());
-    // Read the reason before the release replaces it.
-    let loss_reason = kept.map(|kept| kept.expected_loss_reason());
-    let released = if matches!(outcome, Ok(CommandOutcome::Alive)) {
-        // A process may still be running, so the lock must stay held until its lease expires.
-        held.detach();
-        Ok(())
-    } else {
-        held.release().await.map_err(Failure::from)
-    };
+/// Releases the lock if that is safe, and returns the command's exit code.
+async fn finish(outcome: Result<CommandOutcome, Failure>, lease: CommandLease) -> Result<i32, Failure> {
+    let (names, single) = (lease.held().names(), lease.held().single());
     let failure = match outcome {
         Ok(CommandOutcome::Exited(code)) => {
-            if let Err(failure) = released {
-                output::note(failure.message());
-            }
+            lease.finish().await;
             return Ok(code);
         }
         Ok(CommandOutcome::Lost) => {
-            let advice = match loss_reason {
-                Some(LossReason::TimeLimit) => "the --keep limit was reached".to_owned(),
-                Some(reason) => reason.to_string(),
-                None => "increase --lease, or auto-renew with --keep DURATION".to_owned(),
-            };
-            let what = format!("command terminated: the lease of {names} was about to expire");
-            Failure::new(Exit::Lost, format!("{what}; {advice}"))
+            let reason = lease.loss().unwrap_or(LossReason::LeaseExpiring);
+            // Work that the command started elsewhere may still be stopping, and the server may be unreachable.
+            lease.let_expire();
+            Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))
+                .with_loss_reason(reason)
         }
         Ok(CommandOutcome::Alive) => {
+            lease.let_expire();
             let what = "cannot kill the command; it may still be running";
             Failure::new(Exit::Lost, format!("{what}; {names} stays locked until the lease expires"))
         }
-        Err(failure) => failure,
+        Err(failure) => {
+            lease.finish().await;
+            failure
+        }
     };
     Err(match single {
         Some((key, token)) => failure.with_lock(&key, token),
         None => failure,
     })
+}
+
+fn describe_loss(reason: LossReason, names: &str) -> String {
+    let expiring = format!("the lease of {names} was about to expire");
+    if reason == LossReason::NotHeld {
+        format!("lost {names}; {reason}")
+    } else if reason == LossReason::TimeLimit {
+        format!("{expiring}; the --keep limit was reached")
+    } else if reason == LossReason::LeaseExpiring {
+        format!("{expiring}; increase --lease, or auto-renew with --keep DURATION")
+    } else {
+        format!("{expiring}; {reason}")
+    }
 }

@@ -7,20 +7,26 @@ mod acquire;
 mod admin;
 mod args;
 mod bench;
+mod command_lease;
 mod connect;
 mod duration;
 mod exit;
 mod failure;
 mod forced_releases;
 mod generate;
+mod grace;
 mod grant;
+mod grant_format;
 mod held_locks;
 mod ignored_env;
+mod key_for;
+mod lease_plan;
 mod lock;
 mod locks;
 mod outcome;
 mod output;
 mod ping;
+mod renew;
 mod runtime;
 mod status;
 mod system;
@@ -34,7 +40,7 @@ use clap::CommandFactory as _;
 use ticketing_inputs::arguments;
 use tracing_subscriber::EnvFilter;
 
-use crate::args::{Acquire, Cli, Command};
+use crate::args::{Acquire, Cli, Command, with_hints};
 use crate::exit::Exit;
 use crate::output::Format;
 #[cfg(unix)]
@@ -47,7 +53,9 @@ fn main() -> ExitCode {
         guard::run();
         return ExitCode::SUCCESS;
     }
-    let matches = arguments(Cli::command(), std::env::args_os());
+    let line = std::env::args_os().collect::<Vec<_>>();
+    let matches =
+        arguments(Cli::command(), line.clone()).map_err(|error| with_hints(error, Cli::command(), &line));
     let cli = match matches.and_then(|matches| Cli::read(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
@@ -70,16 +78,20 @@ fn main() -> ExitCode {
 
 /// Runs the subcommand. Returns the exit code.
 fn run(cli: &Cli) -> i32 {
-    // Here stdout belongs to the child command or carries only the token, so JSON requires an
+    // Here stdout belongs to the child command or carries a single word, so JSON requires an
     // explicit `--json`.
-    let is_stdout_reserved =
-        matches!(cli.command, Command::Lock(_) | Command::Acquire(Acquire { token_only: true, .. }));
+    let is_stdout_reserved = matches!(
+        cli.command,
+        Command::Lock(_) | Command::KeyFor(_) | Command::Acquire(Acquire { token_only: true, .. })
+    );
     let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
     let result = match &cli.command {
         Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
+        Command::Renew(renew) => renew::run(renew, &cli.connection, format),
         Command::Release(release) if release.force => locks::release(release, format),
         Command::Release(release) => acquire::release(release, &cli.connection, format),
+        Command::KeyFor(key_for) => key_for::run(key_for, format),
         Command::Ls(ls) => locks::list(ls, format),
         Command::Show(show) => locks::show(show, format),
         Command::ForcedReleases(releases) => forced_releases::run(releases, format),

@@ -10,7 +10,7 @@ fn lock_is_acquired_and_released_by_different_processes() {
     let server = Server::start(&[]);
     let run = ticketing(&server).run_with(["acquire", "k", "--lease", "100"]).expect(0);
     let grant = run.json();
-    assert_eq!(keys(&grant), ["domain", "key", "owner", "remaining_ms", "token"]);
+    assert_eq!(keys(&grant), ["domain", "key", "owner", "remaining", "remaining_ms", "token"]);
     assert_eq!((grant["key"].as_str(), grant["domain"].as_str()), (Some("k"), Some(&*"0".repeat(32))));
     let left = grant["remaining_ms"].as_u64().unwrap();
     assert!((60_001..=100_000).contains(&left), "{run:?}");

@@ -119,6 +119,7 @@ fn lost() {
     assert_eq!(run.stdout, "", "the standard output belongs to the command");
     let last: serde_json::Value = serde_json::from_str(run.stderr.lines().last().unwrap()).unwrap();
     assert_eq!((last["error"].as_str(), last["key"].as_str()), (Some("lost"), Some("k")));
+    assert_eq!(last["reason"], "lease_expiring");
     assert!(last["token"].as_str().unwrap().parse::<u64>().unwrap() > 0);
 }
 

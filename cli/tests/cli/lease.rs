@@ -61,8 +61,8 @@ fn command_can_exit_gracefully_on_sigterm() {
     // `run_with`. The exit code is 106 even though the command exits with 0.
     command.run_with(["lock", "k", "--lease", "250", "--grace", "248", "--", "sh", "-c", script]).expect(106);
     assert_eq!(fs::read_to_string(dir.path().join("tidy")).unwrap(), "tidy\n");
-    // The lock is released immediately instead of at lease expiry.
-    ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
+    // Work that the command started elsewhere keeps the rest of the lease.
+    ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(102);
 }
 
 #[test]

@@ -82,13 +82,16 @@ fn readme_lock_example_prints_its_token() {
 #[test]
 fn every_command_in_the_cli_page_runs() {
     let server = Server::start(&[]);
-    let sandbox = Sandbox::new(&["nightly.sh", "psql", "step1", "step2"]);
+    let sandbox = Sandbox::new(&["nightly.sh", "psql", "gzip", "step1", "step2"]);
     for block in blocks("docs/cli.md", "sh") {
         sandbox.run(&server, &block);
     }
     let ran = sandbox.ran();
     let programs = ran.lines().map(|line| line.split(' ').next().unwrap());
-    assert_eq!(programs.collect::<Vec<_>>(), ["nightly.sh", "psql", "nightly.sh", "psql", "step1", "step2"]);
+    assert_eq!(
+        programs.collect::<Vec<_>>(),
+        ["nightly.sh", "psql", "nightly.sh", "psql", "gzip", "step1", "step2"]
+    );
     let given = ran.split_whitespace().filter_map(|word| word.split_once("token="));
     let tokens = given.map(|(name, token)| (name, token.parse::<u64>().unwrap() > 0));
     assert_eq!(tokens.collect::<Vec<_>>(), [("", true), ("from_", true), ("to_", true)]);

@@ -7,7 +7,7 @@ use ticketing_test_support::Server;
 use crate::common::{CommandRunExt as _, first_line, shell, ticketing};
 
 /// Prints the key and token variables in the command's environment, sorted.
-const PRINT: &str = "env | grep -E '^TICKETING_(KEY|TOKEN)' | sort";
+const PRINT: &str = "env | grep -E '^TICKETING_(KEY|TOKEN)' | LC_ALL=C sort";
 
 #[test]
 fn variables_are_numbered_in_command_line_order() {
@@ -23,11 +23,27 @@ fn variables_are_numbered_in_command_line_order() {
 }
 
 #[test]
+fn repeated_key_is_locked_once_and_keeps_its_numbers() {
+    let server = Server::start(&[]);
+    let many = "b ".repeat(40);
+    for (keys, condition) in [
+        ("a", "$TICKETING_KEY_1 = a -a $TICKETING_TOKEN_1 = $TICKETING_TOKEN"),
+        ("a a", "$TICKETING_KEY_2 = a -a $TICKETING_TOKEN_2 = $TICKETING_TOKEN"),
+        ("a b a", "$TICKETING_TOKEN_1 = $TICKETING_TOKEN_3 -a $TICKETING_TOKEN_1 != $TICKETING_TOKEN_2"),
+        (&format!("a {many}"), "$TICKETING_TOKEN_2 = $TICKETING_TOKEN_41"),
+    ] {
+        let script = format!(r#""$TICKETING" lock {keys} --wait 0 -- sh -uc 'test {condition}'"#);
+        assert_eq!(shell(&server, &script).run().expect(0).stderr, "");
+    }
+}
+
+#[test]
 fn variables_of_enclosing_locks_are_removed() {
     let server = Server::start(&[]);
-    for (inner, names) in
-        [("d", &["KEY=", "TOKEN="][..]), ("d e", &["KEY_1=", "KEY_2=", "TOKEN_1=", "TOKEN_2="])]
-    {
+    for (inner, names) in [
+        ("d", &["KEY=", "KEY_1=", "TOKEN=", "TOKEN_1="][..]),
+        ("d e", &["KEY_1=", "KEY_2=", "TOKEN_1=", "TOKEN_2="]),
+    ] {
         let script = format!(r#""$TICKETING" lock a b c -- "$TICKETING" lock {inner} -- sh -c "{PRINT}""#);
         let run = shell(&server, &script).run().expect(0);
         assert_eq!(run.stdout.lines().count(), names.len(), "{run:?}");
@@ -75,7 +91,7 @@ fn invalid_key_sets_are_usage_errors() {
     let server = Server::start(&[]);
     let many: Vec<_> = (0..33).map(|number| number.to_string()).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    for (keys, expected) in [(&["a", "b", "a"][..], "duplicate key"), (&["a", ""], "key 2"), (&many, "32")] {
+    for (keys, expected) in [(&["a", ""][..], "key 2"), (&many, "32")] {
         let args = ["lock"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
         let run = ticketing(&server).run_with(args).expect(64);
         assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");
@@ -93,9 +109,9 @@ fn locks_are_renewed_and_lost_together() {
     let token = first_line(&dir.path().join("token"));
     // The wait outlasts the lease, so it times out only if the lock is renewed.
     ticketing(&server).run_with(["lock", "b", "--wait", "5", "--", "true"]).expect(102);
-    // Losing one lock terminates the command and releases the other.
+    // Losing one lock terminates the command, and the other one expires.
     ticketing(&server).run_with(["release", "b", "--token", &token]).expect(0);
     let run = running.finish().expect(106);
-    assert!(run.stderr.contains(r#""a" and "b""#), "{run:?}");
-    ticketing(&server).run_with(["lock", "a", "b", "--wait", "0", "--", "true"]).expect(0);
+    assert!(run.stderr.contains(r#"lost "a" and "b""#) && run.stderr.contains("no longer held"), "{run:?}");
+    ticketing(&server).run_with(["lock", "a", "b", "--wait", "20", "--", "true"]).expect(0);
 }

@@ -1,5 +1,6 @@
 //! `ticketing lock --keep`: auto-renewal while the command runs.
 
+use std::thread;
 use std::time::Duration;
 
 use ticketing_test_support::{Server, Signal};
@@ -23,13 +24,40 @@ fn command_can_outlast_its_lease() {
 }
 
 #[test]
-fn command_is_terminated_at_the_keep_limit() {
+fn command_is_terminated_at_the_keep_limit_and_not_before() {
     let server = Server::start(&[]);
-    let run = ticketing(&server)
-        .run_with(["lock", "k", "--keep", "6", "--lease", "3", "--", "sleep", "60"])
-        .expect(106);
-    assert!(run.took > Duration::from_secs(3), "the lease was not renewed: {run:?}");
-    assert!(run.stderr.contains("the --keep limit was reached"), "{run:?}");
+    thread::scope(|scope| {
+        for args in ["a --lease 6", "b --lease 6 --grace 3", "c --lease 3 --grace 0.1"] {
+            let mut command = ticketing(&server);
+            scope.spawn(move || {
+                let run =
+                    command.run_with(format!("lock {args} --keep 7 -- sleep 60").split(' ')).expect(106);
+                assert!(run.took >= Duration::from_secs(7), "{args}: {run:?}");
+                assert!(run.stderr.contains("the --keep limit was reached"), "{args}: {run:?}");
+            });
+        }
+    });
+}
+
+#[test]
+fn keep_beyond_the_maximum_hold_time_warns_at_the_start() {
+    let server = Server::start(&[]);
+    for hold in ["0", "20"] {
+        let lock = |keep: &str| {
+            let args = ["lock", &format!("{keep}-{hold}"), "--keep", keep, "--hold-at-least", hold];
+            ticketing(&server).args(args).run_with(["--", "sh", "-c", "echo started >&2"]).expect(0).stderr
+        };
+        assert_eq!(lock("1d"), "started\n");
+        let stderr = lock("2d");
+        assert!(stderr.contains("--max-hold of 86400 s") && stderr.ends_with("\nstarted\n"), "{stderr}");
+    }
+}
+
+#[test]
+fn rejected_renewal_is_reported_as_the_reason() {
+    let server = Server::start(&["--max-hold", "5"]);
+    let run = ticketing(&server).run_with("lock k --keep 1h --lease 4 -- sleep 60".split(' ')).expect(106);
+    assert!(run.stderr.contains("the server rejected the renewal"), "{run:?}");
 }
 
 #[test]
@@ -74,7 +102,7 @@ fn missing_renewal_support_fails_before_the_command_starts() {
 #[test]
 fn invalid_keep_duration_is_rejected() {
     let server = Server::start(&[]);
-    for (keep, expected) in [("30", "--lease"), ("0", "--lease"), ("-1", "duration"), ("1d", "duration")] {
+    for (keep, expected) in [("30", "--lease"), ("0", "--lease"), ("-1", "duration"), ("1y", "duration")] {
         let mut command = ticketing(&server);
         command.args(["lock", "k", "--lease", "30", &format!("--keep={keep}"), "--", "echo", "started"]);
         let run = command.run().expect(64);

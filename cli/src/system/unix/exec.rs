@@ -21,6 +21,7 @@ use rustix::fs::{Access, access};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::system::unix::shebang;
 
 /// A null-terminated array of C strings.
 struct CStringArray {
@@ -62,19 +63,37 @@ pub(crate) fn find(words: &[OsString]) -> Result<Command, Failure> {
     let Some((name, arguments)) = words.split_first() else {
         return Err(Failure::new(Exit::Usage, "no command given"));
     };
-    let is_file = |path: &Path| path.is_file();
+    let fail = |exit, problem: &str, hint: &str| {
+        Err(Failure::new(exit, format!("{}: {problem}; nothing was locked{hint}", name.display())))
+    };
     let candidates = candidates(name);
-    if !candidates.iter().any(|path| is_executable(path)) {
-        let name = Path::new(name).display();
-        return Err(if candidates.iter().any(|path| is_file(path)) {
-            Failure::new(Exit::NotExecutable, format!("{name}: not executable; nothing was locked"))
-        } else {
-            Failure::new(Exit::NotFound, format!("{name}: command not found; nothing was locked"))
-        });
+    match candidates.iter().find(|path| is_executable(path)) {
+        Some(path) => {
+            if let Some(problem) = shebang::problem(path) {
+                return fail(Exit::NotFound, &problem, "");
+            }
+        }
+        None if candidates.iter().any(|path| path.is_file()) => {
+            return fail(Exit::NotExecutable, "not executable", "; check its permissions (chmod +x)");
+        }
+        None => return fail(Exit::NotFound, "command not found", not_found_hint(name)),
     }
     let mut command = Command::new(name);
     command.args(arguments);
     Ok(command)
+}
+
+fn not_found_hint(name: &OsStr) -> &'static str {
+    let bytes = name.as_bytes();
+    if Path::new(name).is_file() {
+        "; to run the file in the current directory, put ./ before its name"
+    } else if bytes.starts_with(b"-") {
+        "; options of ticketing belong before the `--`"
+    } else if bytes.iter().any(|byte| b" =;|&<>$".contains(byte)) || name == "cd" || name == "source" {
+        "; the command is not run by a shell, so use: -- sh -c 'COMMAND'"
+    } else {
+        ""
+    }
 }
 
 /// Runs `before` in the child between fork and exec. If it fails, the command is not started.

@@ -3,6 +3,7 @@
 pub(crate) mod exec;
 mod group;
 pub(crate) mod guard;
+mod shebang;
 pub(crate) mod signals;
 pub(crate) mod supervise;
 mod terminal;

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
-use ticketing::Kept;
 use tokio::signal::unix::{self, SignalKind, signal};
 
+use crate::command_lease::CommandLease;
 use crate::exit::{self, Exit};
 use crate::failure::Failure;
-use crate::held_locks::HeldLocks;
 use crate::outcome::CommandOutcome;
 use crate::output;
 use crate::system::unix::group::Group;
@@ -22,36 +21,8 @@ use crate::system::unix::terminal::Terminal;
 /// Timers pause during system suspend but leases do not, so the lease is rechecked this often.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// SIGKILL is sent this long before lease expiry, or a fifth of the grace period if that is longer.
-const MIN_KILL_MARGIN: Duration = Duration::from_millis(50);
-
 /// Exit code of a command killed by Ctrl-C.
 const INTERRUPTED: u8 = 130;
-
-/// When to send SIGTERM and SIGKILL, expressed as remaining lease time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Grace {
-    term: Duration,
-    kill: Duration,
-}
-
-impl Grace {
-    /// Schedules SIGTERM for when `grace` remains of the lease.
-    pub(crate) fn new(grace: Duration) -> Self {
-        let kill = (grace / 5).max(MIN_KILL_MARGIN);
-        Self { term: grace.max(kill), kill }
-    }
-
-    /// The guard's deadline: after the supervisor's SIGKILL, but before lease expiry.
-    fn guard_deadline(self, held: &HeldLocks) -> Deadline {
-        Deadline::after(|| held.remaining().saturating_sub(self.kill / 2))
-    }
-
-    /// With less remaining lease than this, a command would be terminated as soon as it starts.
-    pub(crate) const fn min_lease(self) -> Duration {
-        self.term
-    }
-}
 
 /// The signal handlers and the guard, which must exist before the command starts.
 #[derive(Debug)]
@@ -74,22 +45,19 @@ impl Supervisor {
         &mut self.signals
     }
 
-    /// Runs the command, optionally with auto-renewal. On error, no process of its group remains.
+    /// Runs the command. On error, no process of its group remains.
     pub(crate) async fn run(
         &mut self,
         mut command: Command,
-        held: &HeldLocks,
-        renewal: Option<Kept>,
-        grace: Grace,
+        lease: &CommandLease,
     ) -> Result<CommandOutcome, Failure> {
         let Self { signals, guard } = self;
         let child_changed = signal(SignalKind::child()).map_err(supervision_error)?;
         let terminal = Terminal::open();
-        guard.arm(&mut command, grace.guard_deadline(held)).map_err(guard_error)?;
+        guard.arm(&mut command, Deadline::after(|| lease.until_guard())).map_err(guard_error)?;
         let group = Group::spawn(command).map_err(|error| spawn_error(&error))?;
         let terminal = terminal.filter(|terminal| terminal.block_sigttou().is_ok());
-        let mut running =
-            RunningCommand { group, terminal, held, renewal, grace, signals, guard, child_changed };
+        let mut running = RunningCommand { group, terminal, lease, signals, guard, child_changed };
         let result = running.wait().await;
         running.clean_up(result).await
     }
@@ -106,9 +74,7 @@ impl Supervisor {
 struct RunningCommand<'a> {
     group: Group,
     terminal: Option<Terminal>,
-    held: &'a HeldLocks,
-    renewal: Option<Kept>,
-    grace: Grace,
+    lease: &'a CommandLease,
     signals: &'a mut Signals,
     guard: &'a mut Guard,
     child_changed: unix::Signal,
@@ -126,11 +92,11 @@ impl RunningCommand<'_> {
             if let Some(code) = self.group.exit_code()? {
                 return Ok(Some(code).filter(|code| !self.was_killed_by_guard(*code)));
             }
-            let left = self.held.remaining().saturating_sub(self.grace.term);
-            if left.is_zero() || self.renewal.as_ref().is_some_and(Kept::is_lost) {
+            let left = self.lease.until_term();
+            if left.is_zero() {
                 return Ok(None);
             }
-            self.guard.extend(self.group.id(), self.grace.guard_deadline(self.held))?;
+            self.guard.extend(self.group.id(), Deadline::after(|| self.lease.until_guard()))?;
             if let Some(signal) = self.group.stopped()? {
                 self.command_stopped(signal);
             }
@@ -151,7 +117,7 @@ impl RunningCommand<'_> {
     fn forward(&mut self, signal: Signal) {
         if signal == Signal::CONT {
             // The lease kept running while the job was stopped.
-            if self.held.remaining() <= self.grace.term {
+            if self.lease.until_term().is_zero() {
                 return;
             }
             if let Some(terminal) = &mut self.terminal {
@@ -195,15 +161,16 @@ impl RunningCommand<'_> {
 
     /// Terminates the rest of the group so that the lock can be released.
     async fn clean_up(mut self, result: io::Result<Option<u8>>) -> Result<CommandOutcome, Failure> {
-        let must_kill = || self.held.remaining() <= self.grace.kill;
+        // The guard's deadline is no longer extended, so a renewal must not postpone the kill either.
+        let (started, limit) = (Instant::now(), self.lease.until_kill());
+        let must_kill = || started.elapsed() >= limit || self.lease.until_kill().is_zero();
         let is_empty = match result {
             Ok(Some(_)) => {
-                let exited = Instant::now();
-                self.group.drain(|| exited.elapsed() >= self.grace.term || must_kill()).await
+                self.group.drain(|| started.elapsed() >= self.lease.grace_period() || must_kill()).await
             }
             Ok(None) => {
-                let names = self.held.names();
-                output::note(&format!("the lease of {names} is about to expire; terminating the command"));
+                let names = self.lease.held().names();
+                output::note(&format!("cannot hold {names} any longer; terminating the command"));
                 self.group.terminate(must_kill).await
             }
             Err(_) => self.group.kill().await,
@@ -242,7 +209,7 @@ fn spawn_error(error: &io::Error) -> Failure {
         _ => Exit::System,
     };
     let hint = if Errno::from_io_error(error) == Some(Errno::NOEXEC) {
-        "; a script must start with a line such as #!/bin/sh"
+        "; a script must start with a line such as #!/bin/sh, without a byte order mark"
     } else {
         ""
     };

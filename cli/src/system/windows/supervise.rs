@@ -8,12 +8,11 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject, KillOnDrop};
-use ticketing::Kept;
 use tokio::time::timeout;
 
+use crate::command_lease::CommandLease;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::held_locks::HeldLocks;
 use crate::outcome::CommandOutcome;
 use crate::output;
 use crate::system::windows::signals::Signals;
@@ -27,25 +26,8 @@ const LINGER: Duration = Duration::from_millis(500);
 /// Time to wait after killing the job, which a process cannot prevent.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-const MIN_GRACE: Duration = Duration::from_millis(50);
-
 /// The Windows error for a file that is not an executable.
 const ERROR_BAD_EXE_FORMAT: i32 = 193;
-
-/// When to terminate the command, expressed as remaining lease time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Grace(Duration);
-
-impl Grace {
-    pub(crate) fn new(grace: Duration) -> Self {
-        Self(grace.max(MIN_GRACE))
-    }
-
-    /// With less remaining lease than this, a command would be terminated as soon as it starts.
-    pub(crate) const fn min_lease(self) -> Duration {
-        self.0
-    }
-}
 
 /// The console event handlers, which must exist before the command starts.
 #[derive(Debug)]
@@ -65,37 +47,36 @@ impl Supervisor {
         &mut self.signals
     }
 
-    /// Runs the command, optionally with auto-renewal. On error, none of its processes remain.
+    /// Runs the command. On error, none of its processes remain.
     pub(crate) async fn run(
         &mut self,
         command: Command,
-        held: &HeldLocks,
-        renewal: Option<Kept>,
-        grace: Grace,
+        lease: &CommandLease,
     ) -> Result<CommandOutcome, Failure> {
         let mut command = CommandWrap::from(tokio::process::Command::from(command));
         let mut job =
             command.wrap(KillOnDrop).wrap(JobObject).spawn().map_err(|error| spawn_error(&error))?;
         let status = loop {
-            let left = held.remaining().saturating_sub(grace.0);
-            if left.is_zero() || renewal.as_ref().is_some_and(Kept::is_lost) {
-                output::note(&format!(
-                    "the lease of {} is about to expire; terminating the command",
-                    held.names()
-                ));
-                break None;
+            let left = lease.until_term();
+            if left.is_zero() {
+                let names = lease.held().names();
+                output::note(&format!("cannot hold {names} any longer; terminating the command"));
+                break Ok(None);
             }
             tokio::select! {
-                status = job.inner_mut().wait() => break Some(status.map_err(supervision_error)?),
+                status = job.inner_mut().wait() => break status.map(Some),
                 // The command receives the same event and decides how to react.
                 _ = self.signals.next_termination() => {}
                 () = tokio::time::sleep(left.min(POLL_INTERVAL)) => {}
             }
         };
-        let linger = if status.is_some() { LINGER.min(held.remaining() / 2) } else { Duration::ZERO };
-        if !drain_job(&mut *job, linger).await.map_err(supervision_error)? {
+        let has_exited = matches!(status, Ok(Some(_)));
+        let linger = if has_exited { LINGER.min(lease.held().remaining() / 2) } else { Duration::ZERO };
+        // After an error, too, the lock may be released only if the job is known to be empty.
+        if !drain_job(&mut *job, linger).await.unwrap_or(false) {
             return Ok(CommandOutcome::Alive);
         }
+        let status = status.map_err(supervision_error)?;
         Ok(status.map_or(CommandOutcome::Lost, |status| CommandOutcome::Exited(code(status))))
     }
 

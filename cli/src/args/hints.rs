@@ -1,0 +1,90 @@
+//! Adds a remedy to clap's errors for common mistakes, such as the flags of `flock`.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Command, Error};
+
+const MISSING_SEPARATOR: &str = "put `--` before the command: ticketing lock KEY [OPTIONS] -- COMMAND [ARGS]";
+
+/// Flags of `flock` and other lock tools, and what replaces them.
+const FOREIGN_FLAGS: [(&[&str], &str); 9] = [
+    (
+        &["-n", "--nb", "--nonblock", "--nonblocking", "--no-wait", "--nowait", "--try"],
+        "to fail immediately if the lock is held, use --wait 0",
+    ),
+    (&["-w", "--timeout"], "to limit the wait for the lock, use --wait DURATION"),
+    (&["--ttl", "--expire"], "to set the lock's TTL, use --lease DURATION"),
+    (&["-x", "-e", "--exclusive"], "locks are always exclusive; omit this flag"),
+    (&["-s", "--shared"], "shared locks are not supported; without this flag, the lock is exclusive"),
+    (&["-u", "--unlock"], "to release a lock, use: ticketing release KEY --token TOKEN"),
+    (&["-c", "--command"], "to run a shell command, use: ticketing lock KEY -- sh -c 'COMMAND'"),
+    (&["-E", "--conflict-exit-code"], "the exit code is always 102 if the lock is held; test it with $?"),
+    (
+        &["-o", "--close", "-F", "--no-fork"],
+        "the lock belongs to ticketing, not to a descriptor that the command inherits; omit this flag",
+    ),
+];
+
+/// Replaces clap's suggestions if a better one is known. `line` includes the program name.
+pub(crate) fn with_hints(mut error: Error, command: Command, line: &[OsString]) -> Error {
+    let hints = hints(&error, command, line);
+    if !hints.is_empty() {
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::SuggestedSubcommand);
+        let hints = hints.into_iter().map(Into::into).collect();
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(hints));
+    }
+    error
+}
+
+fn hints(error: &Error, command: Command, line: &[OsString]) -> Vec<&'static str> {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    if error.kind() == ErrorKind::InvalidSubcommand {
+        return subcommand_hint(&context(ContextKind::InvalidSubcommand)).into_iter().collect();
+    }
+    let is_unknown = error.kind() == ErrorKind::UnknownArgument;
+    if !is_unknown && error.kind() != ErrorKind::MissingRequiredArgument {
+        return Vec::new();
+    }
+    let Ok(matches) = command.ignore_errors(true).try_get_matches_from(line) else { return Vec::new() };
+    let Some((subcommand, matches)) = matches.subcommand() else { return Vec::new() };
+    let argument = context(ContextKind::InvalidArg);
+    let hint = argument_hint(subcommand, &argument).filter(|_| is_unknown);
+    if subcommand != "lock" || line.iter().any(|word| word == "--") {
+        return hint.into_iter().collect();
+    }
+    // Without the separator, the command is parsed as keys, and its flags as those of `lock`.
+    let keys = matches.get_raw("keys").map_or(0, |keys| keys.len());
+    let is_own_flag = keys < 2 || error.get(ContextKind::SuggestedArg).is_some();
+    hint.filter(|_| is_own_flag).into_iter().chain([MISSING_SEPARATOR]).collect()
+}
+
+fn subcommand_hint(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "unlock" => "to release a lock, use: ticketing release KEY --token TOKEN",
+        "run" | "exec" => "to run a command under a lock, use: ticketing lock KEY -- COMMAND",
+        "extend" | "refresh" | "adopt" => "to extend a lease, use: ticketing renew KEY --token TOKEN",
+        "list" => "to list the held locks, use: ticketing ls",
+        _ => return None,
+    })
+}
+
+fn argument_hint(subcommand: &str, argument: &str) -> Option<&'static str> {
+    let is_flag = argument.starts_with('-');
+    match (subcommand, argument) {
+        ("acquire" | "renew", "--keep" | "--grace" | "--hold-at-least") => Some(
+            "only `ticketing lock` has this flag; a detached lock lasts for its --lease, which \
+             `ticketing renew` extends",
+        ),
+        ("acquire", _) if !is_flag => {
+            Some("acquire takes one key and no command; use: ticketing lock KEY... -- COMMAND")
+        }
+        ("release" | "renew", _) if !is_flag => Some("pass one key, and its token with --token TOKEN"),
+        ("key-for", _) => Some("quote the name: ticketing key-for -- \"NAME\""),
+        ("lock" | "acquire", _) | ("renew", "--ttl" | "--expire") => {
+            FOREIGN_FLAGS.iter().find(|(flags, _)| flags.contains(&argument)).map(|(_, hint)| *hint)
+        }
+        _ => None,
+    }
+}

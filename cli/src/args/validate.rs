@@ -1,0 +1,122 @@
+//! Checks of argument values. The client repeats some of them, but cannot name the flags.
+
+use std::time::Duration;
+
+use crate::args::{Acquire, Lock, Release, Renew, Request};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::grace::Grace;
+
+const MAX_LEASE: Duration = Duration::from_secs(250);
+const MAX_WAIT: Duration = Duration::from_secs(255);
+
+impl Lock {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys(&self.keys)?;
+        let lease = self.request.lease;
+        let advice = format!("for a longer command, use --keep {} with a short --lease", lease.as_secs_f64());
+        self.request.validate(&advice)?;
+        let lease_text = format!("--lease ({})", secs(lease));
+        if let Some(grace) = self.grace {
+            if Grace::new(self.grace, lease).term() >= lease {
+                return usage(format!("--grace ({}) must be shorter than {lease_text}", secs(grace)));
+            }
+            // Renewal starts when two thirds of the lease remain, and needs time to complete.
+            if self.keep.is_some() && grace > lease / 2 {
+                return usage(format!(
+                    "with --keep, --grace ({}) must be at most half of {lease_text}: a longer one would \
+                     terminate the command before the lease is renewed",
+                    secs(grace)
+                ));
+            }
+        }
+        if let Some(keep) = self.keep.filter(|keep| *keep <= lease) {
+            return usage(format!(
+                "--keep ({}) must be longer than {lease_text}; set a shorter --lease, or use only --lease",
+                secs(keep)
+            ));
+        }
+        if let Some(min_hold) = self.hold_at_least.filter(|min_hold| *min_hold > MAX_LEASE) {
+            return usage(format!(
+                "invalid --hold-at-least of {}: must be at most {}, the longest lease; to skip a job for \
+                 longer, record its last run in the protected resource",
+                secs(min_hold),
+                secs(MAX_LEASE)
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Acquire {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys([&self.key])?;
+        self.request.validate("extend it with `ticketing renew`, or use `ticketing lock --keep`")
+    }
+}
+
+impl Renew {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys(self.token.and(self.lock.as_ref()))?;
+        check_lease(self.lease, "renew again before it expires, or use `ticketing lock --keep`")
+    }
+}
+
+impl Release {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys([&self.key])
+    }
+}
+
+impl Request {
+    fn validate(&self, long_lease_advice: &str) -> Result<(), Failure> {
+        check_lease(self.lease, long_lease_advice)?;
+        if self.wait > MAX_WAIT {
+            return usage(format!(
+                "invalid --wait of {}: must be at most {}; to wait longer, retry on exit code {}",
+                secs(self.wait),
+                secs(MAX_WAIT),
+                Exit::Timeout.code()
+            ));
+        }
+        // The server rounds the lease up.
+        let is_too_long = |min: &Duration| min.as_secs_f64() >= self.lease.as_secs_f64().ceil();
+        if let Some(min) = self.min_remaining.filter(is_too_long) {
+            let (min, lease) = (secs(min), secs(self.lease));
+            return usage(format!("--min-remaining ({min}) must be shorter than --lease ({lease})"));
+        }
+        Ok(())
+    }
+}
+
+fn check_lease(lease: Duration, long_lease_advice: &str) -> Result<(), Failure> {
+    let problem = format!("invalid --lease of {}: must be 1 s to {}", secs(lease), secs(MAX_LEASE));
+    if lease > MAX_LEASE {
+        return usage(format!("{problem}; {long_lease_advice}"));
+    }
+    if lease.is_zero() { usage(problem) } else { Ok(()) }
+}
+
+fn check_keys<'a>(keys: impl IntoIterator<Item = &'a String>) -> Result<(), Failure> {
+    let keys = keys.into_iter().collect::<Vec<_>>();
+    // Only valid keys map to themselves.
+    let invalid = (1..).zip(&keys).find(|(_, key)| ticketing::key_for(key) != ***key);
+    let Some((number, key)) = invalid else { return Ok(()) };
+    let which = if keys.len() == 1 { "the key".to_owned() } else { format!("key {number}") };
+    usage(if key.is_empty() {
+        format!("{which} is empty; check for an unset variable")
+    } else {
+        format!(
+            "{which} ({key:?}) is invalid: a key has at most 128 bytes and no spaces or line breaks; \
+             `ticketing key-for NAME` maps any name to a valid key"
+        )
+    })
+}
+
+fn usage(message: String) -> Result<(), Failure> {
+    Err(Failure::new(Exit::Usage, message))
+}
+
+fn secs(duration: Duration) -> String {
+    format!("{} s", duration.as_secs_f64())
+}

@@ -1,0 +1,71 @@
+//! `ticketing renew`: extends the lease of a lock that any client acquired.
+
+use std::io::{self, IsTerminal as _, Read as _};
+use std::time::{Duration, Instant};
+
+use ticketing::{Grant, TicketBroker};
+
+use crate::args::{Connection, Renew};
+use crate::exit::Exit;
+use crate::failure::{Failure, print_result};
+use crate::grant_format;
+use crate::output::Format;
+use crate::runtime::runtime;
+
+/// Far more than the JSON of 32 grants.
+const MAX_INPUT_BYTES: u64 = 1 << 20;
+
+const NO_GRANT: &str = "specify a key and its --token, or the JSON that `ticketing acquire` printed";
+
+/// Renews the leases, prints the grants and leaves the locks held. Returns the exit code.
+pub(crate) fn run(args: &Renew, connection: &Connection, format: Format) -> Result<u8, Failure> {
+    args.validate()?;
+    let (grants, is_list) = read_grants(args)?;
+    let renewed = runtime()?.block_on(async {
+        let broker = connection.broker()?;
+        let renewed = renew(&broker, &grants, args.lease).await;
+        broker.close().await;
+        renewed
+    })?;
+    let rendered = renewed.iter().map(|grant| grant_format::render(grant, format)).collect::<Vec<_>>();
+    print_result(&match format {
+        Format::Json if is_list => format!("[{}]", rendered.join(",")),
+        Format::Json | Format::Human => rendered.join("\n\n"),
+    })?;
+    Ok(0)
+}
+
+/// Returns the grants, and whether they were given as a JSON array.
+fn read_grants(args: &Renew) -> Result<(Vec<Grant>, bool), Failure> {
+    let json = match (args.lock.as_deref(), args.token) {
+        (Some(key), Some(token)) => {
+            let grant =
+                Grant { key: key.to_owned(), token, owner: 0, domain: None, remaining: Duration::ZERO };
+            return Ok((vec![grant], false));
+        }
+        (None, _) if io::stdin().is_terminal() => String::new(),
+        (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
+            .map_err(|error| Failure::new(Exit::Usage, format!("cannot read a grant from stdin: {error}")))?,
+        (Some(json), None) => json.to_owned(),
+    };
+    let json = json.trim_start_matches('\u{feff}').trim_start();
+    if !json.starts_with(['{', '[']) {
+        return Err(Failure::new(Exit::Usage, format!("no grant given: {NO_GRANT}")));
+    }
+    Ok((Grant::list_from_json(json)?, json.starts_with('[')))
+}
+
+async fn renew(broker: &TicketBroker, grants: &[Grant], lease: Duration) -> Result<Vec<Grant>, Failure> {
+    let started = Instant::now();
+    let renewed = broker.adopt_all(grants, lease).await?.detach();
+    // An adoption also succeeds with less than the requested lease, but a script relies on all of it. The
+    // client subtracts the round trip and a drift margin of 0.5%.
+    let expected = (lease - lease / 100).saturating_sub(started.elapsed());
+    let Some(short) = renewed.iter().find(|grant| grant.remaining < expected) else { return Ok(renewed) };
+    let message = format!(
+        "lock {:?}: renewal limited by the server's --max-hold; the lease expires in {:.1} s",
+        short.key,
+        short.remaining.as_secs_f64()
+    );
+    Err(Failure::new(Exit::Busy, message).with_lock(&short.key, short.token))
+}

@@ -1,0 +1,116 @@
+//! `ticketing lock --hold-at-least`.
+
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use ticketing_test_support::Server;
+
+use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing};
+
+/// Runs `ticketing lock` with arguments that contain no spaces.
+#[track_caller]
+fn lock(server: &Server, args: &str, code: i32) {
+    ticketing(server).arg("lock").run_with(args.split(' ')).expect(code);
+}
+
+#[test]
+fn short_job_on_three_hosts_with_skewed_clocks_runs_once() {
+    let server = Server::start(&[]);
+    let dir = tempfile::tempdir().unwrap();
+    let hosts = [0, 1, 2].map(|_| {
+        let mut command = ticketing(&server);
+        command
+            .current_dir(&dir)
+            .args("lock nightly --quiet --wait 0 --hold-at-least 1m --lease 4m".split(' '));
+        let host = command.args(["--", "sh", "-c", "echo ran >> log; sleep 0.1"]).start();
+        thread::sleep(Duration::from_secs(1));
+        host
+    });
+    // `finish` gives up before the minimum hold has passed, so no host may wait for it.
+    let runs = hosts.map(|host| host.finish());
+    assert!(runs.iter().all(|run| run.stderr.is_empty()), "{runs:?}");
+    let mut codes = runs.map(|run| run.code);
+    codes.sort_unstable();
+    assert_eq!(codes, [0, 102, 102]);
+    assert_eq!(fs::read_to_string(dir.path().join("log")).unwrap(), "ran\n");
+}
+
+#[test]
+fn lock_expires_after_the_minimum_hold_not_the_lease() {
+    let server = Server::start(&[]);
+    thread::scope(|scope| {
+        for (keys, rest, code) in [
+            ("succeeds", "--lease 250 -- true", 0),
+            ("fails", "--lease 250 -- false", 1),
+            ("kept", "--lease 250 --keep 1h -- true", 0),
+            ("first second", "--lease 250 -- true", 0),
+            ("short-lease", "--lease 4 -- true", 0),
+            ("short-lease-kept", "--lease 4 --keep 1h -- true", 0),
+        ] {
+            let server = &server;
+            scope.spawn(move || {
+                let started = Instant::now();
+                lock(server, &format!("{keys} --hold-at-least 6 {rest}"), code);
+                let last = keys.rsplit(' ').next().unwrap();
+                lock(server, &format!("{last} --wait 30 -- true"), 0);
+                assert!(started.elapsed() >= Duration::from_secs(6), "{keys}");
+            });
+        }
+    });
+}
+
+#[test]
+fn longer_command_gets_the_full_lease_and_releases_it() {
+    let server = Server::builder().admin().start();
+    thread::scope(|scope| {
+        for (key, keep) in [("plain", &[][..]), ("kept", &["--keep", "1h"])] {
+            let server = &server;
+            scope.spawn(move || {
+                // The command runs until the server shows more than 100 s of its lease.
+                let script = r#"until "$0" show $TICKETING_KEY | grep -Eq '"lease_left_seconds": ?[12][0-9]{2}'
+                    do sleep 0.2; done"#;
+                let mut command = ticketing(server);
+                command.env("TICKETING_ADMIN", server.admin_addr().to_string());
+                command.args(["lock", key, "--hold-at-least", "6", "--lease", "250"]).args(keep);
+                let run = command.run_with(["--", "sh", "-c", script, crate::common::TICKETING]).expect(0);
+                assert!(run.took >= Duration::from_secs(6) && run.stderr.is_empty(), "{run:?}");
+                lock(server, &format!("{key} --wait 0 -- true"), 0);
+            });
+        }
+    });
+}
+
+#[test]
+fn run_time_is_still_limited_by_the_lease_or_keep() {
+    let server = Server::start(&[]);
+    let cases =
+        [("plain --lease 10", 9, "increase --lease"), ("kept --lease 8 --keep 10", 10, "--keep limit")];
+    let running = cases.map(|(args, ..)| {
+        ticketing(&server).args(format!("lock {args} --hold-at-least 6 -- sleep 600").split(' ')).start()
+    });
+    thread::scope(|scope| {
+        for (running, (_, secs, advice)) in running.into_iter().zip(cases) {
+            scope.spawn(move || {
+                let run = running.finish().expect(106);
+                assert!(run.took >= Duration::from_secs(secs) && run.stderr.contains(advice), "{run:?}");
+            });
+        }
+    });
+}
+
+#[test]
+fn full_lease_is_used_if_the_server_cannot_renew_that_long() {
+    thread::scope(|scope| {
+        for max_hold in ["0", "2", "4"] {
+            scope.spawn(move || {
+                let server = Server::start(&["--max-hold", max_hold]);
+                lock(&server, "long --wait 0 --hold-at-least 1 -- sleep 5", 0);
+                lock(&server, "long --wait 0 -- true", 0);
+                lock(&server, "short --wait 0 --hold-at-least 50 -- true", 0);
+                lock(&server, "short --wait 0 -- true", 102);
+            });
+        }
+    });
+    let mut version_1 = at(faulty_server(Fault::GrantToAll));
+    version_1.run_with("lock k --hold-at-least 10 -- true".split(' ')).expect(0);
+}

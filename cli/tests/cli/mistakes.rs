@@ -1,0 +1,91 @@
+//! The error for a common mistake names the remedy.
+
+use std::fs;
+
+use ticketing_test_support::Server;
+
+use crate::common::{CommandRunExt as _, at, bare, ticketing, unused_addr, write_program};
+
+#[test]
+fn usage_errors_name_the_remedy() {
+    const SEPARATOR: &str = "put `--` before the command";
+    for (line, remedy) in [
+        ("lock k --lease 10m -- true", "--keep 600"),
+        ("lock k --lease 1d -- true", "--keep 86400"),
+        ("acquire k --lease 10m", "ticketing renew"),
+        ("lock k --keep 30 -- true", "--keep (30 s) must be longer than --lease (60 s)"),
+        ("lock k --grace 1m -- true", "--lease (60 s)"),
+        ("lock k --min-remaining 2m -- true", "--lease (60 s)"),
+        ("lock k --wait 1h -- true", "retry on exit code 102"),
+        ("lock k --hold-at-least 1h -- true", "at most 250 s"),
+        ("lock k ./job.sh", SEPARATOR),
+        ("lock k --wait 0 ./job.sh", SEPARATOR),
+        ("lock k ls -l", SEPARATOR),
+        ("lock -n k ./job.sh", SEPARATOR),
+        ("lock -n k ./job.sh", "--wait 0"),
+        ("lock -n k -- true", "--wait 0"),
+        ("lock k --nonblock -- true", "--wait 0"),
+        ("acquire -n k", "--wait 0"),
+        ("lock -w 5 k -- true", "--wait DURATION"),
+        ("lock --timeout=5 k -- true", "--wait DURATION"),
+        ("lock --ttl 5 k -- true", "--lease DURATION"),
+        ("lock -xn k -- true", "always exclusive"),
+        ("lock -s k -- true", "shared locks are not supported"),
+        ("lock -u k", "ticketing release"),
+        ("lock -E 0 k -- true", "102"),
+        ("lock -o k -- true", "omit this flag"),
+        ("lock k -c true", "-- sh -c"),
+        ("acquire k --keep 1h", "ticketing renew"),
+        ("acquire k -- true", "ticketing lock"),
+        ("release k 7", "--token TOKEN"),
+        ("unlock k", "ticketing release"),
+        ("key-for two words", "quote the name"),
+    ] {
+        let run = at(unused_addr()).run_with(line.split(' ')).expect(64);
+        assert!(run.stderr.contains(remedy), "{line}: {run:?}");
+    }
+    // This flag belongs to `tail`, so the advice for flock's `-n` would mislead.
+    let run = at(unused_addr()).run_with("lock k tail -n 1".split(' ')).expect(64);
+    assert!(run.stderr.contains(SEPARATOR) && !run.stderr.contains("--wait 0"), "{run:?}");
+}
+
+#[test]
+fn unusable_command_is_explained_before_any_request() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, content) in [
+        ("crlf", "#!/bin/sh\r\ntrue\r\n"),
+        ("env-crlf", "#!/usr/bin/env sh\r\ntrue\r\n"),
+        ("orphan", "#! /no/such/shell -e\n"),
+    ] {
+        write_program(&dir.path().join(name), content);
+    }
+    fs::write(dir.path().join("plain"), "").unwrap();
+    for (command, code, remedy) in [
+        ("./crlf", 127, "CRLF"),
+        ("./env-crlf", 127, "CRLF"),
+        ("./orphan", 127, r#"interpreter "/no/such/shell""#),
+        ("./plain", 126, "chmod +x"),
+        ("orphan", 127, "put ./ before"),
+        ("cd /tmp && make", 127, "sh -c"),
+        ("MODE=fast", 127, "sh -c"),
+        ("--wait", 127, "before the `--`"),
+    ] {
+        let run = at(unused_addr()).current_dir(&dir).run_with(["lock", "k", "--", command]).expect(code);
+        assert!(run.stderr.contains(remedy), "{run:?}");
+    }
+}
+
+#[test]
+fn any_name_maps_to_a_usable_key() {
+    let server = Server::start(&[]);
+    for name in ["seat:12", "Main Hall", "two\nlines", &"é".repeat(100)] {
+        let key = ticketing::key_for(name);
+        assert_eq!(bare().run_with(["key-for", name]).expect(0).stdout, format!("{key}\n"));
+        assert_eq!(bare().run_with(["key-for", name, "--json"]).expect(0).json()["key"], key);
+        ticketing(&server).run_with(["lock", &key, "--", "true"]).expect(0);
+        if key != name {
+            let run = ticketing(&server).run_with(["lock", name, "--", "true"]).expect(64);
+            assert!(run.stderr.contains("ticketing key-for"), "{run:?}");
+        }
+    }
+}
