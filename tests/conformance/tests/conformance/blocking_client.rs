@@ -95,10 +95,12 @@ impl runner::Session for Session {
                 drop(self.tickets.lock().unwrap().remove(&of(call)));
                 reply.done();
             }
-            "detach" => reply.detached(match self.take(call) {
-                Held::One(ticket) => Grants::One(ticket.detach()),
-                Held::All(tickets) => Grants::All(tickets.detach()),
-            }),
+            "detach" => match self.tickets.lock().unwrap().remove(&of(call)).and_then(Arc::into_inner) {
+                Some(Held::One(ticket)) => reply.detached(Grants::One(ticket.detach())),
+                Some(Held::All(tickets)) => reply.detached(Grants::All(tickets.detach())),
+                // The cleanup of a failed case can overlap with a renewal. A panic would hide that failure.
+                None => reply.inexpressible(),
+            },
             "remaining" => reply.remaining(match &*self.tickets.lock().unwrap()[&of(call)] {
                 Held::One(ticket) => ticket.remaining(),
                 Held::All(tickets) => tickets.remaining(),
