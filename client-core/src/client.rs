@@ -239,6 +239,6 @@ impl TicketBroker {
     }
 
     pub(crate) fn start_close(&self) {
-        self.0.0.directory.advance(Phase::Draining);
+        self.0.0.close(Phase::Draining);
     }
 }

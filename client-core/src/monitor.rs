@@ -113,7 +113,7 @@ impl Kept {
 
     fn detect_loss(&self) -> Option<LossReason> {
         let Monitor { shared, notice, .. } = &**self.0;
-        if shared.directory.route().phase > Phase::Open {
+        if shared.is_closing() {
             return Some(LossReason::Closed);
         }
         self.earliest().filter(|lease| shared.left(lease.expiry()) <= *notice).map(|lease| lease.obstacle())

@@ -43,7 +43,7 @@ impl Monitors {
         lease_secs: u8,
         up_to: Duration,
     ) -> Result<Kept, Cause> {
-        if shared.directory.route().phase > Phase::Open {
+        if shared.is_closing() {
             return Err(Cause::Closed);
         }
         let warning = check_server(shared, lease_secs, up_to)?;

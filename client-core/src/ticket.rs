@@ -156,7 +156,11 @@ impl Ticket {
 
     /// Whether shutdown has released the lock.
     fn is_closed(&self) -> bool {
-        self.broker_ref.0.held.is_closed() && !self.is_entered.load(Ordering::Acquire)
+        self.broker_ref.0.held.is_closed() && !self.is_entered()
+    }
+
+    pub(crate) fn is_entered(&self) -> bool {
+        self.is_entered.load(Ordering::Acquire)
     }
 
     /// See [`embed::check_lease`](crate::embed::check_lease).
@@ -165,7 +169,7 @@ impl Ticket {
     }
 
     fn check_remaining(&self, min_remaining: u64) -> Result<(), TicketError> {
-        let checked = if self.is_closed() {
+        let checked = if self.broker_ref.0.is_closing() {
             Err(Cause::Closed)
         } else {
             check_remaining(self.remaining(), min_remaining)

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use futures_util::future::{self, Either, FutureExt as _};
 
@@ -11,8 +12,9 @@ use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
 use super::request::{Operation, Request, acquired, done};
 use crate::embed::{Embedded, Locks};
-use crate::fork::{ForkGuard, without_fork};
-use crate::{Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
+use crate::fork::{ForkGuard, fork_generation, without_fork};
+use crate::input::check_key;
+use crate::{AcquireOptions, Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
 
 /// A client with a dedicated thread. Cheap to clone; clones share one client.
 ///
@@ -90,6 +92,20 @@ impl Client {
         self.request(|| Ok(Operation::other(start)))
     }
 
+    /// Queries the length of a key's queue. The result is an [`Output::Position`] whose place is 0.
+    pub fn position(&self, key: String) -> Request {
+        self.request(|| {
+            Ok(Operation::other(move |_, broker| {
+                // An acquire that never starts, and is therefore not queued.
+                let placement = broker.acquire_with(&key, AcquireOptions::default()).placement();
+                async move {
+                    check_key(&key).map_err(TicketError::from)?;
+                    Ok(Output::Position(placement.place().await?))
+                }
+            }))
+        })
+    }
+
     /// Waits up to `timeout` seconds for a usable connection; see [`TicketBroker::wait_ready`].
     pub fn wait_ready(&self, timeout: f64) -> Request {
         self.request(|| {
@@ -103,6 +119,8 @@ impl Client {
 
     /// Closes the client gracefully; see [`TicketBroker::close`]. It also succeeds if the client is already
     /// closed, and has no effect on the parent process.
+    ///
+    /// As soon as this returns, monitors report the close, and no grant can be claimed or entered.
     pub fn close(&self) -> Request {
         match self.mark_closed() {
             Some(core) => Request::new(|| Ok((core, Operation::Close))),
@@ -142,7 +160,7 @@ impl Client {
     fn adoption<F>(
         &self,
         lease: f64,
-        adopt: impl FnOnce(TicketBroker, std::time::Duration) -> F + Send + 'static,
+        adopt: impl FnOnce(TicketBroker, Duration) -> F + Send + 'static,
     ) -> Request
     where
         F: Future<Output = Result<Locks, TicketError>> + Send + 'static,
@@ -181,7 +199,8 @@ impl Client {
     fn mark_closed(&self) -> Option<Core> {
         self.with_state(|state| {
             state.is_closed = true;
-            state.core.get().map(|_| Arc::clone(&state.core))
+            state.core.get()?.broker().shared().announce_close();
+            Some(Arc::clone(&state.core))
         })
     }
 
@@ -192,6 +211,6 @@ impl Client {
 
 fn start(builder: &Builder) -> Result<Core, ErrorInfo> {
     // The handlers must be installed before the first socket exists.
-    let _ = crate::fork::fork_generation();
+    let _ = fork_generation();
     Ok(Arc::new(ForkGuard::new(Embedded::start(builder.clone())?)))
 }

@@ -7,7 +7,7 @@ use super::args::seconds;
 use super::error::{Core, ErrorInfo};
 use crate::embed::Locks;
 use crate::fork::ForkGuard;
-use crate::{Domain, ErrorKind, Grant, Kept, LossReason, Ticket};
+use crate::{Domain, ErrorKind, Grant, Kept, LossReason, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.
 ///
@@ -124,10 +124,10 @@ impl Handle {
     /// Repeats the check of [`Call::claim`](super::Call::claim), for a handle that has waited since then.
     ///
     /// # Errors
-    /// `InsufficientLease` or `Closed`, after which the locks are released. `NotHeld` or `Forked` unless they
-    /// are [owned](Self::is_owned).
+    /// `InsufficientLease` or `Closed`, after which the locks are released unless a block is running.
+    /// `NotHeld` or `Forked` unless they are [owned](Self::is_owned).
     pub fn check(&self) -> Result<(), ErrorInfo> {
-        self.with(Locks::check_lease)?.map_err(|error| self.abandon_for(error.into()))
+        self.require(Ticket::check_lease)
     }
 
     /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
@@ -135,8 +135,7 @@ impl Handle {
     /// # Errors
     /// As for [`check`](Self::check), but any unexpired lease passes.
     pub fn enter(&self) -> Result<(), ErrorInfo> {
-        let entered = self.with(|locks| locks.tickets().iter().try_for_each(Ticket::start_section))?;
-        entered.map_err(|error| self.abandon_for(error.into()))
+        self.require(Ticket::start_section)
     }
 
     /// Returns the loss notification for a block. It works with and without auto-renewal.
@@ -204,9 +203,14 @@ impl Handle {
         Ok(self.0.locks.get().ok_or_else(ErrorInfo::forked)?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn abandon_for(&self, error: ErrorInfo) -> ErrorInfo {
-        self.abandon();
-        error
+    fn require(&self, check: fn(&Ticket) -> Result<(), TicketError>) -> Result<(), ErrorInfo> {
+        let (was_running, result) = self.with(|locks| {
+            (locks.tickets().iter().any(Ticket::is_entered), locks.tickets().iter().try_for_each(check))
+        })?;
+        if result.is_err() && !was_running {
+            self.abandon();
+        }
+        Ok(result?)
     }
 
     fn not_owned(&self) -> ErrorInfo {

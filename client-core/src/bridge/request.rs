@@ -29,6 +29,7 @@ pub(super) enum Operation {
     Exit(Locks),
     Close,
     Lost(Monitor),
+    Position(Call),
     Other(Box<Start>),
 }
 
@@ -68,6 +69,10 @@ impl Operation {
                 Ok(monitor.loss().map_or(Output::Done, Output::Lost))
             }
             .boxed(),
+            Self::Position(call) => {
+                async move { Ok(Output::Position(call.placement().ok_or_else(no_position)?.place().await?)) }
+                    .boxed()
+            }
             Self::Other(start) => start(core, broker),
         };
         (future, None)
@@ -85,6 +90,10 @@ pub(super) fn acquired(
 
 pub(super) fn done(result: Result<(), TicketError>) -> Outcome {
     result.map(|()| Output::Done).map_err(Into::into)
+}
+
+fn no_position() -> ErrorInfo {
+    ErrorInfo::invalid("no queue position: the call is not a started single-key acquire")
 }
 
 impl From<ErrorInfo> for Request {
@@ -127,6 +136,12 @@ impl Request {
             static STORAGE: Box<()> = Box::new(());
         }
         let (core, operation) = match self.0 {
+            // The client thread may not have started the acquire yet.
+            Ok((_, Operation::Position(_))) => {
+                let call = self.submit();
+                let _ = call.wait(None);
+                return call.claim();
+            }
             Ok(request) => request,
             Err(outcome) => return outcome,
         };
@@ -264,9 +279,11 @@ impl Job {
         let if_closed = match &operation {
             Operation::Close => IfClosed::Succeed,
             Operation::Lost(monitor) => IfClosed::Report(monitor.clone()),
-            Operation::Acquire { .. } | Operation::Release(_) | Operation::Exit(_) | Operation::Other(_) => {
-                IfClosed::Fail
-            }
+            Operation::Acquire { .. }
+            | Operation::Release(_)
+            | Operation::Exit(_)
+            | Operation::Position(_)
+            | Operation::Other(_) => IfClosed::Fail,
         };
         Self { operation, completion: Completion { call: Some(call.clone()), if_closed } }
     }
@@ -353,13 +370,9 @@ impl Monitor {
 impl Call {
     /// Queries the queue position of a single-key acquire; see [`Placement::place`].
     pub fn position(&self) -> Request {
-        let no_position =
-            || ErrorInfo::invalid("no queue position: the call is not a started single-key acquire");
-        let call = self.clone();
-        let query = Operation::other(move |_, _| async move {
-            Ok(Output::Position(call.placement().ok_or_else(no_position)?.place().await?))
-        });
-        Request::new(|| Ok((Arc::clone(self.core().ok_or_else(no_position)?), query)))
+        Request::new(|| {
+            Ok((Arc::clone(self.core().ok_or_else(no_position)?), Operation::Position(self.clone())))
+        })
     }
 }
 

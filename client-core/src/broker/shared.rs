@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -25,6 +25,7 @@ pub(crate) struct Shared {
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
     next_owner: AtomicU64,
+    is_closing: AtomicBool,
     pub(super) rotation: Rotation,
 }
 
@@ -43,6 +44,7 @@ impl Shared {
     pub(crate) fn new(runtime: Handle, config: Config, directory: Directory, quotas: Quotas) -> Self {
         Self {
             next_owner: AtomicU64::new(config.first_owner),
+            is_closing: AtomicBool::new(false),
             directory,
             config,
             held: HeldLocks::default(),
@@ -60,6 +62,23 @@ impl Shared {
     /// The time remaining until `until`.
     pub(crate) fn left(&self, until: u64) -> Duration {
         Duration::from_nanos(until.saturating_sub(self.now()))
+    }
+
+    /// Stops new work under the client's locks. This can precede the shutdown itself, which a binding orders
+    /// after the requests that it has already submitted.
+    pub(crate) fn announce_close(&self) {
+        self.is_closing.store(true, Ordering::Release);
+    }
+
+    /// Whether a close was announced, or the tasks have exited.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Acquire)
+    }
+
+    /// Starts the shutdown, or records that it has reached `phase`.
+    pub(crate) fn close(&self, phase: Phase) {
+        self.announce_close();
+        self.directory.advance(phase);
     }
 
     pub(crate) fn next_owner(&self) -> u64 {
@@ -151,6 +170,6 @@ pub(crate) struct BrokerRef(pub(crate) Arc<Shared>);
 impl Drop for BrokerRef {
     fn drop(&mut self) {
         // Queued background releases are still sent.
-        self.0.directory.advance(Phase::Draining);
+        self.0.close(Phase::Draining);
     }
 }

@@ -121,6 +121,6 @@ struct Done(Arc<Shared>);
 
 impl Drop for Done {
     fn drop(&mut self) {
-        self.0.directory.advance(Phase::Done);
+        self.0.close(Phase::Done);
     }
 }

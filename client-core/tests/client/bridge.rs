@@ -211,6 +211,34 @@ fn requests_complete_after_the_thread_has_exited() {
 }
 
 #[test]
+fn close_is_visible_at_once_and_a_failed_check_does_not_release_a_running_block() {
+    let (server, client) = start();
+    let running = handle(acquire(&client, "running").run());
+    running.enter().unwrap();
+    let (monitor, unclaimed) = (running.monitor().unwrap(), completed(acquire(&client, "k").submit()));
+    let (close, closed) = (client.close(), ErrorCode::Kind(ErrorKind::Closed));
+    assert_eq!(monitor.loss().map(|loss| loss.code()), Some(closed));
+    assert_eq!([code(unclaimed.claim()), code(running.check()), code(running.enter())], [closed; 3]);
+    assert!(running.is_owned());
+    let close = close.submit();
+    running.exit().run().unwrap();
+    completed(close);
+    assert!(server.is_clean());
+}
+
+#[test]
+fn a_position_query_follows_its_acquire() {
+    let (_server, client) = start();
+    let _held = handle(acquire(&client, "k").run());
+    for expected in 1..50 {
+        let result = acquire(&client, "k").submit().position().run();
+        assert!(matches!(result, Ok(Output::Position(it)) if it.place == expected), "{result:?}");
+    }
+    let result = client.position("k".into()).run();
+    assert!(matches!(result, Ok(Output::Position(it)) if (it.place, it.waiters) == (0, 49)), "{result:?}");
+}
+
+#[test]
 fn a_panic_fails_only_its_own_call() {
     let (_server, client) = start();
     let call = client.inject(async { panic!("injected") }).submit();
