@@ -44,7 +44,7 @@ class Database:
 
     name: str
     #: The file path (SQLite) or the database name.
-    place: str
+    location: str
     connections: list[Any]
 
     def connect(self, *, autocommit: bool = False) -> Any:
@@ -53,10 +53,10 @@ class Database:
             connection = psycopg.connect(self.url, autocommit=autocommit)
         elif self.name == "mysql":
             connection = pymysql.connect(
-                host="127.0.0.1", port=port("mariadb"), user="root", database=self.place, autocommit=autocommit
+                host="127.0.0.1", port=port("mariadb"), user="root", database=self.location, autocommit=autocommit
             )
         else:
-            connection = sqlite3.connect(self.place, timeout=60, check_same_thread=False)
+            connection = sqlite3.connect(self.location, timeout=60, check_same_thread=False)
             if autocommit:
                 connection.isolation_level = None
         self.connections.append(connection)
@@ -64,14 +64,14 @@ class Database:
 
     @property
     def url(self) -> str:
-        return f"postgresql://test@127.0.0.1:{port('postgresql')}/{self.place}"
+        return f"postgresql://test@127.0.0.1:{port('postgresql')}/{self.location}"
 
     @property
     def sqlalchemy(self) -> str:
         return {
             "postgresql": lambda: self.url.replace("postgresql:", "postgresql+psycopg:"),
-            "mysql": lambda: f"mysql+pymysql://root@127.0.0.1:{port('mariadb')}/{self.place}",
-            "sqlite": lambda: f"sqlite:///{self.place}",
+            "mysql": lambda: f"mysql+pymysql://root@127.0.0.1:{port('mariadb')}/{self.location}",
+            "sqlite": lambda: f"sqlite:///{self.location}",
         }[self.name]()
 
     def run(self, *statements: str) -> None:
@@ -99,18 +99,18 @@ def new_database(tmp_path: Path) -> Iterator[Callable[[str], Database]]:
     created: list[Database] = []
 
     def new(name: str) -> Database:
-        place = f"test_{uuid.uuid4().hex}"
+        location = f"test_{uuid.uuid4().hex}"
         if name == "postgresql":
             url = f"postgresql://test@127.0.0.1:{port(name)}/postgres"
             with psycopg.connect(url, autocommit=True) as connection:
                 # A database name cannot be a bind parameter.
-                connection.execute(f"CREATE DATABASE {place}".encode())
+                connection.execute(f"CREATE DATABASE {location}".encode())
         elif name == "mysql":
             with pymysql.connect(host="127.0.0.1", port=port("mariadb"), user="root") as server:
-                server.cursor().execute(f"CREATE DATABASE {place}")
+                server.cursor().execute(f"CREATE DATABASE {location}")
         else:
-            place = str(tmp_path / place)
-        created.append(Database(name, place, []))
+            location = str(tmp_path / location)
+        created.append(Database(name, location, []))
         return created[-1]
 
     yield new

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import json
 import pickle
 import sqlite3
 import sys
@@ -23,10 +24,9 @@ import sqlalchemy
 import sqlalchemy.orm
 import ticketing.fencing.sqlalchemy
 from fences import DOMAIN, OTHER, Database, FakeTicket
-from support import PATIENCE, block, on_threads
+from support import TIMEOUT, block, on_threads
 from ticketing import fencing
-from ticketing.fencing._dialects import POSTGRESQL
-from ticketing.fencing._rule import steps
+from ticketing.fencing._check import Check
 
 MAX_TOKEN = 2**64 - 1
 
@@ -35,7 +35,7 @@ def write(connection: Any, buyer: str) -> None:
     connection.cursor().execute(f"UPDATE seats SET buyer = '{buyer}' WHERE id = 12")
 
 
-def sell(database: Database, ticket: FakeTicket, buyer: str) -> None:
+def sell(database: Database, ticket: fencing.Claims, buyer: str) -> None:
     connection = database.connect()
     fencing.guard(connection, ticket)
     write(connection, buyer)
@@ -93,6 +93,46 @@ def test_foreign_domain_is_rejected_regardless_of_token(database: Database, toke
     with pytest.raises(fencing.ForeignDomain):
         sell(database, FakeTicket(10), "old domain")
     assert database.buyer() == "c"
+
+
+def stored_tokens(database: Database) -> dict[str, int]:
+    cursor = database.connect(autocommit=True).cursor()
+    cursor.execute("SELECT lock_key, token FROM ticketing_fence")
+    return {key.decode() if isinstance(key, bytes) else key: int(token) for key, token in cursor.fetchall()}
+
+
+def test_multi_lock_fences_every_key(database: Database, broker: ticketing.TicketBroker) -> None:
+    with broker.lock(["seat:13", "seat:12"]) as both:
+        tokens, domain = both.tokens, both.domain
+        sell(database, both, "a")
+        assert stored_tokens(database) == tokens
+        sell(database, FakeTicket(MAX_TOKEN, "seat:13", domain), "b")
+        with pytest.raises(fencing.StaleToken) as caught:
+            sell(database, both, "too late")
+    assert (caught.value.key, caught.value.token, caught.value.seen) == ("seat:13", tokens["seat:13"], MAX_TOKEN)
+    assert database.buyer() == "b"
+
+
+def test_list_is_fenced_in_key_order_and_rolled_back_as_a_whole(database: Database) -> None:
+    sell(database, [FakeTicket(9, "c"), FakeTicket(9, "b"), FakeTicket(9, "b")], "a")
+    for stale in ([("c", 8), ("b", 8), ("a", 8)], [("a", 10), ("b", 10), ("b", 11)]):
+        with pytest.raises(fencing.StaleToken) as caught:
+            sell(database, [FakeTicket(token, key) for key, token in stale], "too late")
+        assert caught.value.key == "b"
+    assert (database.buyer(), stored_tokens(database)) == ("a", {"b": 9, "c": 9})
+
+
+def test_grant_is_accepted_as_json(database: Database) -> None:
+    def grant(key: str) -> dict[str, object]:
+        return {"key": key, "token": str(MAX_TOKEN), "owner": "1", "domain": DOMAIN, "remaining": 9.5}
+
+    sell(database, grant("a"), "parsed")
+    sell(database, json.dumps(grant("b")), "text")
+    sell(database, json.dumps([grant("c"), grant("d")]).encode(), "array")
+    sell(database, (grant("e"), json.dumps(grant("f")), FakeTicket(MAX_TOKEN, "g")), "mixed")
+    assert stored_tokens(database) == dict.fromkeys("abcdefg", MAX_TOKEN)
+    with pytest.raises(fencing.StaleToken):
+        sell(database, grant("a") | {"token": str(MAX_TOKEN - 1)}, "too late")
 
 
 def test_missing_table_error_includes_the_schema(bare: Database) -> None:
@@ -195,7 +235,7 @@ def test_next_holder_sees_the_previous_write(database: Database) -> None:
     time.sleep(0.3)
     assert not seen.done()
     first.commit()
-    assert seen.result(PATIENCE) == "previous holder"
+    assert seen.result(TIMEOUT) == "previous holder"
 
 
 def test_driver_error_propagates(database: Database) -> None:
@@ -237,16 +277,43 @@ def test_custom_table_name(bare: Database) -> None:
 @pytest.mark.parametrize(
     "ticket",
     [
-        FakeTicket(-1), FakeTicket(2**64), FakeTicket(True),
-        FakeTicket("7"), FakeTicket(7.0),  # type: ignore[arg-type]
-        FakeTicket(7, ""), FakeTicket(7, "k" * 129), FakeTicket(7, "é" * 65),
-        FakeTicket(7, domain=None), FakeTicket(7, domain=""), FakeTicket(7, domain="F" * 32),
+        FakeTicket(-1),
+        FakeTicket(2**64),
+        FakeTicket(True),
+        FakeTicket("7"),  # type: ignore[arg-type]
+        FakeTicket(7.0),  # type: ignore[arg-type]
+        FakeTicket(7, ""),
+        FakeTicket(7, "k" * 129),
+        FakeTicket(7, "é" * 65),
+        FakeTicket(7, domain=None),
+        FakeTicket(7, domain=""),
+        FakeTicket(7, domain="F" * 32),
         FakeTicket(7, domain=b"0" * 32),  # type: ignore[arg-type]
     ],
     ids=repr,
 )
 def test_invalid_ticket_is_rejected(new_database: Callable[[str], Database], ticket: FakeTicket) -> None:
     with pytest.raises(ValueError):
+        fencing.guard(new_database("sqlite").connect(), ticket)
+
+
+@pytest.mark.parametrize(
+    ("ticket", "error", "message"),
+    [
+        ([], ValueError, "at least one lock"),
+        ("[]", ValueError, "at least one lock"),
+        ("seat:12", ValueError, "not valid JSON"),
+        ({"key": "k", "token": "x", "domain": DOMAIN}, ValueError, "`token` must be"),
+        ({"key": "k", "token": "7"}, ValueError, "no fencing domain"),
+        ([FakeTicket(7), FakeTicket(-1)], ValueError, "invalid fencing token -1"),
+        (None, TypeError, "ticket must be"),
+        ([[FakeTicket(7)]], TypeError, "ticket must be"),
+    ],
+)
+def test_invalid_list_or_json_is_rejected(
+    new_database: Callable[[str], Database], ticket: Any, error: type[Exception], message: str
+) -> None:
+    with pytest.raises(error, match=message):
         fencing.guard(new_database("sqlite").connect(), ticket)
 
 
@@ -263,7 +330,10 @@ def test_any_row_factory_is_supported(database: Database) -> None:
         factories = [pymysql.cursors.DictCursor, pymysql.cursors.SSDictCursor]
     else:
         connection.text_factory = bytes
-        factories = [sqlite3.Row, lambda cursor, row: {column[0]: value for column, value in zip(cursor.description, row)}]
+        factories = [
+            sqlite3.Row,
+            lambda cursor, row: {column[0]: value for column, value in zip(cursor.description, row)},
+        ]
     for token, factory in enumerate(factories, 5):
         setattr(connection, "cursorclass" if database.name == "mysql" else "row_factory", factory)
         fencing.guard(connection, FakeTicket(token))
@@ -306,11 +376,11 @@ def test_psycopg2(new_database: Callable[[str], Database]) -> None:
 
 def test_transaction_id_is_checked_if_the_driver_cannot_report_it() -> None:
     """Simulates a pooler that routes each statement to a different connection."""
-    statements = steps(POSTGRESQL, FakeTicket(7), fencing.TABLE, None)
-    next(statements)
-    statements.send((POSTGRESQL.storage, POSTGRESQL.columns[0], "1000"))
+    check = Check("postgresql", "%s", FakeTicket(7), fencing.TABLE, None)
+    rows = [("p", "domain text, lock_key text PRIMARY KEY, token numeric(20,0)", "1000"), (DOMAIN, "7", "1001")]
     with pytest.raises(fencing.NoTransaction, match="autocommit mode"):
-        statements.send((DOMAIN, f"{7:020}", "1001"))
+        for _ in check:
+            check.record([rows.pop(0)])
 
 
 async def test_psycopg_with_asyncio(new_database: Callable[[str], Database]) -> None:
@@ -357,6 +427,15 @@ def test_sqlalchemy(database: Database) -> None:
         with pytest.raises(fencing.NoTransaction):
             guard(connection, FakeTicket(MAX_TOKEN))
     assert (database.buyer(), database.mark()) == ("c", MAX_TOKEN)
+    engine.dispose()
+
+
+def test_sqlalchemy_fences_a_multi_lock(database: Database, broker: ticketing.TicketBroker) -> None:
+    engine = sqlalchemy.create_engine(database.sqlalchemy)
+    with broker.lock(["seat:13", "seat:12"]) as both:
+        with sqlalchemy.orm.Session(engine) as session, session.begin():
+            ticketing.fencing.sqlalchemy.guard(session, both)
+        assert stored_tokens(database) == both.tokens
     engine.dispose()
 
 

@@ -22,7 +22,7 @@ SCRIPT = """
     from ticketing.fencing.django import guard
 
     django.setup()
-    held = lambda token: Grant("seat:12", token, 1, "0123456789abcdef" * 2, 9.0)
+    held = lambda token, key="seat:12": Grant(key, token, 1, "0123456789abcdef" * 2, 9.0)
     write = "UPDATE seats SET buyer = %s WHERE id = 12"
 
     def sell(token, buyer):
@@ -58,12 +58,19 @@ SCRIPT = """
             guard(held(1), table="missing")
     except fencing.UnusableFence:
         print("no table")
+    with transaction.atomic():
+        guard([held(9, "b"), held(9, "a")])
+    try:
+        with transaction.atomic():
+            guard([held(8, "b"), held(9, "a")])
+    except fencing.StaleToken as error:
+        print(error.key, error.seen)
     connection.close()
 """
 
 
 def test_django(database: Database) -> None:
-    config: dict[str, object] = {"NAME": database.place, "HOST": "127.0.0.1"}
+    config: dict[str, object] = {"NAME": database.location, "HOST": "127.0.0.1"}
     if database.name == "postgresql":
         config |= {"ENGINE": "django.db.backends.postgresql", "USER": "test", "PORT": port("postgresql")}
     elif database.name == "mysql":
@@ -71,5 +78,5 @@ def test_django(database: Database) -> None:
     else:
         config |= {"ENGINE": "django.db.backends.sqlite3"}
     lines = stdout_of(python(SCRIPT, json.dumps(config))).splitlines()
-    assert lines == [f"{2**64 - 2} {2**64 - 1}", "transaction aborted", "no transaction", "no table"]
+    assert lines == [f"{2**64 - 2} {2**64 - 1}", "transaction aborted", "no transaction", "no table", "b 9"]
     assert (database.buyer(), database.mark()) == ("b", 2**64 - 1)

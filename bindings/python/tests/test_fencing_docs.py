@@ -4,17 +4,30 @@ from __future__ import annotations
 
 import socket
 
-import pytest
-from fences import DOMAIN, OTHER, Database, port
+from fences import DOMAIN, OTHER, Database, FakeTicket, port
 from support import block, blocks
-from ticketing.fencing import _dialects
+from ticketing import fencing
+from ticketing.fencing._check import Check
 
 
-@pytest.mark.parametrize("dialect", dict.fromkeys(_dialects.DIALECTS.values()), ids=lambda dialect: dialect.name)
-def test_docs_contain_each_statement(dialect: _dialects.Dialect) -> None:
-    documented = [text.strip() for text in blocks("docs/fencing.md", "sql")]
-    for statement in (dialect.create, *dialect.raise_and_look):
-        assert statement in documented
+def test_docs_contain_each_statement(database: Database) -> None:
+    statements = [fencing.schema(database.name)]
+    connection = database.connect()
+    cursor = connection.cursor()
+    # The documented form has named parameters, which not every driver accepts, so two checks run in step.
+    named, native = (
+        Check(database.name, style, FakeTicket(7), fencing.TABLE, True)
+        for style in (":name", "?" if database.name == "sqlite" else "%s")
+    )
+    for documented, statement in zip(named, native, strict=True):
+        cursor.execute(statement.sql, statement.values)
+        rows = cursor.fetchall() if statement.returns_row else ()
+        named.record(rows)
+        native.record(rows)
+        if ":key" in documented.sql:
+            statements.append(documented.sql)
+    assert len(statements) > 1
+    assert set(statements) <= {text.strip() for text in blocks("docs/fencing.md", "sql")}
 
 
 def test_single_row_fence(bare: Database) -> None:
@@ -34,7 +47,9 @@ class Redis:
 
     def command(self, *args: str) -> object:
         encoded = [arg.encode() for arg in args]
-        self._socket.sendall(b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in encoded))
+        self._socket.sendall(
+            b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in encoded)
+        )
         return self._read_reply()
 
     def _read_reply(self) -> object:

@@ -14,7 +14,7 @@ import psycopg
 import pymysql
 import pytest
 from fences import DOMAIN, Database, FakeTicket
-from support import PATIENCE, join, on_threads
+from support import TIMEOUT, join, on_threads
 from ticketing import fencing
 
 #: A holder's write pattern. At each `yield`, the holder pauses until after its lease has expired.
@@ -70,7 +70,13 @@ def conditional(connection: Any, ticket: FakeTicket, buyer: str) -> Iterator[Non
     """A conditional update, with the fence stored in the row itself."""
     run(connection, "SELECT buyer FROM seats").fetchall()
     yield
-    run(connection, "UPDATE seats SET buyer = ?, fence = ? WHERE id = 12 AND fence <= ?", buyer, ticket.token, ticket.token)
+    run(
+        connection,
+        "UPDATE seats SET buyer = ?, fence = ? WHERE id = 12 AND fence <= ?",
+        buyer,
+        ticket.token,
+        ticket.token,
+    )
     connection.commit()
 
 
@@ -215,7 +221,7 @@ def race(database: Database, pattern: WritePattern, enough: Callable[[int, int],
     writes: list[tuple[int, int]] = []
     granting = threading.Lock()
     granted = 0
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
 
     def violations() -> int:
         return sum(before > token for before, token in writes)

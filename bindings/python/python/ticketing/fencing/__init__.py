@@ -17,13 +17,13 @@ async psycopg connection. For SQLAlchemy sessions and Django transactions, with 
 docs/fencing.md explains the fencing rule.
 """
 
+from ._check import TABLE, Claims, Held, schema
 from ._dbapi import Connection, guard, guard_async
-from ._dialects import TABLE, schema
 from ._errors import FencingError, ForeignDomain, NoTransaction, StaleToken, UnusableFence
-from ._rule import Held
 
 __all__ = [
     "TABLE",
+    "Claims",
     "Connection",
     "FencingError",
     "ForeignDomain",

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol
 
-from ._dialects import MYSQL, POSTGRESQL, SQLITE, TABLE, Dialect
+from ._check import TABLE, Check, Claims
 from ._errors import FencingError
-from ._rule import Held, Response, Row, next_statement, steps, to_positional
 
 if TYPE_CHECKING:
     import psycopg
@@ -26,32 +24,26 @@ class Connection(Protocol):
         ...
 
 
-class _Driver(NamedTuple):
-    name: str
-    dialect: Dialect
-    #: The parameter placeholder.
-    placeholder: str
-
-
+#: The dialect and the placeholder style of each driver.
 _DRIVERS = {
-    driver.name: driver
-    for driver in (
-        _Driver("sqlite3", SQLITE, "?"),
-        _Driver("psycopg", POSTGRESQL, "%s"),
-        _Driver("psycopg2", POSTGRESQL, "%s"),
-        _Driver("pymysql", MYSQL, "%s"),
-    )
+    "sqlite3": ("sqlite", "?"),
+    "psycopg": ("postgresql", "%s"),
+    "psycopg2": ("postgresql", "%s"),
+    "pymysql": ("mysql", "%s"),
 }
 
 #: Always fails, which makes PostgreSQL reject every later statement in the transaction.
-_POISON = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
+_ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
 
 
-def guard(connection: Connection, ticket: Held, *, table: str = TABLE) -> None:
+def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None:
     """Checks a ticket against its lock's fence, in the transaction that will write.
 
     Call this first in the transaction, then write and commit. The comparison with the highest
     token seen, the update of that token and the write are then atomic.
+
+    `ticket` can also be a multi-lock, a grant, the JSON of a grant (text or parsed), or a list of
+    those. Every key is fenced, in key order.
 
     The connection must be from sqlite3, psycopg, psycopg2 or PyMySQL, and must not autocommit
     each statement.
@@ -72,83 +64,73 @@ def guard(connection: Connection, ticket: Held, *, table: str = TABLE) -> None:
     >>> guard(connection, stale)
     Traceback (most recent call last):
     ...
-    ticketing.fencing.StaleToken: lock 'seat:12': stale fencing token 7: the fence has seen 8. ...
+    ticketing.fencing.StaleToken: lock "seat:12": stale fencing token 7: the fence has seen 8. ...
     """
     driver = _driver_of(connection)
-    check = steps(driver.dialect, ticket, table, _in_transaction(connection, driver))
-    response: Response | Exception = None
+    check = Check(*_DRIVERS[driver], ticket, table, _in_transaction(connection, driver))
     try:
         with closing(connection.cursor()) as cursor:
             _use_tuple_rows(cursor, driver)
-            while (statement := next_statement(check, response)) is not None:
+            for statement in check:
                 try:
-                    cursor.execute(*to_positional(statement, driver.placeholder))
+                    cursor.execute(statement.sql, statement.values)
                     # Fetch all rows: unbuffered cursors would leave the rest unread on the connection.
-                    response = normalize_row(*cursor.fetchall()) if statement.returns_row else None
+                    check.record(cursor.fetchall() if statement.returns_row else ())
                 except Exception as error:
-                    response = error
+                    check.fail(error)
     except FencingError:
         _roll_back(connection, driver)
         raise
 
 
-async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Held, *, table: str = TABLE) -> None:
+async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Claims, *, table: str = TABLE) -> None:
     """Like `guard`, for a psycopg `AsyncConnection`."""
     from psycopg import Error, ProgrammingError
 
-    driver = _DRIVERS["psycopg"]
-    check = steps(driver.dialect, ticket, table, _in_transaction(connection, driver))
-    response: Response | Exception = None
+    check = Check(*_DRIVERS["psycopg"], ticket, table, _in_transaction(connection, "psycopg"))
     try:
         cursor: Any
         async with connection.cursor() as cursor:
-            _use_tuple_rows(cursor, driver)
-            while (statement := next_statement(check, response)) is not None:
+            _use_tuple_rows(cursor, "psycopg")
+            for statement in check:
                 try:
-                    await cursor.execute(*to_positional(statement, driver.placeholder))
-                    response = normalize_row(*await cursor.fetchall()) if statement.returns_row else None
+                    await cursor.execute(statement.sql, statement.values)
+                    check.record(await cursor.fetchall() if statement.returns_row else ())
                 except Exception as error:
-                    response = error
+                    check.fail(error)
     except FencingError:
         try:
             await connection.rollback()
         except ProgrammingError:
             with suppress(Error):
-                await connection.execute(_POISON)
+                await connection.execute(_ABORT)
         raise
 
 
-def normalize_row(row: Any) -> Row:
-    """Converts a row of any row factory to a tuple, and decodes bytes to `str`."""
-    values: Iterable[Any] = cast("Mapping[str, Any]", row).values() if isinstance(row, Mapping) else row
-    return tuple(value.decode() if isinstance(value, (bytes, bytearray)) else value for value in values)
-
-
-def _driver_of(connection: Any) -> _Driver:
+def _driver_of(connection: Any) -> str:
     # The application may have subclassed the driver's connection.
     for cls in type(connection).__mro__:
-        driver = _DRIVERS.get(cls.__module__.partition(".")[0])
-        if driver is not None:
+        if (driver := cls.__module__.partition(".")[0]) in _DRIVERS:
             return driver
     supported = ", ".join(_DRIVERS)
     raise TypeError(f"{type(connection).__qualname__} is not a connection from a supported driver: {supported}")
 
 
-def _use_tuple_rows(cursor: Any, driver: _Driver) -> None:
+def _use_tuple_rows(cursor: Any, driver: str) -> None:
     """Overrides the application's row factory, if the driver allows that."""
-    if driver.name == "sqlite3":
+    if driver == "sqlite3":
         cursor.row_factory = None
-    elif driver.name == "psycopg":
+    elif driver == "psycopg":
         from psycopg.rows import tuple_row
 
         cursor.row_factory = tuple_row
 
 
-def _in_transaction(connection: Any, driver: _Driver) -> bool | None:
+def _in_transaction(connection: Any, driver: str) -> bool | None:
     """Returns whether a transaction is open or starts with the next statement; `None` if unknown."""
-    if driver.name == "sqlite3":
+    if driver == "sqlite3":
         return in_sqlite_transaction(connection)
-    if driver.dialect is POSTGRESQL:
+    if driver in ("psycopg", "psycopg2"):
         idle = connection.info.transaction_status == 0
         return False if connection.autocommit and idle else None
     # An explicit transaction can be open on an autocommit connection.
@@ -165,9 +147,9 @@ def in_sqlite_transaction(connection: Any) -> bool:
     return connection.isolation_level is not None if autocommit == -1 else not autocommit
 
 
-def _roll_back(connection: Any, driver: _Driver) -> None:
+def _roll_back(connection: Any, driver: str) -> None:
     """Rolls back the transaction, or aborts it if the driver forbids a rollback."""
-    if driver.name != "psycopg":
+    if driver != "psycopg":
         connection.rollback()
         return
     from psycopg import Error, ProgrammingError
@@ -178,4 +160,4 @@ def _roll_back(connection: Any, driver: _Driver) -> None:
         # Inside a `transaction()` block, which rolls back when the exception leaves it. Abort the
         # transaction so that no write succeeds if the application catches the exception in the block.
         with suppress(Error):
-            connection.execute(_POISON)
+            connection.execute(_ABORT)

@@ -43,11 +43,8 @@ class StaleToken(FencingError):
     #: The highest token seen for the key.
     seen: int
 
-    def __init__(self, *, key: str, token: int, seen: int) -> None:
-        message = (
-            f"lock {key!r}: stale fencing token {token}: the fence has seen {seen}."
-            " The lease expired and another client acquired the lock; nothing was written"
-        )
+    def __init__(self, *, key: str, token: int, seen: int, message: str | None = None) -> None:
+        message = message or f"lock {key!r}: stale fencing token {token}: the fence has seen {seen}"
         super().__init__(message, key=key, token=token)
         self.seen = seen
 
@@ -60,12 +57,8 @@ class ForeignDomain(FencingError):
     #: The fencing domain of the fence.
     seen_domain: str
 
-    def __init__(self, *, key: str, token: int, domain: str, seen_domain: str) -> None:
-        message = (
-            f"lock {key!r}: fencing domain mismatch: the ticket has {domain}, the fence has {seen_domain}."
-            " Either the client is connected to the wrong lock service, or the service was reinitialized"
-            ' and the fence must be migrated (see "A new domain" in docs/fencing.md)'
-        )
+    def __init__(self, *, key: str, token: int, domain: str, seen_domain: str, message: str | None = None) -> None:
+        message = message or f"lock {key!r}: the ticket has fencing domain {domain}, the fence has {seen_domain}"
         super().__init__(message, key=key, token=token)
         self.domain = domain
         self.seen_domain = seen_domain

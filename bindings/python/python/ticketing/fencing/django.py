@@ -16,15 +16,13 @@ from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from ._dbapi import normalize_row
-from ._dialects import TABLE, get_dialect
+from ._check import TABLE, Check, Claims
 from ._errors import FencingError
-from ._rule import Held, Response, next_statement, steps, to_positional
 
 __all__ = ["guard"]
 
 
-def guard(ticket: Held, *, using: str = DEFAULT_DB_ALIAS, table: str = TABLE) -> None:
+def guard(ticket: Claims, *, using: str = DEFAULT_DB_ALIAS, table: str = TABLE) -> None:
     """Like `ticketing.fencing.guard`, inside `transaction.atomic()` on the database `using`.
 
     Raises the same errors. After a `FencingError`, the whole atomic block is rolled back and
@@ -32,16 +30,15 @@ def guard(ticket: Held, *, using: str = DEFAULT_DB_ALIAS, table: str = TABLE) ->
     """
     connection: Any = connections[using]
     in_transaction = connection.in_atomic_block or not connection.get_autocommit()
-    check = steps(get_dialect(connection.vendor), ticket, table, in_transaction)
-    response: Response | Exception = None
+    check = Check(connection.vendor, "%s", ticket, table, in_transaction)
     try:
-        while (statement := next_statement(check, response)) is not None:
+        for statement in check:
             try:
                 with connection.cursor() as cursor:
-                    cursor.execute(*to_positional(statement, "%s"))
-                    response = normalize_row(cursor.fetchone()) if statement.returns_row else None
+                    cursor.execute(statement.sql, statement.values)
+                    check.record(cursor.fetchall() if statement.returns_row else ())
             except Exception as error:
-                response = error
+                check.fail(error)
     except FencingError:
         if connection.in_atomic_block:
             connection.set_rollback(True)

@@ -11,15 +11,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Union
+from typing import TYPE_CHECKING
 
 from sqlalchemy import Connection, text
 from sqlalchemy.orm import Session
 
-from ._dbapi import in_sqlite_transaction, normalize_row
-from ._dialects import TABLE, get_dialect
+from ._check import TABLE, Check, Claims
+from ._dbapi import in_sqlite_transaction
 from ._errors import FencingError
-from ._rule import Held, Response, next_statement, steps
 
 if TYPE_CHECKING:
     # This import requires greenlet, which synchronous applications may not have.
@@ -28,21 +27,20 @@ if TYPE_CHECKING:
 __all__ = ["guard", "guard_async"]
 
 
-def guard(session: Union[Session, Connection], ticket: Held, *, table: str = TABLE) -> None:
+def guard(session: Session | Connection, ticket: Claims, *, table: str = TABLE) -> None:
     """Like `ticketing.fencing.guard`, for a session or connection on PostgreSQL, MySQL, MariaDB or SQLite.
 
     Raises the same errors, and rolls back the session on a `FencingError`.
     """
     connection = session.connection() if isinstance(session, Session) else session
-    check = steps(get_dialect(connection.dialect.name), ticket, table, _in_transaction(connection))
-    response: Response | Exception = None
+    check = Check(connection.dialect.name, ":name", ticket, table, _in_transaction(connection))
     try:
-        while (statement := next_statement(check, response)) is not None:
+        for statement in check:
             try:
-                result = connection.execute(text(statement.sql), statement.values)
-                response = normalize_row(result.one()) if statement.returns_row else None
+                result = connection.execute(text(statement.sql), dict(statement.parameters))
+                check.record(result.all() if statement.returns_row else ())
             except Exception as error:
-                response = error
+                check.fail(error)
     except FencingError:
         session.rollback()
         raise
@@ -61,6 +59,6 @@ def _in_transaction(connection: Connection) -> bool:
     return driver is not None and not connection.dialect.detect_autocommit_setting(driver)
 
 
-async def guard_async(session: Union[AsyncSession, AsyncConnection], ticket: Held, *, table: str = TABLE) -> None:
+async def guard_async(session: AsyncSession | AsyncConnection, ticket: Claims, *, table: str = TABLE) -> None:
     """Like `guard`, for an `AsyncSession` or `AsyncConnection`."""
     await session.run_sync(lambda inner: guard(inner, ticket, table=table))
