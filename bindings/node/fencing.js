@@ -1,6 +1,6 @@
 'use strict';
 
-// Fencing helpers for three database drivers. This module loads neither the addon nor a driver.
+// Fencing helpers for three database drivers. This module loads none of them.
 
 /**
  * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
@@ -30,14 +30,10 @@
  * }} SqliteDatabase
  */
 
-/**
- * @import { FenceOptions } from './lib/fencing/dialects.js'
- * @import { Held, Statement } from './lib/fencing/rule.js'
- */
+/** @import { Claims, FenceOptions, FenceResult, FenceStatement } from './lib/fencing/check.js' */
 
-const { TABLE, dialects, schema } = require('./lib/fencing/dialects.js');
+const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
-const { positional, steps } = require('./lib/fencing/rule.js');
 
 const { FencingError } = errors;
 
@@ -47,23 +43,20 @@ const { FencingError } = errors;
  * Call the guard first, then write and commit in the same transaction. The comparison with the highest token seen, the
  * update of that token and the write are then atomic. See docs/fencing.md for the rule and its rationale.
  *
+ * Every key of a multi-lock or a list is fenced, in key order.
+ *
  * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * @param {PgClient} client
- * @param {Held} ticket
+ * @param {Claims} ticket
  * @param {FenceOptions} [options]
  */
 async function guardPg(client, ticket, options = {}) {
-  const { table = TABLE } = options;
-  /** @param {Statement} statement */
-  const execute = async (statement) => {
-    const { text, list } = positional(statement, (position) => `$${position}`);
-    const { rows } = await client.query({ text, values: list, rowMode: 'array' });
-    return rows[0];
-  };
-  await runSteps(steps(dialects.postgresql, ticket, table), execute, () => client.query('ROLLBACK'));
+  /** @param {FenceStatement} statement */
+  const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
+  await run(new Check('postgresql', '$1', ticket, options), execute, () => client.query('ROLLBACK'));
 }
 
 // A bit in MySQL's server status flags.
@@ -73,45 +66,37 @@ const IN_TRANSACTION = 1;
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
  * @param {MysqlConnection | { promise(): MysqlConnection }} connection
- * @param {Held} ticket
+ * @param {Claims} ticket
  * @param {FenceOptions} [options]
  */
 async function guardMysql(connection, ticket, options = {}) {
-  const { table = TABLE } = options;
   // Callback-based connections expose a promise wrapper.
   const promised = 'promise' in connection ? connection.promise() : connection;
-  /** @param {Statement} statement */
-  const execute = async (statement) => {
-    const { text, list } = positional(statement, () => '?');
-    const [result] = await promised.query({ sql: text, values: list, rowsAsArray: true });
-    return statement.returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
+  /** @param {FenceStatement} statement */
+  const execute = async ({ sql, values, returnsRow }) => {
+    const [result] = await promised.query({ sql, values, rowsAsArray: true });
+    return returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
   };
-  await runSteps(steps(dialects.mysql, ticket, table), execute, () => promised.query('ROLLBACK'));
+  await run(new Check('mysql', '?', ticket, options), execute, () => promised.query('ROLLBACK'));
 }
 
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
  * @param {SqliteDatabase} database
- * @param {Held} ticket
+ * @param {Claims} ticket
  * @param {FenceOptions} [options]
  */
 function guardSqlite(database, ticket, options = {}) {
-  const { table = TABLE } = options;
-  const statements = steps(dialects.sqlite, ticket, table, database.inTransaction);
+  const check = new Check('sqlite', '?', ticket, options, database.inTransaction);
   try {
-    let step = statements.next();
-    while (!step.done) {
-      const { text, list } = positional(step.value, () => '?');
-      let result;
+    for (const { sql, values, returnsRow } of check) {
       try {
-        const prepared = database.prepare(text);
-        result = step.value.returnsRow ? prepared.raw().get(...list) : void prepared.run(...list);
+        const prepared = database.prepare(sql);
+        check.record(/** @type {FenceResult} */ (returnsRow ? prepared.raw().get(...values) : void prepared.run(...values)));
       } catch (error) {
-        step = statements.throw(error);
-        continue;
+        check.fail(error);
       }
-      step = statements.next(result);
     }
   } catch (error) {
     if (error instanceof FencingError && database.inTransaction) database.exec('ROLLBACK');
@@ -120,22 +105,18 @@ function guardSqlite(database, ticket, options = {}) {
 }
 
 /**
- * @param {Generator<Statement, void, any>} statements
- * @param {(statement: Statement) => Promise<any>} execute
+ * @param {Check} check
+ * @param {(statement: FenceStatement) => Promise<FenceResult>} execute
  * @param {() => Promise<unknown>} rollback
  */
-async function runSteps(statements, execute, rollback) {
+async function run(check, execute, rollback) {
   try {
-    let step = statements.next();
-    while (!step.done) {
-      let result;
+    for (const statement of check) {
       try {
-        result = await execute(step.value);
+        check.record(await execute(statement));
       } catch (error) {
-        step = statements.throw(error);
-        continue;
+        check.fail(error);
       }
-      step = statements.next(result);
     }
   } catch (error) {
     // The caller handles driver errors, such as a deadlock or a lost connection.

@@ -6,11 +6,13 @@
  * Call the guard first, then write and commit in the same transaction. The comparison with the highest token seen, the
  * update of that token and the write are then atomic. See docs/fencing.md for the rule and its rationale.
  *
+ * Every key of a multi-lock or a list is fenced, in key order.
+ *
  * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  */
-export function guardPg(client: PgClient, ticket: Held, options?: FenceOptions): Promise<void>;
+export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions): Promise<void>;
 
 /**
  * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
@@ -27,7 +29,25 @@ export type PgClient = {
 };
 
 /**
- * The input to a fence check: a `Ticket`, a `Grant`, or any other object with these three properties.
+ * The locks that protect a write.
+ */
+export type Claims = Claim | readonly Claim[];
+
+/**
+ * A lock, a multi-lock, or the JSON of a grant, parsed or as text.
+ */
+export type Claim = Held | {
+    readonly tokens: ReadonlyMap<string, bigint>;
+    readonly domain: string | null;
+} | {
+    readonly key: string;
+    readonly token: string;
+    readonly owner: string;
+    readonly domain: string | null;
+} | string;
+
+/**
+ * One lock to check: a `Ticket`, a `Grant`, or any other object with these three properties.
  */
 export type Held = {
     readonly key: string;
@@ -50,7 +70,7 @@ export type FenceOptions = {
  */
 export function guardMysql(connection: MysqlConnection | {
     promise(): MysqlConnection;
-}, ticket: Held, options?: FenceOptions): Promise<void>;
+}, ticket: Claims, options?: FenceOptions): Promise<void>;
 
 /**
  * The required subset of a promise-based `mysql2` connection. A callback-based one provides it through `promise()`.
@@ -67,7 +87,7 @@ export type MysqlConnection = {
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  */
-export function guardSqlite(database: SqliteDatabase, ticket: Held, options?: FenceOptions): void;
+export function guardSqlite(database: SqliteDatabase, ticket: Claims, options?: FenceOptions): void;
 
 /**
  * The required subset of a `better-sqlite3` database.
@@ -126,6 +146,7 @@ export class StaleToken extends FencingError {
         key: string;
         token: bigint;
         seen: bigint;
+        message?: string;
     });
     readonly code: "stale_token";
     /**
@@ -141,6 +162,7 @@ export class ForeignDomain extends FencingError {
         token: bigint;
         domain: string;
         seenDomain: string;
+        message?: string;
     });
     readonly code: "foreign_domain";
     /**

@@ -11,7 +11,9 @@ import { fileURLToPath } from 'node:url';
 
 import mysqlWithCallbacks from 'mysql2';
 import pg from 'pg';
+import { TicketBroker } from 'ticketing';
 import { FencingError, ForeignDomain, guardMysql, guardPg, NoTransaction, schema, StaleToken, UnusableFence } from 'ticketing/fencing';
+import { startServer } from 'ticketing/testing';
 import ts from 'typescript';
 
 import { database, kinds } from './databases.mjs';
@@ -42,7 +44,11 @@ for (const kind of Object.keys(kinds)) {
       const [[mark]] = await db.run(`SELECT CAST(token AS ${kind === 'mariadb' ? 'CHAR' : 'TEXT'}) FROM ticketing_fence WHERE lock_key = 'seat:12'`);
       return [buyer, BigInt(mark)];
     };
-    return { ...db, connection: await db.connect(), state };
+    const storedTokens = async () => {
+      const rows = await db.run(`SELECT lock_key, CAST(token AS ${kind === 'mariadb' ? 'CHAR' : 'TEXT'}) FROM ticketing_fence`);
+      return new Map(rows.map(([key, token]) => [String(key), BigInt(token)]));
+    };
+    return { ...db, connection: await db.connect(), state, storedTokens };
   };
 
   test(`${kind}: only a lower token is rejected, across the 64-bit range`, async (t) => {
@@ -75,11 +81,44 @@ for (const kind of Object.keys(kinds)) {
     const { connection, state } = await fenced(t);
     await sell(connection, claim(9n), 'b');
     for (const token of [1n, MAX_TOKEN]) {
-      const error = await sell(connection, claim(token, 'seat:12', OTHER), 'of elsewhere').catch((error) => error);
+      const error = await sell(connection, claim(token, 'seat:12', OTHER), 'foreign domain').catch((error) => error);
       assert.ok(error instanceof ForeignDomain, error);
       assert.deepEqual([error.domain, error.seenDomain], [OTHER, DOMAIN]);
     }
     assert.deepEqual(await state(), ['b', 9n]);
+  });
+
+  test(`${kind}: a multi-lock fences every key`, async (t) => {
+    const { connection, storedTokens } = await fenced(t);
+    const server = await startServer();
+    const broker = new TicketBroker({ addrs: server.address });
+    t.after(() => broker.close().finally(() => server.stop()));
+    const both = await broker.acquireAll(['seat:13', 'seat:12']);
+    await sell(connection, both, 'a');
+    assert.deepEqual(await storedTokens(), new Map(both.tokens));
+    await sell(connection, claim(MAX_TOKEN, 'seat:13', both.domain), 'b');
+    const stale = { code: 'stale_token', key: 'seat:13', token: both.tokens.get('seat:13'), seen: MAX_TOKEN };
+    await assert.rejects(sell(connection, both, 'too late'), stale);
+    const grants = both.detach();
+    for (const form of [grants, JSON.stringify(grants), JSON.parse(JSON.stringify(grants))]) {
+      await assert.rejects(sell(connection, form, 'too late'), stale);
+    }
+  });
+
+  test(`${kind}: a list is fenced in key order and rolled back as a whole`, async (t) => {
+    const { connection, storedTokens } = await fenced(t);
+    await sell(connection, [claim(9n, 'c'), claim(9n, 'b'), claim(9n, 'b')], 'a');
+    await assert.rejects(sell(connection, [claim(8n, 'c'), claim(8n, 'b'), claim(8n, 'a')], 'too late'), { code: 'stale_token', key: 'b' });
+    assert.deepEqual(await storedTokens(), new Map([['b', 9n], ['c', 9n]]));
+  });
+
+  test(`${kind}: a grant is accepted as JSON`, async (t) => {
+    const { connection, storedTokens } = await fenced(t);
+    const grant = (key) => ({ key, token: `${MAX_TOKEN}`, owner: '1', domain: DOMAIN, remaining: 9.5 });
+    await sell(connection, grant('a'), 'parsed');
+    await sell(connection, JSON.stringify(grant('b')), 'text');
+    await sell(connection, [grant('c'), claim(MAX_TOKEN, 'd')], 'mixed');
+    assert.deepEqual(await storedTokens(), new Map([...'abcd'].map((key) => [key, MAX_TOKEN])));
   });
 
   test(`${kind}: a missing or unsuitable table is rejected with the correct schema`, async (t) => {
@@ -113,7 +152,10 @@ for (const kind of Object.keys(kinds)) {
     for (const ticket of [claim(-1n), claim(MAX_TOKEN + 1n), claim(1n, ''), claim(1n, 'k'.repeat(129)), claim(1n, 'k', null), claim(1n, 'k', 'F'.repeat(32))]) {
       await assert.rejects(connection.guard(ticket), RangeError);
     }
-    await assert.rejects(connection.guard(null), TypeError);
+    for (const ticket of [[], '[]', 'seat:12', { ...claim('x'), owner: '1' }, claim(1n, '\ud800'), [claim(1n), claim(-1n)]]) {
+      await assert.rejects(connection.guard(ticket), RangeError);
+    }
+    for (const ticket of [null, [[claim(1n)]], [claim(1n), undefined]]) await assert.rejects(connection.guard(ticket), TypeError);
     await assert.rejects(connection.guard(claim(1n), { table: 'x; DROP TABLE seats' }), RangeError);
   });
 
@@ -121,12 +163,12 @@ for (const kind of Object.keys(kinds)) {
   async function race(t, sameTransaction, enough) {
     const db = await fenced(t);
     let granted = 0n;
-    let landed = 0;
-    let broken = 0;
+    let committed = 0;
+    let violations = 0;
     const end = performance.now() + TIMEOUT_MS;
     const holder = async () => {
       const connection = await db.connect();
-      while (performance.now() < end && !enough(landed, broken)) {
+      while (performance.now() < end && !enough(committed, violations)) {
         const token = ++granted;
         const pause = () => sleep(Math.random() < 0.5 ? 0 : 5 * Math.random());
         try {
@@ -142,8 +184,8 @@ for (const kind of Object.keys(kinds)) {
           const [[before]] = await connection.run(`SELECT writer FROM seats WHERE id = 12${connection.lock}`);
           await connection.run(`UPDATE seats SET writer = '${token}' WHERE id = 12`);
           await connection.run('COMMIT');
-          landed += 1;
-          if (BigInt(before) > token) broken += 1;
+          committed += 1;
+          if (BigInt(before) > token) violations += 1;
         } catch (error) {
           if (!['40P01', 'ER_LOCK_DEADLOCK', 'stale_token'].includes(error.code)) throw error;
           if (kind !== 'sqlite' || connection.raw.inTransaction) await connection.run('ROLLBACK');
@@ -151,18 +193,18 @@ for (const kind of Object.keys(kinds)) {
       }
     };
     await Promise.all([holder(), holder(), holder(), holder()]);
-    return { landed, broken };
+    return { committed, violations };
   }
 
   test(`${kind}: no write overwrites a newer holder's`, async (t) => {
-    const { landed, broken } = await race(t, true, (landed) => landed >= 30);
-    assert.ok(landed >= 30, `${landed}`);
-    assert.equal(broken, 0);
+    const { committed, violations } = await race(t, true, (committed) => committed >= 30);
+    assert.ok(committed >= 30, `${committed}`);
+    assert.equal(violations, 0);
   });
 
   test(`${kind}: the race detects a guard in a separate transaction`, async (t) => {
-    const { broken } = await race(t, false, (_, broken) => broken > 0);
-    assert.ok(broken > 0);
+    const { violations } = await race(t, false, (_, violations) => violations > 0);
+    assert.ok(violations > 0);
   });
 }
 
@@ -187,13 +229,13 @@ test('on MySQL 8 the next holder sees the previous write', async (t) => {
   };
   await first.begin();
   await first.guard(claim(7n));
-  await first.run("UPDATE seats SET buyer = 'the last one'");
+  await first.run("UPDATE seats SET buyer = 'previous holder'");
   await second.begin();
   const guarded = second.guard(claim(9n));
   assert.equal(await Promise.race([guarded, sleep(300, 'waits')]), 'waits');
   await first.run('COMMIT');
   await guarded;
-  assert.deepEqual(await second.run('SELECT buyer FROM seats'), [['the last one']]);
+  assert.deepEqual(await second.run('SELECT buyer FROM seats'), [['previous holder']]);
   await second.run('ROLLBACK');
 });
 
@@ -249,7 +291,7 @@ test('the documented example sells unless a newer holder has written', async (t)
   const { raw } = await db.connect();
   const pool = new pg.Pool({ host: raw.host, port: raw.port, user: raw.user, database: raw.database });
   t.after(() => pool.end());
-  // A stub client, because these tests run without the native addon.
+  // A stub client, because a real server never grants a lower token.
   const granting = (token) => ({ withLock: (key, _options, section) => section(claim(token, key)) });
 
   assert.equal(await manual.sell(granting(9n), pool, 'Ada'), true);

@@ -60,11 +60,10 @@ class StaleToken extends FencingError {
   /** @readonly */
   code = 'stale_token';
 
-  /** @param {{ key: string, token: bigint, seen: bigint }} about */
+  /** @param {{ key: string, token: bigint, seen: bigint, message?: string }} about */
   constructor(about) {
     const { key, token, seen } = about;
-    const lock = `lock ${JSON.stringify(key)}`;
-    super(`${lock}: stale fencing token ${token}: the fence has seen ${seen}. The lease expired and another client acquired the lock; nothing was written`, { key, token });
+    super(about.message ?? `lock ${JSON.stringify(key)}: stale fencing token ${token}: the fence has seen ${seen}`, about);
     /**
      * The highest token seen for the key.
      *
@@ -79,12 +78,10 @@ class ForeignDomain extends FencingError {
   /** @readonly */
   code = 'foreign_domain';
 
-  /** @param {{ key: string, token: bigint, domain: string, seenDomain: string }} about */
+  /** @param {{ key: string, token: bigint, domain: string, seenDomain: string, message?: string }} about */
   constructor(about) {
-    const { key, token, domain, seenDomain } = about;
-    const lock = `lock ${JSON.stringify(key)}`;
-    const hint = 'Either the client is connected to the wrong lock service, or the service was reinitialized and the fence must be migrated (see "A new domain" in docs/fencing.md)';
-    super(`${lock}: fencing domain mismatch: the ticket has ${domain}, the fence has ${seenDomain}. ${hint}`, { key, token });
+    const { key, domain, seenDomain } = about;
+    super(about.message ?? `lock ${JSON.stringify(key)}: the ticket has fencing domain ${domain}, the fence has ${seenDomain}`, about);
     /**
      * The fencing domain of the ticket.
      *
