@@ -7,14 +7,20 @@ use std::time::Duration;
 use std::{env, fs};
 
 use sqlx::{Acquire as _, AssertSqlSafe, MySqlPool, PgPool, SqlitePool};
-use ticketing::Domain;
 use ticketing::fencing::{self, Claim, FencingError};
+use ticketing::{Domain, Grant};
 
 const DOMAIN: Domain = Domain([0x5a; 16]);
 const OTHER_DOMAIN: Domain = Domain([0xff; 16]);
 
 fn claim(token: u64) -> Claim<'static> {
     Claim { key: "seat:12", token, domain: Some(DOMAIN) }
+}
+
+fn grants(locks: &[(&str, u64)]) -> Vec<Grant> {
+    let json =
+        |(key, token): &(&str, u64)| format!(r#"{{"key":"{key}","token":"{token}","domain":"{DOMAIN}"}}"#);
+    locks.iter().map(|lock| Grant::from_json(&json(lock)).unwrap()).collect()
 }
 
 /// The port that `tests/fencing/databases.py` printed for this database.
@@ -42,9 +48,9 @@ async fn fresh_mysql(name: &str) -> MySqlPool {
 
 async fn fresh_sqlite(name: &str) -> SqlitePool {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    for left in ["", "-wal", "-shm", "-journal"] {
+    for suffix in ["", "-wal", "-shm", "-journal"] {
         // Remove the files of a previous run, if any.
-        let _ = fs::remove_file(format!("{}{left}", file.display()));
+        let _ = fs::remove_file(format!("{}{suffix}", file.display()));
     }
     SqlitePool::connect(&format!("sqlite://{}?mode=rwc", file.display())).await.unwrap()
 }
@@ -124,16 +130,35 @@ macro_rules! tests {
                 sell!(pool, claim(9), "b").unwrap();
                 for token in [1, u64::MAX] {
                     let foreign = Claim { domain: Some(OTHER_DOMAIN), ..claim(token) };
-                    match sell!(pool, foreign, "of elsewhere").unwrap_err() {
+                    match sell!(pool, foreign, "foreign domain").unwrap_err() {
                         FencingError::ForeignDomain { domain, seen_domain, .. } => {
                             assert_eq!((domain, seen_domain), (OTHER_DOMAIN, DOMAIN.to_string()));
                         }
                         other => panic!("{other}"),
                     }
                 }
-                let nameless = sell!(pool, Claim { domain: None, ..claim(10) }, "of nowhere");
-                assert!(matches!(nameless, Err(FencingError::NoDomain { .. })));
+                let no_domain = sell!(pool, Claim { domain: None, ..claim(10) }, "no domain");
+                assert!(matches!(no_domain, Err(FencingError::NoDomain { .. })));
                 assert_eq!(state!(pool), ("b".to_owned(), 9));
+            }
+
+            #[tokio::test]
+            async fn list_is_fenced_in_key_order_and_rolled_back_as_a_whole() {
+                let pool = fenced!("lists", fence::SCHEMA);
+                sell!(pool, &grants(&[("z", 9), ("seat:12", 9), ("y", 9)]), "a").unwrap();
+                match sell!(pool, &grants(&[("z", 8), ("y", 8), ("seat:12", 10)]), "too late").unwrap_err() {
+                    FencingError::StaleToken { key, token: 8, seen: 9 } => assert_eq!(key, "y"),
+                    other => panic!("{other}"),
+                }
+                assert!(matches!(sell!(pool, &grants(&[]), "unfenced"), Err(FencingError::InvalidInput(_))));
+                assert_eq!(state!(pool), ("a".to_owned(), 9));
+            }
+
+            #[tokio::test]
+            async fn guard_runs_in_a_spawned_task() {
+                let pool = fenced!("spawned", fence::SCHEMA);
+                let grant = grants(&[("seat:12", 7)]).remove(0);
+                tokio::spawn(async move { sell!(pool, &grant, "a") }).await.unwrap().unwrap();
             }
 
             #[tokio::test]
@@ -161,7 +186,7 @@ macro_rules! tests {
                         execute!(&pool, format!("CREATE TABLE ticketing_fence ({columns})"));
                     }
                     match sell!(pool, claim(1), "unfenced").unwrap_err() {
-                        FencingError::UnusableFence(why) => assert!(why.ends_with(fence::SCHEMA), "{why}"),
+                        FencingError::UnusableFence(text) => assert!(text.ends_with(fence::SCHEMA), "{text}"),
                         other => panic!("{other}"),
                     }
                 }
@@ -189,7 +214,7 @@ tests!(sqlite, fresh_sqlite, "BEGIN IMMEDIATE", "text", "integer", "text");
 /// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.
 #[tokio::test]
 async fn mysql_checks_the_schema_only_after_locking_the_row() {
-    let pool = fresh_mysql("behind_rust").await;
+    let pool = fresh_mysql("inspection_order_rust").await;
     // The server was started without system tables.
     let log = "CREATE DATABASE IF NOT EXISTS mysql;
         CREATE TABLE IF NOT EXISTS mysql.general_log (
