@@ -29,9 +29,11 @@ const FOREIGN_FLAGS: [(&[&str], &str); 9] = [
 /// Replaces clap's suggestions if a better one is known. `line` includes the program name.
 pub(crate) fn with_hints(mut error: Error, command: Command, line: &[OsString]) -> Error {
     let hints = hints(&error, command, line);
-    if !hints.is_empty() {
+    if hints.iter().any(|hint| *hint != MISSING_SEPARATOR) {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
+    }
+    if !hints.is_empty() {
         let hints = hints.into_iter().map(Into::into).collect();
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(hints));
     }

@@ -20,6 +20,7 @@ fn usage_errors_name_the_remedy() {
         ("lock k --hold-at-least 1h -- true", "at most 250 s"),
         ("lock k ./job.sh", SEPARATOR),
         ("lock k --wait 0 ./job.sh", SEPARATOR),
+        ("lock k --leas 5 ./job.sh", "similar argument"),
         ("lock k ls -l", SEPARATOR),
         ("lock -n k ./job.sh", SEPARATOR),
         ("lock -n k ./job.sh", "--wait 0"),

@@ -55,8 +55,8 @@ fn keep_beyond_the_maximum_hold_time_warns_at_the_start() {
 
 #[test]
 fn rejected_renewal_is_reported_as_the_reason() {
-    let server = Server::start(&["--max-hold", "5"]);
-    let run = ticketing(&server).run_with("lock k --keep 1h --lease 4 -- sleep 60".split(' ')).expect(106);
+    let server = Server::start(&["--max-hold", "10"]);
+    let run = ticketing(&server).run_with("lock k --keep 1h --lease 10 -- sleep 60".split(' ')).expect(106);
     assert!(run.stderr.contains("the server rejected the renewal"), "{run:?}");
 }
 
