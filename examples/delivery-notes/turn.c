@@ -34,6 +34,7 @@ void turn_begin(const char *key)
     const char *servers = getenv("TICKETING_SERVERS"); /* host:port,host:port,… */
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
     ticketing_acquire_options acquire_options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    int status;
 
     if (servers == NULL) {
         servers = "127.0.0.1:5225";
@@ -43,12 +44,19 @@ void turn_begin(const char *key)
     acquire_options.wait = 2 * LEASE; /* long enough to outlast the lease of a crashed holder */
     acquire_options.lease = LEASE;
 
-    /* Timeout, Busy, NotConnected: not granted. Indeterminate: unknown. In every case no work has started. */
-    if (ticketing_broker_open(&options, &broker) != TICKETING_OK
-        || ticketing_wait_ready(broker, 5) != TICKETING_OK
-        || ticketing_acquire(broker, key, strlen(key), &acquire_options, &ticket) != TICKETING_OK) {
-        fprintf(stderr, "Cannot acquire the lock, try again later: %s\n", ticketing_last_message());
-        exit(75);
+    status = ticketing_broker_open(&options, &broker);
+    if (status == TICKETING_OK) {
+        status = ticketing_wait_ready(broker, 5);
+    }
+    if (status == TICKETING_OK) {
+        status = ticketing_acquire(broker, key, strlen(key), &acquire_options, &ticket);
+    }
+    /* The lock was not granted or the outcome is unknown, so no work has started. */
+    if (status != TICKETING_OK) {
+        int is_transient = ticketing_is_transient(status);
+
+        fprintf(stderr, "Cannot acquire the lock%s: %s\n", is_transient ? ", try again later" : "", ticketing_last_message());
+        exit(is_transient ? 75 : 1); /* EX_TEMPFAIL asks the caller to retry */
     }
     atexit(release_lock);
 }

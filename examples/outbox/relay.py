@@ -27,6 +27,8 @@ async def main() -> None:
             except ticketing.TicketTimeout:
                 pass  # other processes held the lock for the whole wait; queue again
             except (ticketing.TicketError, fencing.StaleToken, psycopg.OperationalError, asyncio.TimeoutError) as error:
+                if isinstance(error, ticketing.TicketError) and not error.transient:
+                    raise  # for example a wrong secret, which no retry can fix
                 print(f"not the leader: {error!r}", file=sys.stderr)
                 await asyncio.sleep(1)
 

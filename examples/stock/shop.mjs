@@ -48,6 +48,8 @@ async function deduct(ticket, article, customer, shelf) {
 /** Maps an error to an HTTP status and body. */
 function explain(error) {
   if (error instanceof TicketInvalidInput) return [400, error.message];
+  // For example a wrong secret, which no retry can fix.
+  if (error instanceof TicketError && !error.transient) return [500, 'nothing was sold, the shop is out of order'];
   // Timeout, Busy, NotConnected, Indeterminate: the lock was not granted or the outcome is unknown, so no work started.
   // StaleToken: the lock has had a newer holder, so nothing was written.
   if (error instanceof TicketError || error instanceof StaleToken) return [503, 'nothing was sold, try again'];

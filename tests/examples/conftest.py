@@ -49,7 +49,7 @@ class Machine(Process):
     def wait_exit(self) -> tuple[int, str]:
         """Waits for the process to exit. Returns its exit code and output."""
         eventually(lambda: self.process.poll() is not None, f"the exit of {self.process.args!r}")
-        return self.process.returncode, self.said()
+        return self.process.returncode, self.output()
 
 
 class Jam:
@@ -91,7 +91,7 @@ class Example:
             "PYTHONUNBUFFERED": "1",
         }
         if database.name == "postgresql":
-            self.env |= {"PGHOST": "127.0.0.1", "PGPORT": str(port("postgresql")), "PGUSER": "test", "PGDATABASE": database.place}
+            self.env |= {"PGHOST": "127.0.0.1", "PGPORT": str(port("postgresql")), "PGUSER": "test", "PGDATABASE": database.location}
         self._cursor = database.connect(autocommit=True).cursor()
         for statement in filter(str.strip, (self._source / "tables.sql").read_text().split(";\n")):
             self._cursor.execute(statement)
@@ -131,6 +131,16 @@ class Example:
 @pytest.fixture
 def server() -> Iterator[Server]:
     server = Server()
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def server_with_secret(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    """A server that rejects the examples, which have no secret."""
+    secret = tmp_path_factory.mktemp("secret") / "client-secret"
+    secret.write_text("a secret that the examples do not know\n")
+    server = Server("--client-secret-file", str(secret))
     yield server
     server.stop()
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import ROOT, Example, Jam, Machine
-from support import BIN, eventually
+from support import BIN, Server, eventually
 
 EXAMPLE = ("delivery-notes", "postgresql")
 
@@ -69,3 +69,9 @@ def test_nothing_is_printed_without_the_lock(example: Example, installed: Path) 
     example.server.stop()
     code, output = example.start(program, "Ada").wait_exit()
     assert (code, "DELIVERY NOTE" in output) == (75, False), output
+
+
+def test_permanent_error_asks_for_no_retry(example: Example, installed: Path, server_with_secret: Server) -> None:
+    program = make(example.directory, installed)
+    code, output = example.start(program, "Ada", TICKETING_SERVERS=server_with_secret.address).wait_exit()
+    assert (code, "try again" in output) == (1, False), output

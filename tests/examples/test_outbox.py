@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import psycopg
 from conftest import BLOCKED, Example, Jam, Machine
-from support import eventually
+from support import Server, eventually
 
 EXAMPLE = ("outbox", "postgresql")
 
@@ -58,3 +58,8 @@ def test_slow_sender_is_fenced_off(example: Example) -> None:
     example.start("python", "relay.py").find(r"\b100 Your order")
     line.clear()
     slow.find("not the leader: StaleToken")
+
+
+def test_permanent_error_ends_the_relay(example: Example, server_with_secret: Server) -> None:
+    code, output = example.start("python", "relay.py", TICKETING_SERVERS=server_with_secret.address).wait_exit()
+    assert (code, "TicketAuthError" in output) == (1, True), output

@@ -9,7 +9,7 @@ import pytest
 from celery import Celery
 from conftest import BLOCKED, Example, Machine
 from fences import port
-from support import eventually
+from support import Server, eventually
 
 EXAMPLE = ("parcels", "postgresql")
 
@@ -20,7 +20,7 @@ class Queue:
     def __init__(self, example: Example) -> None:
         self._example = example
         self._url = f"redis://127.0.0.1:{port('redis')}/0"
-        self._name = example.database.place
+        self._name = example.database.location
         self._app = Celery(broker=self._url)
 
     def deliver(self, order: int) -> None:
@@ -49,7 +49,7 @@ def test_each_order_is_paid_once(example: Example, queue: Queue) -> None:
         queue.deliver(order)
 
     def count(what: str) -> int:
-        return sum(worker.said().count(what) for worker in workers)
+        return sum(worker.output().count(what) for worker in workers)
 
     eventually(lambda: count("succeeded") == 6)
     assert (count("paid the carrier"), labels(example)) == (3, 3)
@@ -71,5 +71,19 @@ def test_worker_that_fails_under_the_lock_is_replaced(example: Example, queue: Q
         # The paused worker saw no label and pays again, which no lock can prevent. Its label is rejected.
         failing.wake()
         failing.find("StaleToken")
-        eventually(lambda: (failing.said() + healthy.said()).count("succeeded") == 2)
-    assert (healthy.said().count("paid the carrier"), labels(example)) == (1, 1)
+        eventually(lambda: (failing.output() + healthy.output()).count("succeeded") == 2)
+    assert (healthy.output().count("paid the carrier"), labels(example)) == (1, 1)
+
+
+def test_transient_error_is_retried(example: Example, queue: Queue) -> None:
+    example.server.stop()
+    worker = queue.worker(example.with_short_lease("tasks.py", "wait=60", "wait=1"))
+    queue.deliver(7)
+    worker.find("Retry in .*LockUnavailable")
+
+
+def test_permanent_error_is_not_retried(example: Example, queue: Queue, server_with_secret: Server) -> None:
+    example.env["TICKETING_SERVERS"] = server_with_secret.address
+    worker = queue.worker()
+    queue.deliver(7)
+    assert worker.find("(Retry in|raised unexpected).*TicketAuthError") == ["raised unexpected"]

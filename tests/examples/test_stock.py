@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from conftest import ROOT, Example, Machine
 from fences import port
-from support import PATIENCE, eventually
+from support import TIMEOUT, Server, eventually
 
 EXAMPLE = ("stock", "mysql")
 
@@ -21,7 +21,7 @@ class Shop:
     def __init__(self, example: Example, directory: Path) -> None:
         # Substitute for `npm install`.
         (directory / "node_modules").symlink_to(ROOT / "tests" / "fencing" / "node" / "node_modules")
-        url = f"mysql://root@127.0.0.1:{port('mariadb')}/{example.database.place}"
+        url = f"mysql://root@127.0.0.1:{port('mariadb')}/{example.database.location}"
         self.machine: Machine = example.start("node", "shop.mjs", directory=directory, DATABASE_URL=url, PORT="0")
         self.url = self.machine.find(r"http://\S+")[0]
 
@@ -29,7 +29,7 @@ class Shop:
         """Returns the HTTP status, or None if the shop died."""
         request = urllib.request.Request(f"{self.url}/buy?article={article}&customer={customer}", method="POST")
         try:
-            with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
+            with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
                 return int(answer.status)
         except urllib.error.HTTPError as error:
             return error.code
@@ -78,6 +78,11 @@ def test_nothing_is_sold_without_the_lock_service(example: Example) -> None:
     example.server.stop()
     assert shop.buy("Ada") == 503
     assert left(example) == (5, 0)
+
+
+def test_permanent_error_asks_for_no_retry(example: Example, server_with_secret: Server) -> None:
+    example.env["TICKETING_SERVERS"] = server_with_secret.address
+    assert Shop(example, example.copy()).buy("Ada") == 500
 
 
 def blocked(example: Example) -> int:
