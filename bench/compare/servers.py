@@ -31,25 +31,25 @@ def ticketing(root: Path, *flags: str) -> tuple[databases.Server, int]:
     directory.mkdir()
     command = [databases.program("ticketing-server"), "--listen", f"127.0.0.1:{port}", "--admin", "127.0.0.1:0", *flags]
     # Run as the current user, because others may not be able to read the build directory.
-    return databases.Server(directory, command, port, databases.speaks_first, signal.SIGTERM, user=None), port
+    return databases.Server(directory, command, port, databases.sends_greeting, signal.SIGTERM, user=None), port
 
 
 def zookeeper(root: Path) -> tuple[databases.Server, int]:
-    directory, port = databases.place(root, "zookeeper"), databases.free_port()
+    directory, port = databases.make_directory(root, "zookeeper"), databases.free_port()
     settings = ["tickTime=2000", "dataDir=data", "clientPortAddress=127.0.0.1", f"clientPort={port}"]
     settings += ["maxClientCnxns=0", "admin.enableServer=false", "4lw.commands.whitelist=ruok,envi"]
     (directory / "zoo.cfg").write_text("\n".join(settings))
     command = ["java", "-Dzookeeper.jmx.log4j.disable=true", "-cp", str(ZOOKEEPER)]
     command += ["org.apache.zookeeper.server.ZooKeeperServerMain", "zoo.cfg"]
-    return databases.Server(directory, command, port, lambda port: databases.answers(port, b"ruok", b"imok"), signal.SIGTERM), port
+    return databases.Server(directory, command, port, lambda port: databases.responds(port, b"ruok", b"imok"), signal.SIGTERM), port
 
 
 def etcd(root: Path) -> tuple[databases.Server, int]:
-    directory, port, peers = databases.place(root, "etcd"), databases.free_port(), databases.free_port()
+    directory, port, peers = databases.make_directory(root, "etcd"), databases.free_port(), databases.free_port()
     clients, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers}"
     command = [databases.program("etcd"), "--data-dir=data", f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}"]
     command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]
-    healthy = lambda port: databases.answers(port, b"GET /health HTTP/1.0\r\n\r\n", b"HTTP/1.0 200")  # noqa: E731
+    healthy = lambda port: databases.responds(port, b"GET /health HTTP/1.0\r\n\r\n", b"HTTP/1.0 200")  # noqa: E731
     return databases.Server(directory, command, port, healthy, signal.SIGTERM), port
 
 

@@ -88,7 +88,7 @@ class Server:
             self.process.wait()
 
 
-def place(root: Path, name: str) -> Path:
+def make_directory(root: Path, name: str) -> Path:
     directory = root / name
     directory.mkdir()
     if USER is not None:
@@ -97,7 +97,7 @@ def place(root: Path, name: str) -> Path:
     return directory
 
 
-def speaks_first(port: int) -> bool:
+def sends_greeting(port: int) -> bool:
     """Whether the server sends a greeting on connect."""
     try:
         with socket.create_connection(("127.0.0.1", port), 5) as line:
@@ -106,17 +106,17 @@ def speaks_first(port: int) -> bool:
         return False
 
 
-def answers(port: int, request: bytes, answer: bytes) -> bool:
+def responds(port: int, request: bytes, response: bytes) -> bool:
     try:
         with socket.create_connection(("127.0.0.1", port), 5) as line:
             line.sendall(request)
-            return line.recv(len(answer)) == answer
+            return line.recv(len(response)) == response
     except OSError:
         return False
 
 
 def postgresql(root: Path) -> tuple[Server, int]:
-    directory, port = place(root, "postgresql"), free_port()
+    directory, port = make_directory(root, "postgresql"), free_port()
     initdb = [program("initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8"]
     subprocess.run([*initdb, "--locale=C.UTF-8", "--no-sync"], cwd=directory, user=USER, check=True, stdout=subprocess.DEVNULL)
     command = [program("postgres"), "-D", "data", "-p", str(port), "-k", ""]
@@ -125,23 +125,23 @@ def postgresql(root: Path) -> tuple[Server, int]:
     # Send a startup message: PostgreSQL listens before it is ready, and rejects sessions until then.
     startup = b"\0\3\0\0user\0test\0database\0postgres\0\0"
     request = (4 + len(startup)).to_bytes(4, "big") + startup
-    return Server(directory, command, port, lambda port: answers(port, request, b"R"), signal.SIGQUIT), port
+    return Server(directory, command, port, lambda port: responds(port, request, b"R"), signal.SIGQUIT), port
 
 
 def mariadb(root: Path) -> tuple[Server, int]:
-    directory, port = place(root, "mariadb"), free_port()
-    command = [program("mariadbd", "mysqld"), "--no-defaults", f"--datadir={place(directory, 'data')}", f"--port={port}"]
+    directory, port = make_directory(root, "mariadb"), free_port()
+    command = [program("mariadbd", "mysqld"), "--no-defaults", f"--datadir={make_directory(directory, 'data')}", f"--port={port}"]
     # Without grant tables, no accounts need to be set up.
     command += ["--skip-grant-tables", "--bind-address=127.0.0.1", f"--socket={directory}/socket", "--skip-log-bin", "--innodb-flush-method=nosync"]
     command += ["--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M", "--innodb-lock-wait-timeout=60"]
-    return Server(directory, command, port, speaks_first, signal.SIGTERM), port
+    return Server(directory, command, port, sends_greeting, signal.SIGTERM), port
 
 
 def redis(root: Path) -> tuple[Server, int]:
-    directory, port = place(root, "redis"), free_port()
+    directory, port = make_directory(root, "redis"), free_port()
     # Redis is a multi-call binary. Debian's redis-tools ships it only under other names, such as redis-check-rdb.
     command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(directory)]
-    return Server(directory, command, port, lambda port: answers(port, b"PING\r\n", b"+PONG"), signal.SIGTERM), port
+    return Server(directory, command, port, lambda port: responds(port, b"PING\r\n", b"+PONG"), signal.SIGTERM), port
 
 
 def main() -> None:
