@@ -1,6 +1,6 @@
-//! Prints the stub of the extension module, as the compiled library says it.
+//! Prints the type stub of the extension module, from the metadata in the compiled library.
 
-#![allow(clippy::print_stdout, reason = "that is its purpose")]
+#![allow(clippy::print_stdout, reason = "the stub is the output")]
 
 use std::env;
 use std::error::Error;
@@ -10,7 +10,7 @@ use pyo3_introspection::{introspect_cdylib, module_stub_files};
 fn main() -> Result<(), Box<dyn Error>> {
     let library = env::args_os().nth(1).ok_or("usage: stub LIBRARY")?;
     let module = introspect_cdylib(library, "_ticketing")?;
-    // One file: it has no modules within.
+    // There is only one file, because the module has no submodules.
     module_stub_files(&module).values().for_each(|stub| print!("{stub}"));
     Ok(())
 }

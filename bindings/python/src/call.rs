@@ -1,137 +1,145 @@
-//! An in-flight request, as exposed to Python.
+//! Requests, and the ways to wait for them.
 
-use std::future::Future;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::io;
+use std::os::fd::RawFd;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
-use ticketing::Placement;
-use ticketing::embed::Submission;
+use ticketing::bridge::{self, ErrorInfo, Event, Output};
 
-use crate::completion::{Outcome, Slot, Told};
-use crate::completion_queue::CompletionQueue;
-use crate::process::{Inside, Own, SharedBroker};
-use crate::refusal::Refusal;
+use crate::error::exception;
+use crate::handle::Handle;
 
-/// How often a blocked thread checks for signals.
-const SIGNALS_EVERY: Duration = Duration::from_millis(50);
+/// How often the main thread runs signal handlers while it is blocked.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An in-flight request.
-///
-/// The outcome is delivered to the queue if there is one, and returned by `wait` otherwise. It is
-/// `None`, a `Held`, a `Failure`, a queue position with the number of waiters, whether an auto-renewed
-/// lock was lost, or `...` if the request was cancelled.
+/// An operation that has not started.
 #[pyclass(frozen, module = "ticketing._ticketing")]
-pub(crate) struct Call {
-    slot: Arc<Slot>,
-    submission: Own<Option<Submission>>,
-    placement: Option<Own<Placement>>,
+pub(crate) struct Request(Mutex<Option<bridge::Request>>);
+
+impl From<bridge::Request> for Request {
+    fn from(request: bridge::Request) -> Self {
+        Self(Some(request).into())
+    }
 }
 
-impl Call {
-    /// Starts a request. A rejection is delivered like any other outcome.
-    pub(crate) fn start<F>(
-        broker: &SharedBroker,
-        queue: Option<&CompletionQueue>,
-        number: u64,
-        request: Result<F, Refusal>,
-    ) -> Self
-    where
-        F: Future<Output: Into<Outcome> + Send> + Send + 'static,
-    {
-        let slot = Slot::new(broker, queue.and_then(CompletionQueue::queue), number);
-        let submission = match (broker.get(), request) {
-            (None, _) => {
-                slot.put(Outcome::Refused(Refusal::Forked));
-                None
-            }
-            (Some(_), Err(refusal)) => {
-                slot.put(Outcome::Refused(refusal));
-                None
-            }
-            (Some(embedded), Ok(future)) => {
-                let slot = Arc::clone(&slot);
-                let done = move |outcome: Option<F::Output>| {
-                    slot.put(match outcome {
-                        Some(outcome) => outcome.into(),
-                        None if slot.cancelled.load(Ordering::Acquire) => Outcome::Cancelled,
-                        None => Outcome::Refused(Refusal::Closed),
-                    });
-                };
-                Some(if queue.is_some_and(|queue| queue.gathers(broker)) {
-                    embedded.submit_soon(future, done)
-                } else {
-                    embedded.submit(future, done)
-                })
-            }
-        };
-        Self { slot, submission: Own::new(submission), placement: None }
-    }
-
-    /// Attaches the handle for querying the queue position.
-    pub(crate) fn with_placement(self, placement: Option<Placement>) -> Self {
-        Self { placement: placement.map(Own::new), ..self }
+impl Request {
+    fn take(&self) -> bridge::Request {
+        let request = self.0.lock().ok().and_then(|mut request| request.take());
+        request.unwrap_or_else(|| ErrorInfo::invalid("the request has already started").into())
     }
 }
 
 #[pymethods]
+impl Request {
+    /// Starts the request. Its completion is reported to `queue` under `tag`.
+    #[pyo3(signature = (queue=None, tag=0))]
+    fn submit(&self, queue: Option<&Bound<'_, Queue>>, tag: u64) -> Call {
+        Call(match queue {
+            Some(queue) => self.take().submit_to(&queue.get().0, tag),
+            None => self.take().submit(),
+        })
+    }
+
+    /// Like `submit` followed by `Call.wait`, but faster.
+    fn run(&self, py: Python<'_>, is_main_thread: bool) -> PyResult<Py<PyAny>> {
+        let request = self.take();
+        if is_main_thread {
+            return Call(request.submit()).wait(py, true, None);
+        }
+        let output = py.detach(|| bridge::catch_panic(|| request.run()).flatten()).map_err(exception)?;
+        if let Output::Acquired(handle) = &output {
+            // Another thread may have held the GIL for a long time.
+            handle.check().map_err(exception)?;
+        }
+        convert(py, output)
+    }
+}
+
+/// A submitted request.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct Call(bridge::Call);
+
+#[pymethods]
 impl Call {
-    /// Blocks until there is an outcome. On the thread that receives signals, their handlers run, and an
-    /// exception from a handler aborts the call. The call is abandoned, and therefore cancelled, if it
-    /// has not completed after `timeout_secs`.
-    #[pyo3(signature = (sees_signals, timeout_secs=None))]
-    fn wait(&self, py: Python<'_>, sees_signals: bool, timeout_secs: Option<f64>) -> PyResult<Told> {
-        let timeout = timeout_secs.map(|secs| Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX));
-        let start = Instant::now();
-        loop {
-            // A signal handler may have forked, in which case this is the child.
-            if self.submission.get().is_none() {
-                return Ok(self.slot.tell(Outcome::Refused(Refusal::Forked)));
-            }
-            if let Some(outcome) = self.slot.take() {
-                return Ok(outcome);
-            }
-            let left = timeout.map(|timeout| timeout.saturating_sub(start.elapsed()));
-            if left == Some(Duration::ZERO) {
-                self.abandon();
-                return Ok(self.slot.tell(Outcome::Cancelled));
-            }
-            let at_most = left.into_iter().chain(sees_signals.then_some(SIGNALS_EVERY)).min();
-            let inside = Inside::enter();
-            py.detach(|| self.slot.sleep(at_most));
-            drop(inside);
-            if sees_signals && let Err(interrupt) = py.check_signals() {
-                self.abandon();
-                return Err(interrupt);
-            }
-        }
+    /// Returns the result (a `Handle`, a queue position or `None`), or raises the error.
+    fn claim(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        convert(py, self.0.claim().map_err(exception)?)
     }
 
-    /// Cancels the request from any thread and notifies its waiter.
+    /// Blocks until the call completes, and claims it. The call is cancelled if `timeout_secs` elapses or a
+    /// signal handler raises.
+    fn wait(&self, py: Python<'_>, is_main_thread: bool, timeout_secs: Option<f64>) -> PyResult<Py<PyAny>> {
+        let timeout = timeout_secs.and_then(|secs| Duration::try_from_secs_f64(secs).ok());
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        while !self.0.is_complete() {
+            let remaining = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            if remaining == Some(Duration::ZERO) {
+                self.0.cancel();
+                break;
+            }
+            let limit = remaining.into_iter().chain(is_main_thread.then_some(SIGNAL_INTERVAL)).min();
+            py.detach(|| self.0.wait(limit));
+            py.check_signals().inspect_err(|_| self.0.cancel())?;
+        }
+        self.claim(py)
+    }
+
     fn cancel(&self) {
-        if let Some(Some(submission)) = self.submission.get() {
-            self.slot.cancelled.store(true, Ordering::Release);
-            submission.cancel();
-        }
+        self.0.cancel();
     }
 
-    /// Cancels the request and discards its outcome. A lock that was already granted, or is granted
-    /// later, is released.
-    fn abandon(&self) {
-        if let Some(submission) = self.submission.get() {
-            self.slot.abandon();
-            if let Some(submission) = submission {
-                submission.cancel();
-            }
-        }
+    fn position(&self) -> Request {
+        self.0.position().into()
+    }
+}
+
+fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
+    if let Output::Acquired(handle) = output {
+        Handle(handle).into_py_any(py)
+    } else if let Output::Position(position) = output {
+        (position.place, position.waiters).into_py_any(py)
+    } else {
+        Ok(py.None())
+    }
+}
+
+/// A completion queue, whose descriptor is readable while it has completions.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct Queue(bridge::Queue);
+
+#[pymethods]
+impl Queue {
+    #[new]
+    fn new() -> io::Result<Self> {
+        bridge::Queue::with_descriptor().map(Self)
     }
 
-    /// Queries the queue position of an acquire.
-    fn place(&self, queue: Option<&Bound<'_, CompletionQueue>>, number: u64) -> Self {
-        let placement = self.placement.as_ref().and_then(Own::get).cloned();
-        let question = placement.map(|placement| async move { placement.place().await });
-        let queue = queue.map(Bound::get);
-        Self::start(&self.slot.broker, queue, number, question.ok_or(Refusal::NotWaiting))
+    fn fileno(&self) -> RawFd {
+        self.0.descriptor().unwrap_or(-1)
+    }
+
+    /// Returns the tags of the completed calls.
+    fn drain(&self) -> Vec<u64> {
+        let tag = |event| if let Event::Completed { tag, .. } = event { Some(tag) } else { None };
+        self.0.drain(usize::MAX).into_iter().filter_map(tag).collect()
+    }
+
+    fn start_batch(&self) {
+        self.0.start_batch();
+    }
+
+    fn end_batch(&self) {
+        self.0.end_batch();
+    }
+
+    fn close(&self) {
+        self.0.close();
+    }
+
+    fn is_closed(&self) -> bool {
+        self.0.is_closed()
     }
 }

@@ -12,6 +12,7 @@ import concurrent.futures
 import json
 import os
 import subprocess
+import threading
 import time
 import warnings
 from collections.abc import Callable, Coroutine
@@ -36,6 +37,7 @@ CASE_TIMEOUT_SECS = 120
 ACQUIRES = ("acquire", "try_acquire", "acquire_all")
 
 Line: TypeAlias = dict[str, Any]
+Held: TypeAlias = ticketing.Ticket | ticketing.Tickets
 
 
 class Reply:
@@ -56,9 +58,10 @@ class Reply:
             return None if number is None else str(number)
 
         others = {"others": [text(other.token) for other in error.others]} if error.others else {}
-        self.send(error.kind, message=str(error), owner=text(error.owner), token=text(error.token), **others)
+        fields = {"owner": text(error.owner), "token": text(error.token), "reason": error.loss_reason}
+        self.send(error.kind, message=str(error), transient=error.transient, **fields, **others)
 
-    def ticket(self, ticket: ticketing.Ticket | ticketing.Tickets) -> None:
+    def ticket(self, ticket: Held) -> None:
         if isinstance(ticket, ticketing.Tickets):
             tokens = [[key, str(token)] for key, token in ticket.tokens.items()]
             self.send("tickets", tokens=tokens, domain=ticket.domain, remaining_ms=ticket.remaining() * 1000)
@@ -80,18 +83,20 @@ class Session:
         self.tasks: dict[int, asyncio.Task[None]] = {}
         self.brokers: dict[str, ticketing.TicketBroker] = {}
         self.acquires: dict[int, ticketing.Acquire | ticketing.AcquireAll] = {}
-        self.tickets: dict[int, ticketing.Ticket | ticketing.Tickets] = {}
+        self.tickets: dict[int, Held] = {}
+        #: For each running block: the function that ends it, and its completion.
+        self.blocks: dict[int, tuple[Callable[[], None], asyncio.Future[None]]] = {}
         self.kept: dict[int, ticketing.Kept] = {}
         self.errors: dict[int, ticketing.TicketIndeterminate] = {}
 
     def build(self, call: Line) -> None:
         tls: bool | ticketing.TlsOptions = False
-        if (options := call.get("tls")) is not None:
+        if (settings := call.get("tls")) is not None:
             tls = ticketing.TlsOptions(
-                ca_file=options.get("ca_file"),
-                ca_pem=options.get("ca_pem"),
-                server_name=options.get("server_name"),
-                dangerously_accept_any_certificate=options.get("verify") is False,
+                ca_file=settings.get("ca_file"),
+                ca_pem=settings.get("ca_pem"),
+                server_name=settings.get("server_name"),
+                dangerously_accept_any_certificate=settings.get("verify") is False,
             )
         self.brokers[call["broker"]] = ticketing.TicketBroker(
             call["addresses"],
@@ -107,14 +112,45 @@ class Session:
     def create_acquire(self, call: Line) -> ticketing.Acquire | ticketing.AcquireAll:
         broker = self.brokers[call["broker"]]
         if call["call"] == "try_acquire":
-            return broker.try_acquire(key(call), seconds(call, "lease"))
-        min_remaining = seconds(call, "min_remaining") if "min_remaining" in call else None
-        wait, lease = seconds(call, "wait"), seconds(call, "lease")
+            return broker.try_acquire(key(call), seconds(call, "lease"), **options(call, "hold_at_least"))
         if call["call"] == "acquire_all":
-            return broker.acquire_all(call["keys"], wait, lease, min_remaining=min_remaining)
-        return broker.acquire(key(call), wait, lease, min_remaining=min_remaining)
+            return broker.acquire_all(call["keys"], **acquire_options(call))
+        return broker.acquire(key(call), **acquire_options(call))
 
-    def store_ticket(self, ticket: ticketing.Ticket | ticketing.Tickets, reply: Reply) -> None:
+    async def start_block(self, call: Line, reply: Reply) -> None:
+        """Returns once the block has been entered. It runs until `exit`."""
+        keys = call["keys"] if call["call"] == "acquire_all" else key(call)
+        lock = self.brokers[call["broker"]].lock(keys, raise_on_release_error=True, **acquire_options(call))
+        loop = asyncio.get_running_loop()
+        entered: asyncio.Future[Held] = loop.create_future()
+        task_exit, thread_exit = asyncio.Event(), threading.Event()
+
+        async def in_task() -> None:
+            async with lock as ticket:
+                entered.set_result(ticket)
+                await task_exit.wait()
+
+        def in_thread() -> None:
+            with lock as ticket:
+                loop.call_soon_threadsafe(entered.set_result, ticket)
+                thread_exit.wait()
+
+        if self.threads is None:
+            self.blocks[reply.number] = task_exit.set, asyncio.create_task(in_task())
+        else:
+            self.blocks[reply.number] = thread_exit.set, loop.run_in_executor(self.threads, in_thread)
+        _, block = self.blocks[reply.number]
+        either: list[asyncio.Future[Any]] = [entered, block]
+        try:
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            block.cancel()
+            raise
+        if not entered.done():
+            await block
+        self.store_ticket(entered.result(), reply)
+
+    def store_ticket(self, ticket: Held, reply: Reply) -> None:
         self.tickets[reply.number] = ticket
         reply.ticket(ticket)
 
@@ -134,7 +170,7 @@ class Session:
 
     async def call(self, call: Line, reply: Reply) -> None:
         self.tasks[reply.number] = asyncio.create_task(self.execute(call, reply))
-        if self.threads is not None and call["call"] in ACQUIRES:
+        if self.threads is not None and call["call"] in ACQUIRES and not call.get("block"):
             # Acquires must start in the order in which they were received.
             while (acquire := self.acquires.get(reply.number)) is None or acquire._call is None:
                 await asyncio.sleep(0)
@@ -161,6 +197,18 @@ class Session:
         if kind == "broker":
             self.build(call)
             reply.send("done")
+        elif call.get("block"):
+            await self.start_block(call, reply)
+        elif kind == "exit":
+            end, block = self.blocks.pop(call["of"])
+            end()
+            await block
+            reply.send("released")
+        elif kind == "adopt":
+            lease = options(call, "lease").values()
+            self.store_ticket(await self.invoke(self.brokers[call["broker"]], "adopt", call["grant"], *lease), reply)
+        elif kind == "key_for":
+            reply.send("key", key=ticketing.key_for(call["name"]))
         elif kind in ACQUIRES:
             acquire = self.acquires[reply.number] = self.create_acquire(call)
             self.store_ticket(await (acquire if self.threads is None else self.invoke(acquire, "wait")), reply)
@@ -179,8 +227,8 @@ class Session:
             self.kept[call["of"]] = self.tickets[call["of"]].keep(seconds(call, "up_to"))
             reply.send("done")
         elif kind == "lost":
-            is_lost = await self.invoke(self.kept[call["of"]], "lost")
-            reply.send("lost" if is_lost else "given_back")
+            source = self.kept.get(call["of"]) or self.tickets[call["of"]]
+            reply.send("lost" if await self.invoke(source, "lost") else "given_back", reason=source.loss_reason)
         elif kind == "connections":
             self.connections(call, reply)
         elif kind == "drop":
@@ -188,8 +236,9 @@ class Session:
             self.tickets.pop(call["of"], None)
             reply.send("done")
         elif kind == "detach":
-            self.tickets.pop(call["of"]).detach()
-            reply.send("done")
+            grant = self.tickets.pop(call["of"]).detach()
+            text = f"[{','.join(it.to_json() for it in grant)}]" if isinstance(grant, list) else grant.to_json()
+            reply.send("done", json=text)
         elif kind == "release":
             await self.invoke(self.tickets.pop(call["of"]), "release")
             reply.send("released")
@@ -214,8 +263,11 @@ class Session:
         if self.threads is None:
             for task in self.tasks.values():
                 task.cancel()
+        for end, _ in self.blocks.values():
+            end()
         for broker in self.brokers.values():
             await self.invoke(broker, "close")
+        await asyncio.gather(*(block for _, block in self.blocks.values()), return_exceptions=True)
 
 
 def key(call: Line) -> str:
@@ -228,6 +280,16 @@ def key(call: Line) -> str:
 def seconds(call: Line, name: str) -> float:
     text = call.get(name, "0")
     return int(text) if text.isdigit() else float(text)
+
+
+def options(call: Line, *names: str) -> dict[str, Any]:
+    """The optional durations that the call sets."""
+    return {name: seconds(call, name) for name in names if name in call}
+
+
+def acquire_options(call: Line) -> dict[str, Any]:
+    required = {"wait": seconds(call, "wait"), "lease": seconds(call, "lease")}
+    return required | options(call, "min_remaining", "hold_at_least")
 
 
 async def run_case(server: str, table: str, case: str, form: str) -> Line:

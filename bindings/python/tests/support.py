@@ -32,7 +32,7 @@ RESULTS = BIN.parent / "conformance"
 TABLE = ROOT / "tests" / "conformance" / "scenarios"
 
 #: Timeout in seconds for an expected event. Generous, to tolerate a loaded machine.
-PATIENCE = 60.0
+TIMEOUT = PATIENCE = 60.0
 
 #: Command prefix that kills the child when this process exits, even on SIGKILL.
 KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
@@ -40,9 +40,9 @@ KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv")
 
 def eventually(condition: Callable[[], bool], what: str = "the condition") -> None:
     """Polls until `condition` is true."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
-        assert time.monotonic() < deadline, f"timed out after {PATIENCE} s waiting for {what}"
+        assert time.monotonic() < deadline, f"timed out after {TIMEOUT} s waiting for {what}"
         time.sleep(0.01)
 
 
@@ -80,7 +80,7 @@ def on_threads(count: int, work: Callable[[int], object]) -> list[concurrent.fut
 def join(calls: list[concurrent.futures.Future[object]]) -> None:
     """Waits for all calls and propagates the first exception."""
     for call in calls:
-        call.result(2 * PATIENCE)
+        call.result(2 * TIMEOUT)
 
 
 class Process:
@@ -96,11 +96,13 @@ class Process:
             **options,
         )
 
-    def said(self) -> str:
+    def output(self) -> str:
         """The output so far, stdout and stderr combined."""
         # The file offset is shared with the child, and `pread` does not move it.
         file = self._output.fileno()
         return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
+
+    said = output
 
     def find(self, pattern: str) -> list[str]:
         """Waits until the output matches `pattern`, and returns all matches."""
@@ -109,14 +111,14 @@ class Process:
         def has_match() -> bool:
             # Poll before reading: the process may print the match just before it exits.
             is_running = self.process.poll() is None
-            found[:] = re.findall(pattern, self.said())
-            assert found or is_running, f"process exited: {self.said()}"
+            found[:] = re.findall(pattern, self.output())
+            assert found or is_running, f"process exited: {self.output()}"
             return bool(found)
 
         try:
             eventually(has_match, pattern)
         except AssertionError as error:
-            raise AssertionError(f"{error}; output: {self.said()}") from None
+            raise AssertionError(f"{error}; output: {self.output()}") from None
         return found
 
     def stop(self) -> None:
@@ -124,7 +126,7 @@ class Process:
         self.process.send_signal(signal.SIGCONT)
         self.process.terminate()
         try:
-            self.process.wait(PATIENCE)
+            self.process.wait(TIMEOUT)
         finally:
             self.process.kill()
             self.process.wait()
@@ -166,7 +168,7 @@ class Cluster(Process):
     def __init__(self) -> None:
         super().__init__(BIN / "ticketing-server", "dev", "--nodes", "3")
         self.find(r"Ctrl-C")
-        nodes = re.findall(r"clients (\S+) +admin (\S+) +process (\d+)", self.said())
+        nodes = re.findall(r"clients (\S+) +admin (\S+) +process (\d+)", self.output())
         self.addresses = [address for address, _, _ in nodes]
         self.pids = {address: int(pid) for address, _, pid in nodes}
 
@@ -198,7 +200,7 @@ class Proxy:
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
         # Wait for the accept thread, so that a connection that is being set up is cut too.
-        self._accept_thread.join(PATIENCE)
+        self._accept_thread.join(TIMEOUT)
         self._listener.close()
         self.cut()
 
@@ -223,7 +225,7 @@ class Proxy:
 
 
 def python(
-    script: str, *args: str, prelude: str = "", timeout: float = PATIENCE, **env: str
+    script: str, *args: str, prelude: str = "", timeout: float = TIMEOUT, **env: str
 ) -> subprocess.CompletedProcess[str]:
     """Runs a script in a separate interpreter, where it can safely fork, hang or exit."""
     return subprocess.run(

@@ -11,16 +11,16 @@ from collections.abc import Callable
 
 import pytest
 import ticketing
-from support import PATIENCE, Server, eventually, is_free, join, on_threads
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads
 
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
 
 
 async def eventually_async(condition: Callable[[], bool], what: str = "the condition") -> None:
     """Polls until `condition` is true, without blocking the loop."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
-        assert time.monotonic() < deadline, f"timed out after {PATIENCE} s waiting for {what}"
+        assert time.monotonic() < deadline, f"timed out after {TIMEOUT} s waiting for {what}"
         await asyncio.sleep(0.01)
 
 
@@ -191,7 +191,7 @@ def test_loops_in_several_threads(broker: ticketing.TicketBroker, key: str, new_
     def run(_: int) -> None:
         loop = new_loop()
         try:
-            loop.run_until_complete(asyncio.wait_for(add(), PATIENCE))
+            loop.run_until_complete(asyncio.wait_for(add(), TIMEOUT))
         finally:
             loop.close()
 

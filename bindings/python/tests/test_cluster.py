@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 import ticketing
-from support import PATIENCE, Cluster, eventually, join, on_threads
+from support import TIMEOUT, Cluster, eventually, join, on_threads
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def cluster() -> Iterator[Cluster]:
 async def test_mutual_exclusion_across_leader_failover(cluster: Cluster, key: str) -> None:
     """Overlapping holders would lose counter updates. Tokens must increase strictly."""
     async with ticketing.TicketBroker(cluster.addresses) as broker:
-        await broker.wait_ready(PATIENCE)
+        await broker.wait_ready(TIMEOUT)
         counter = entered = 0
         highest = 0
         has_recovered = False
@@ -59,16 +59,16 @@ async def test_mutual_exclusion_across_leader_failover(cluster: Cluster, key: st
         tasks = [asyncio.create_task(add()) for _ in range(16)]
         started = time.monotonic()
         while entered < 32:
-            assert time.monotonic() - started < PATIENCE, "too few grants before the failover"
+            assert time.monotonic() - started < TIMEOUT, "too few grants before the failover"
             await asyncio.sleep(0.01)
         while not (leaders := [state.address for state in broker.connections() if state.leads]):
-            assert time.monotonic() - started < PATIENCE, "no leader"
+            assert time.monotonic() - started < TIMEOUT, "no leader"
             await asyncio.sleep(0.01)
         before = entered
         os.kill(cluster.pids[leaders[0]], signal.SIGKILL)
         killed = time.monotonic()
         while entered < before + 32:
-            assert time.monotonic() - killed < PATIENCE, "too few grants after the failover"
+            assert time.monotonic() - killed < TIMEOUT, "too few grants after the failover"
             await asyncio.sleep(0.05)
         has_recovered = True
         await asyncio.gather(*tasks)
@@ -78,7 +78,7 @@ async def test_mutual_exclusion_across_leader_failover(cluster: Cluster, key: st
 
 def test_threads_and_lease_expiry(cluster: Cluster, key: str) -> None:
     with ticketing.TicketBroker(cluster.addresses) as broker:
-        broker.wait_ready_sync(PATIENCE)
+        broker.wait_ready_sync(TIMEOUT)
         eventually(lambda: any(state.leads for state in broker.connections()), "a leader")
         counter = [0]
 

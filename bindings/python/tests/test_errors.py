@@ -7,28 +7,36 @@ import pickle
 
 import pytest
 import ticketing
-from ticketing import _errors, _ticketing
+from ticketing import _ticketing
+
+NAMES = [name for name in ticketing.__all__ if hasattr(getattr(ticketing, name), "kind")]
 
 
-def test_each_kind_has_a_class() -> None:
-    kinds = {kind: getattr(ticketing, name) for kind, name in _ticketing.kinds()}
-    assert {cls.kind for cls in kinds.values()} == set(kinds)
-    for kind, cls in kinds.items():
-        assert cls.kind == kind
-        assert issubclass(cls, ticketing.TicketError)
-        assert _errors.CLASSES[cls.__name__] is cls
-    public = {name for name in ticketing.__all__ if name.startswith("Ticket")}
-    classes = {name for _, name in _ticketing.kinds()} | {"TicketForked"}
-    assert public - {"Ticket", "TicketBroker", "TicketError", "TicketWarning", "Tickets"} == classes == set(_errors.CLASSES)
+def test_each_kind_has_a_public_class() -> None:
+    classes = {kind: _ticketing.error_classes()[kind] for kind, _ in _ticketing.kinds()}
+    assert all(cls.kind == kind and issubclass(cls, ticketing.TicketError) for kind, cls in classes.items())
+    assert {*classes.values(), ticketing.TicketForked} == {getattr(ticketing, name) for name in NAMES}
 
 
-@pytest.mark.parametrize("name", sorted(_errors.CLASSES))
+def test_errors_report_whether_they_are_transient(broker: ticketing.TicketBroker, key: str) -> None:
+    class ApplicationTimeout(ticketing.TicketTimeout):
+        kind = "timeout"
+
+    with broker.lock(key), pytest.raises(ticketing.TicketError) as caught:
+        broker.try_acquire_sync(key)
+    assert type(caught.value) is ticketing.TicketTimeout and caught.value.args == (str(caught.value),)
+    assert caught.value.transient and ApplicationTimeout.transient and ticketing.TicketIndeterminate.transient
+    assert not any(cls.transient for cls in (ticketing.TicketAuthError, ticketing.TicketForked, ticketing.TicketError))
+
+
+@pytest.mark.parametrize("name", NAMES)
 def test_errors_can_be_pickled_and_copied(name: str) -> None:
     cls = getattr(ticketing, name)
     error = cls("the message", key="k", owner=2**64 - 1, token=2**53 + 1)
+    error.loss_reason = "closed"
     for other in (pickle.loads(pickle.dumps(error)), copy.copy(error), copy.deepcopy(error)):
         assert type(other) is cls
-        assert str(other) == "the message"
+        assert (str(other), other.loss_reason) == ("the message", "closed")
         assert (other.kind, other.key, other.owner, other.token) == (cls.kind, "k", 2**64 - 1, 2**53 + 1)
     assert cls.__module__ == "ticketing"
 

@@ -1,12 +1,18 @@
-"""Forking: inherited objects fail immediately in the child, and the parent is unaffected."""
+"""Forking: a client reconnects in the child, tickets stay with the parent, and the parent is unaffected."""
 
 from __future__ import annotations
 
+import os
+import signal
 import socket
+import sys
+import textwrap
 
-from support import Server, python, stdout_of
+import pytest
+import ticketing
+from support import Process, Server, eventually, is_free, python, stdout_of
 
-#: Script prelude: fork helpers, and checks that every use of an inherited object raises.
+#: Script prelude: fork helpers, and checks of an inherited client and ticket.
 FORK_PRELUDE = """
 import asyncio, gc, os, sys, threading, time, warnings, ticketing
 warnings.simplefilter("error")
@@ -20,14 +26,11 @@ def assert_forked(use):
     else:
         raise AssertionError(f"{use} did not raise TicketForked")
 
-def assert_all_forked(broker, ticket, key):
-    assert_forked(lambda: broker.acquire_sync(key))
-    assert_forked(lambda: broker.try_acquire_sync(key))
-    assert_forked(lambda: broker.release_sync(key, ticket.token))
-    assert_forked(lambda: broker.wait_ready_sync())
-    assert_forked(lambda: broker.connections())
-    assert_forked(lambda: asyncio.run(asyncio.wait_for(broker.acquire(key), 60)))
-    assert_forked(lambda: asyncio.run(broker.release(key, 7)))
+def check_inherited(broker, ticket, key):
+    broker.wait_ready_sync(60)
+    assert any(status.open for status in broker.connections()) and not is_free(broker, key)
+    asyncio.run(asyncio.wait_for(broker.acquire(f"{key}:child", 60), 60)).release_sync()
+    assert ticket.is_lost() and ticket.lost_sync() and ticket.loss_reason == "forked"
     assert_forked(ticket.detach)
     assert_forked(ticket.release_sync)
     assert_forked(ticket.__enter__)
@@ -65,12 +68,12 @@ def is_free(broker, key):
 """
 
 
-def test_child_fails_fast_and_parent_is_unaffected(server: Server) -> None:
+def test_child_reconnects_and_parent_is_unaffected(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])
     ticket = broker.acquire_sync("fork", lease=250)
     for _ in range(20):
-        assert exit_code(in_child(lambda: assert_all_forked(broker, ticket, "fork"))) == 0
+        assert exit_code(in_child(lambda: check_inherited(broker, ticket, "fork"))) == 0
     assert not is_free(broker, "fork") and ticket.remaining() > 100
     ticket.release_sync()
     assert is_free(broker, "fork")
@@ -153,7 +156,7 @@ def test_fork_during_concurrent_acquires(server: Server) -> None:
         thread.start()
     for _ in range(30):
         time.sleep(0.01)
-        assert exit_code(in_child(lambda: assert_all_forked(broker, held, "fork-mid"))) == 0
+        assert exit_code(in_child(lambda: check_inherited(broker, held, "fork-mid"))) == 0
     stop.append(1)
     held.release_sync()
     for thread in threads:
@@ -208,7 +211,7 @@ def test_fork_in_a_running_loop(server: Server) -> None:
                 tasks.clear()
                 gc.collect()
 
-            assert exit_code(in_child(lambda: assert_forked(lambda: broker.acquire_sync("other")))) == 0
+            assert exit_code(in_child(lambda: broker.acquire_sync("other").release_sync())) == 0
             assert exit_code(in_child(drop_tasks)) == 0
             await held.release()
             await asyncio.gather(*tasks)
@@ -245,13 +248,11 @@ def test_multiprocessing(server: Server) -> None:
     import multiprocessing
 
     def work(number):
-        assert_forked(lambda: broker.acquire_sync("mp"))
-        with ticketing.connect(sys.argv[1]) as child_broker:
-            for _ in range(10):
-                with child_broker.lock("mp", wait=250):
-                    seen = counter.value
-                    time.sleep(0)
-                    counter.value = seen + 1
+        for _ in range(10):
+            with broker.lock("mp", wait=250):
+                seen = counter.value
+                time.sleep(0)
+                counter.value = seen + 1
         return number
 
     if __name__ == "__main__":
@@ -276,12 +277,12 @@ def test_preloaded_workers(server: Server) -> None:
     broker = ticketing.connect(sys.argv[1])
     broker.wait_ready_sync()
 
+    @broker.lock("preload", wait=250)
+    def page(ticket):
+        os.write(1, b"%d " % ticket.token)
+
     def worker():
-        global broker
-        assert_forked(lambda: broker.acquire_sync("preload"))
-        broker = ticketing.connect(sys.argv[1])
-        with broker.lock("preload", wait=250) as ticket:
-            print(ticket.token, flush=True)
+        page()
         broker.close_sync()
 
     workers = [in_child(worker) for _ in range(4)]
@@ -289,6 +290,81 @@ def test_preloaded_workers(server: Server) -> None:
     assert [exit_code(child) for child in workers] == [0] * 4
     """
     assert len(set(stdout_of(python(body, server.address, prelude=FORK_PRELUDE)).split())) == 4
+
+
+@pytest.mark.parametrize("fork", ["os.fork", "ctypes.PyDLL(None).fork"])
+def test_child_logs_and_releases_at_exit(server: Server, broker: ticketing.TicketBroker, fork: str) -> None:
+    body = f"""
+    import ctypes, logging
+    logged = threading.Event()
+    logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {{"handle": lambda *_: logged.set()}})())
+    logging.getLogger("ticketing").setLevel(logging.DEBUG)
+    broker = ticketing.connect(sys.argv[1])
+    ticket = broker.acquire_sync("parent", lease=250)
+    child = {fork}()
+    if child == 0:
+        logged = threading.Event()
+        own = broker.acquire_sync("child", lease=250)
+        warnings.simplefilter("ignore")
+        sys.exit(0 if logged.wait(50) else 1)
+    assert exit_code(child) == 0
+    assert is_free(broker, "child")
+    ticket.release_sync()
+    broker.close_sync()
+    """
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
+
+
+def test_multiprocessing_worker_releases_after_its_threads_finish(server: Server) -> None:
+    """These workers do not run `atexit` hooks."""
+    body = """
+    import multiprocessing
+    broker = ticketing.connect(sys.argv[1])
+    tickets = []
+
+    def acquire_late():
+        threading.main_thread().join()
+        tickets.append(broker.acquire_sync("late", lease=250))
+
+    def work():
+        tickets.append(broker.acquire_sync("early", lease=250))
+        threading.Thread(target=acquire_late).start()
+
+    worker = multiprocessing.get_context("fork").Process(target=work)
+    worker.start()
+    worker.join()
+    assert worker.exitcode == 0 and is_free(broker, "early") and is_free(broker, "late")
+    broker.close_sync()
+    """
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
+
+
+def test_killed_waiter_leaves_the_queue_although_its_child_lives(
+    server: Server, broker: ticketing.TicketBroker
+) -> None:
+    script = """
+        import os, sys, time, ticketing
+        broker = ticketing.connect(sys.argv[1])
+        while not all(status.open for status in broker.connections()):
+            time.sleep(0.01)
+        if (child := os.fork()) == 0:
+            time.sleep(200)
+            os._exit(0)
+        print("child", child, "started", flush=True)
+        broker.acquire_sync("contended", wait=250, lease=250)
+    """
+    held = broker.acquire_sync("contended", lease=250)
+    waiter = Process(sys.executable, "-c", textwrap.dedent(script), server.address)
+    child = int(waiter.find(r"child (\d+) started")[0])
+    try:
+        eventually(lambda: server.waiting() == 1)
+        waiter.process.kill()
+        eventually(lambda: server.waiting() == 0, "the waiter to leave the queue")
+        held.release_sync()
+        assert is_free(broker, "contended")
+    finally:
+        os.kill(child, signal.SIGKILL)
+        waiter.stop()
 
 
 def test_fork_from_c_never_inherits_a_held_gil() -> None:

@@ -108,14 +108,9 @@ def test_fork_under_gevent(server: Server) -> None:
         time.sleep(0.01)
     child = os.fork()
     if child == 0:
-        try:
-            broker.acquire_sync("green-fork")
-        except ticketing.TicketForked:
-            with ticketing.connect(sys.argv[1]) as own:
-                own.acquire_sync("green-child").release_sync()
-                time.sleep(0.2)
-            os._exit(7)
-        os._exit(1)
+        broker.acquire_sync("green-child").release_sync()
+        time.sleep(0.2)
+        os._exit(7)
     time.sleep(0.1)
     held.release_sync()
     waiting.join()

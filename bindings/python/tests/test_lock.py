@@ -244,7 +244,6 @@ DISCARDED = {
     "an await": 'asyncio.run(wait("nightly"))',
     "a condition": 'if broker.acquire_sync("nightly"): pass',
     "a negated condition": 'if not broker.acquire_sync("nightly"): pass',
-    "a function": 'take("nightly")',
     "a wait": 'broker.acquire("nightly").wait_sync()',
 }
 
@@ -255,8 +254,6 @@ def test_discarded_ticket_warns(server: Server, statement: str) -> None:
     script = f"""
 import asyncio, sys, ticketing
 broker = ticketing.connect(sys.argv[1])
-def take(key):
-    return broker.acquire_sync(key)
 async def wait(key):
     await broker.acquire(key)
 {statement}
@@ -265,7 +262,7 @@ broker.close_sync()
 """
     done = python(script, server.address)
     assert (done.returncode, done.stdout) == (0, "the job\n")
-    line = 7 if "asyncio" in statement else 8
+    line = 5 if "asyncio" in statement else 6
     assert re.search(rf"^<string>:{line}: TicketWarning: lock 'nightly' .*with broker.lock\('nightly'\)", done.stderr)
     assert len(done.stderr.splitlines()) <= 2, done.stderr
 

@@ -63,7 +63,7 @@ def test_failing_or_hanging_handler_does_not_block_the_client(
         for _ in range(2):
             broken = ticketing.connect("127.0.0.1:1", "127.0.0.1:2")
         assert raised.wait(60) and hung.wait(60)
-        # The handler is blocked permanently. Produce more records than the log pipe can buffer.
+        # The handler is blocked permanently. Produce more records than the log queue can buffer.
         brokers = [ticketing.connect(*(f"127.0.0.1:{port}" for port in range(1, 100))) for _ in range(10)]
         with ticketing.connect(sys.argv[1]) as broker:
             for _ in range(100):

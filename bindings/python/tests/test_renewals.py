@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import PATIENCE, Server, eventually, is_free, python, stdout_of
+from support import TIMEOUT, Server, eventually, is_free, python, stdout_of
 from test_asyncio import eventually_async
 from test_fork import FORK_PRELUDE
 from test_greenlets import IMPORTS, PATCHES
@@ -201,7 +201,7 @@ async def test_close_reports_auto_renewed_locks_as_lost(server: Server, key: str
 async def sleep_with_lock(broker: ticketing.TicketBroker, key: str, inside: asyncio.Event) -> None:
     async with broker.lock(key, keep=HOUR):
         inside.set()
-        await asyncio.sleep(PATIENCE)
+        await asyncio.sleep(TIMEOUT)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
@@ -248,7 +248,7 @@ async def test_auto_renewal_stops_at_its_limit(broker: ticketing.TicketBroker, k
     start = time.monotonic()
     with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled: the keep time limit was reached"):
         async with broker.lock(key, lease=LEASE, keep=2 * LEASE):
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TIMEOUT)
     assert time.monotonic() - start > LEASE
 
 
@@ -258,7 +258,7 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
     async def work(ticket: ticketing.Ticket) -> None:
         await broker.release(key, ticket.token)
         try:
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TIMEOUT)
         except asyncio.CancelledError:
             notified.append("cancelled")
             raise
@@ -278,7 +278,7 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
     task = asyncio.current_task()
     assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
     with pytest.raises(asyncio.TimeoutError):
-        await asyncio.wait_for(asyncio.sleep(PATIENCE), 0.01)
+        await asyncio.wait_for(asyncio.sleep(TIMEOUT), 0.01)
 
 
 async def test_external_cancellation_of_a_block_propagates(broker: ticketing.TicketBroker, key: str) -> None:
@@ -287,7 +287,7 @@ async def test_external_cancellation_of_a_block_propagates(broker: ticketing.Tic
             if is_lost:
                 await broker.release(key, ticket.token)
             try:
-                await asyncio.sleep(PATIENCE if is_lost else 0.1)
+                await asyncio.sleep(TIMEOUT if is_lost else 0.1)
             finally:
                 # Both cancellations arrive before the block exits.
                 asyncio.current_task().cancel()  # type: ignore[union-attr]
@@ -441,7 +441,7 @@ def test_slow_on_lost_does_not_delay_others(key: str) -> None:
     server = Server()
     broker = ticketing.connect(server.address)
     # Each callback blocks until all three and the test have reached the barrier.
-    barrier = threading.Barrier(4, timeout=PATIENCE)
+    barrier = threading.Barrier(4, timeout=TIMEOUT)
     tickets = [broker.acquire_sync(f"{key}:{number}", lease=LEASE) for number in range(3)]
     for ticket in tickets:
         ticket.keep(HOUR, barrier.wait)

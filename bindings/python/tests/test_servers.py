@@ -4,36 +4,26 @@ from __future__ import annotations
 
 import concurrent.futures
 import os
-import re
 import sys
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import Process, Server, block, eventually
+from support import Process, Server, eventually
 
 #: An application that serves one request at a time under a lock. The client is created at import,
 #: which may happen in the parent of the worker process.
 PAGE = """
 import os, time, ticketing
 
-def connect():
-    return ticketing.connect(os.environ["SERVER"])
+broker = ticketing.connect(os.environ["SERVER"])
+loader = os.getpid()
 
-broker = connect()
-
-def application(environ, start_response):
-    global broker
-    try:
-        broker.connections()
-        body = "own"
-    except ticketing.TicketForked:
-        broker = connect()
-        body = "forked"
-    with broker.lock("page", wait=60) as ticket:
-        time.sleep(0.01)
-        body += f" {ticket.token}"
+@broker.lock("page", wait=60)
+def application(ticket, environ, start_response):
+    time.sleep(0.01)
+    body = f"{'own' if os.getpid() == loader else 'forked'} {ticket.token}"
     start_response("200 OK", [("Content-Type", "text/plain"), ("Content-Length", str(len(body)))])
     return [body.encode()]
 
@@ -108,15 +98,6 @@ def test_gunicorn(server: Server, app_dir: Path, flags: str) -> None:
         check(address, "--preload" in flags)
 
 
-def test_documented_post_fork_hook_creates_a_broker_per_worker(server: Server, tmp_path: Path) -> None:
-    settings = block("docs/python.md", "python", "post_fork")
-    (tmp_path / "gunicorn.conf.py").write_text(re.sub(r"[\w.-]+:5225", server.address, settings))
-    (tmp_path / "shop.py").write_text(PAGE)
-    command = ["gunicorn", "--bind", "127.0.0.1:0", "--workers", "2", "shop:application"]
-    for address in serve(server, tmp_path, command, r"Listening at: http://(\S+)"):
-        check(address, is_forked=False)
-
-
 @pytest.mark.parametrize("flags", UWSGI)
 def test_uwsgi(server: Server, app_dir: Path, flags: str) -> None:
     """uWSGI loads the application and then forks in C, bypassing Python's fork hooks."""
@@ -128,23 +109,17 @@ def test_uwsgi(server: Server, app_dir: Path, flags: str) -> None:
 #: The tasks share one lock. They write their results to files because there is no result backend.
 TASKS = """
 import os, pathlib, time, celery, ticketing
-from celery.signals import worker_process_init
 
 app = celery.Celery("tasks", broker="filesystem://")
 directories = {"data_folder_in": "queue", "data_folder_out": "queue", "control_folder": "control"}
 app.conf.update(broker_transport_options=directories, broker_connection_retry_on_startup=True)
 broker = ticketing.connect(os.environ["SERVER"])
 
-@worker_process_init.connect
-def connect(**_):
-    global broker
-    broker = ticketing.connect(os.environ["SERVER"])
-
 @app.task
-def work(number):
-    with broker.lock("work", wait=60) as ticket:
-        time.sleep(0.01)
-        pathlib.Path("done", str(ticket.token)).touch()
+@broker.lock("work", wait=60)
+def work(ticket, number):
+    time.sleep(0.01)
+    pathlib.Path("done", str(ticket.token)).touch()
 """
 
 
@@ -159,7 +134,7 @@ def test_celery(server: Server, tmp_path: Path, pool: str) -> None:
     # Enqueue before starting the worker, which could otherwise read a partially written task file.
     sender = Process(sys.executable, "-c", send, cwd=tmp_path, env={**os.environ, "SERVER": server.address})
     try:
-        assert sender.process.wait(60) == 0, sender.said()
+        assert sender.process.wait(60) == 0, sender.output()
     finally:
         sender.stop()
     for _ in serve(server, tmp_path, command, r"(ready)\."):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import ticketing
-from support import BIN, PATIENCE, block, eventually, manual_modules, python, stdout_of
+from support import BIN, TIMEOUT, block, eventually, manual_modules, python, stdout_of
 from ticketing.testing import InProcessServer, Server, ServerNotInstalled, ServerNotStarted
 
 PROGRAM = str(BIN / "ticketing-server")
@@ -28,7 +28,7 @@ def is_listening(address: str) -> bool:
     try:
         # A reset means that the server was still listening, but closed before accepting.
         with suppress(ConnectionResetError):
-            socket.create_connection((host, int(port)), PATIENCE).close()
+            socket.create_connection((host, int(port)), TIMEOUT).close()
     except ConnectionRefusedError:
         return False
     return True
@@ -39,7 +39,7 @@ def run_pytest(project: Path, *options: str, **files: str) -> subprocess.Complet
     for name, text in files.items():
         (project / f"{name}.py").write_text(text)
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options]
-    return subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    return subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 def test_documented_examples_run(tmp_path: Path) -> None:
@@ -97,6 +97,36 @@ def test_that_wants_it(ticketing_broker):
 """
     done = run_pytest(tmp_path, test_locks=test)
     assert "2 passed" in done.stdout, done.stdout
+
+
+@pytest.mark.parametrize("in_process", [False, True])
+def test_detached_lock_is_free_in_the_next_test(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, in_process: bool
+) -> None:
+    if in_process:
+        monkeypatch.delenv("TICKETING_SERVER_BIN")
+        monkeypatch.setenv("PATH", str(tmp_path))
+    test = """
+import pytest, ticketing
+
+@pytest.fixture(scope="module")
+def leader(ticketing_server):
+    with ticketing.connect(ticketing_server.address) as broker, broker.lock("leader", raise_on_release_error=True):
+        yield
+
+@pytest.mark.parametrize("attempt", range(2))
+def test_fixture_client(leader, ticketing_broker, attempt):
+    ticketing_broker.try_acquire_sync("detached").detach()
+    ticketing_broker.acquire_all_sync(["a", "b"], wait=0).detach()
+    ticketing_broker.try_acquire_sync("cron", hold_at_least=200).release_sync()
+
+@pytest.mark.parametrize("attempt", range(2))
+def test_own_client(ticketing_server, attempt):
+    with ticketing.connect(ticketing_server.address) as broker:
+        broker.try_acquire_sync("detached").detach()
+"""
+    done = run_pytest(tmp_path, test_locks=test)
+    assert done.returncode == 0 and "4 passed" in done.stdout, done.stdout
 
 
 def test_fixture_falls_back_to_an_in_process_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

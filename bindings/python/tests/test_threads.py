@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import ticketing
 import trustme
-from support import PATIENCE, Process, Server, eventually, join, on_threads, python, stdout_of
+from support import TIMEOUT, Process, Server, eventually, join, on_threads, python, stdout_of
 
 
 def test_many_threads_contend(broker: ticketing.TicketBroker, key: str) -> None:
@@ -207,7 +207,7 @@ def test_close_from_another_thread_fails_pending_acquires(
         eventually(lambda: server.waiting() == 8)
         closed.close_sync()
         for acquire in waiting:
-            assert isinstance(acquire.exception(PATIENCE), ticketing.TicketClosed)
+            assert isinstance(acquire.exception(TIMEOUT), ticketing.TicketClosed)
 
 
 LOADED = """
@@ -253,7 +253,7 @@ def test_server_crash_under_load_does_not_kill_the_client(tmp_path: Path) -> Non
             time.sleep(random.random() / 2)
             server.process.kill()
             client.find("done")
-            assert client.process.wait(PATIENCE) == 0, client.said()
+            assert client.process.wait(TIMEOUT) == 0, client.output()
         finally:
             client.stop()
             server.stop()

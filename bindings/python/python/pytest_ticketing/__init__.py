@@ -42,3 +42,18 @@ def ticketing_broker(ticketing_server: Server | InProcessServer) -> Iterator[Tic
 
     with ticketing.connect(ticketing_server.address) as broker:
         yield broker
+
+
+@pytest.fixture(autouse=True)
+def _ticketing_cleanup(request: pytest.FixtureRequest) -> Iterator[None]:  # pyright: ignore[reportUnusedFunction]
+    """Keeps detached locks out of the next test, including those of clients that the test created."""
+    name = "ticketing_server"
+    # A project can override that fixture with anything.
+    address = name in request.fixturenames and getattr(request.getfixturevalue(name), "address", None)
+    if not isinstance(address, str):
+        yield
+        return
+    from ticketing.testing import releasing_leftovers
+
+    with releasing_leftovers(address):
+        yield

@@ -6,14 +6,14 @@ With asyncio:
 >>> async def main() -> None:
 ...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
 ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
-...             print("our turn, token", ticket.token)
+...             print("acquired with token", ticket.token)
 
 With threads, use `with` and the `_sync` variant of each method:
 
 >>> def main_sync() -> None:
 ...     with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
 ...         with broker.lock("seat:12", wait=30, lease=10) as ticket:
-...             print("our turn, token", ticket.token)
+...             print("acquired with token", ticket.token)
 
 No lock can stop a paused holder from resuming after its lease has expired. Write
 `ticket.token` in the same transaction as your data, and reject lower tokens.
@@ -41,13 +41,14 @@ from ._errors import (
     TicketWarning,
     TicketWrongDomain,
 )
+from ._grant import Grant
 from ._indeterminate import TicketIndeterminate
-from ._kept import Kept
+from ._keys import key_for
 from ._lock import Lock, Locks
-from ._ticket import Ticket
+from ._loss import Kept
+from ._ticket import Ticket, Tickets
 from ._ticketing import VERSION as __version__
-from ._tickets import Tickets
-from ._types import ConnectionStatus, Grant, Place, Seconds, TlsOptions
+from ._types import ConnectionStatus, Place, Seconds, TlsOptions
 
 __all__ = [
     "Acquire",
@@ -82,6 +83,7 @@ __all__ = [
     "TlsOptions",
     "__version__",
     "connect",
+    "key_for",
 ]
 
 # Show the public import path in tracebacks, documentation and pickles.

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import warnings
-from collections.abc import Callable, Coroutine, Generator, Iterable
+from collections.abc import Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._calls import Result, abandon, run_call, run_call_sync, start_call, start_call_sync, unwrap, wait
+from ._calls import run, run_sync, submit, submit_sync, wait
 from ._errors import TicketWarning
 from ._holding import TicketBase
-from ._ticket import Ticket
-from ._ticketing import Call, Held
-from ._tickets import Tickets
+from ._ticket import Ticket, Tickets
+from ._ticketing import Call, Request
 from ._types import Place
 
 H = TypeVar("H", bound=TicketBase)
@@ -25,21 +24,13 @@ NOT_QUEUED = Place(0, 0)
 class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
     """Base class of `Acquire` and `AcquireAll`."""
 
-    __slots__ = (
-        "_args",
-        "_call",
-        "_cancelled",
-        "_generator",
-        "_has_started",
-        "_raise_on_release_error",
-        "_start",
-    )
+    __slots__ = ("_args", "_call", "_cancelled", "_create", "_generator", "_has_started", "_raise_on_release_error")
 
     _result_type: type[H]
     """`Ticket` or `Tickets`."""
 
-    def __init__(self, start: Callable[..., Call], args: tuple[Any, ...], raise_on_release_error: bool) -> None:
-        self._start = start
+    def __init__(self, create: Callable[..., Request], args: tuple[Any, ...], raise_on_release_error: bool) -> None:
+        self._create = create
         self._args = args
         self._raise_on_release_error = raise_on_release_error
         self._has_started = False
@@ -49,15 +40,19 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
 
     def __await__(self) -> Generator[Any, Any, H]:
         self._mark_started(asyncio.CancelledError)
-        call, future = start_call(self._start, *self._args)
-        self._set_call(call)
+        self._call, future = submit(self._create, self._args)
+        if self._cancelled:
+            self._call.cancel()
         try:
-            outcome = yield from future.__await__()
+            yield from future
+            handle = self._call.claim()
+        except concurrent.futures.CancelledError:
+            raise asyncio.CancelledError from None
         except BaseException:
             # The task was cancelled or the coroutine was closed.
-            abandon(call, future)
+            self._call.cancel()
             raise
-        return to_ticket(self._result_type, unwrap(outcome), self._raise_on_release_error)
+        return self._result_type(handle, self._raise_on_release_error)
 
     def send(self, value: Any, /) -> Any:
         if self._generator is None:
@@ -66,7 +61,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             return self._generator.send(value)
         except StopIteration as stop:
             # Tasks drive coroutines through `send`, and store the result until they are awaited.
-            stop.value._mark_in_task()
+            stop.value._is_in_task = True
             raise
 
     def throw(self, *args: Any) -> Any:
@@ -87,9 +82,10 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         Raises `concurrent.futures.CancelledError` if the acquire is cancelled.
         """
         self._mark_started(concurrent.futures.CancelledError)
-        call, future = start_call_sync(self._start, *self._args)
-        self._set_call(call)
-        return to_ticket(self._result_type, wait(call, future), self._raise_on_release_error)
+        self._call, future = submit_sync(self._create, *self._args)
+        if self._cancelled:
+            self._call.cancel()
+        return self._result_type(wait(self._call, future), self._raise_on_release_error)
 
     def cancel(self) -> None:
         """Cancels the acquire, from any thread. It leaves the queue, and the caller gets `CancelledError`.
@@ -135,11 +131,6 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             # Do not send the request: the grant could arrive before the cancellation.
             raise cancelled
 
-    def _set_call(self, call: Call) -> None:
-        self._call = call
-        if self._cancelled:
-            call.cancel()
-
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._args[0]!r}{'' if self._has_started else ' not started'}>"
 
@@ -175,11 +166,11 @@ class Acquire(AcquireBase[Ticket]):
         `TicketNotConnected` if there is no response within 5 s,
         `TicketClientCapacity`, `TicketClosed`, and the configuration errors.
         """
-        return NOT_QUEUED if self._call is None else _place(await run_call(self._call.place))
+        return NOT_QUEUED if self._call is None else Place(*await run(self._call.position))
 
     def place_sync(self) -> Place:
         """Blocking variant of `place`."""
-        return NOT_QUEUED if self._call is None else _place(run_call_sync(self._call.place))
+        return NOT_QUEUED if self._call is None else Place(*run_sync(self._call.position))
 
 
 class AcquireAll(AcquireBase[Tickets]):
@@ -195,23 +186,3 @@ class AcquireAll(AcquireBase[Tickets]):
     __name__ = "acquire_all"
     __slots__ = ()
     _result_type = Tickets
-
-
-def to_ticket(result_type: type[H], outcome: Result, raise_on_release_error: bool) -> H:
-    """Wraps the result of a successful acquire in a `Ticket` or `Tickets`."""
-    if not isinstance(outcome, Held):
-        raise AssertionError(f"unexpected acquire result: {outcome!r}")
-    return result_type._from_held(outcome, raise_on_release_error)
-
-
-def key_list(keys: Iterable[str]) -> list[str]:
-    """Collects the keys. Rejects a single string, which would yield one key per character."""
-    if isinstance(keys, (str, bytes)):
-        raise TypeError(f"keys must be an iterable of keys, such as ['a', 'b'], not {keys!r}")
-    return list(keys)
-
-
-def _place(outcome: Result) -> Place:
-    if not isinstance(outcome, tuple):
-        raise AssertionError(f"unexpected queue position result: {outcome!r}")
-    return Place(*outcome)

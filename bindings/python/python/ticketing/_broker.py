@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Iterable
-from typing import Any, NoReturn, overload
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NoReturn, cast, overload
 
-from . import _exit
-from ._acquire import Acquire, AcquireAll, key_list, to_ticket
-from ._calls import run_call, run_call_sync
-from ._errors import TicketClosed, TicketInvalidInput, to_exception
-from ._fork import check_fork
+from ._acquire import Acquire, AcquireAll
+from ._calls import run, run_sync
+from ._errors import TicketClosed, TicketInvalidInput
+from ._grant import Grant, grant_json
+from ._keys import StringLike, is_key_list, to_key, to_keys
 from ._lock import Lock, Locks
-from ._log import forward_log
-from ._ticket import Ticket
-from ._ticketing import Broker, Failure, defaults
-from ._tickets import Tickets
+from ._process import clients, current_process
+from ._ticket import Ticket, Tickets
+from ._ticketing import Client, defaults
 from ._types import ConnectionStatus, Seconds, TlsOptions
 
 DEFAULT_WAIT, DEFAULT_LEASE = defaults()
@@ -26,8 +25,8 @@ class TicketBroker:
     """A client that acquires and releases locks, and manages its own connections.
 
     The client connects in the background and retries until a server is reachable.
-    Share one client among all threads and event loops of a process; each process
-    needs its own. Call `close` when done, or use `async with` or `with`.
+    Share one client among all threads and event loops. In a forked child, it opens new
+    connections on first use. Call `close` when done, or use `async with` or `with`.
 
     - `addrs`: the `host:port` addresses of all servers, as an iterable or a
       comma-separated string. The default port is 5225. IPv6 addresses need brackets.
@@ -48,7 +47,7 @@ class TicketBroker:
     >>> async def main() -> None:
     ...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
     ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
-    ...             print("our turn, token", ticket.token)
+    ...             print("acquired with token", ticket.token)
     """
 
     _closed = True  # Until `__init__` succeeds, there is nothing to close.
@@ -66,33 +65,23 @@ class TicketBroker:
         token: str | bytes | None = None,
     ) -> None:
         self._addresses = [addrs] if isinstance(addrs, str) else list(addrs)
-        check_fork()
-        if _exit.is_exiting():
+        if current_process().is_exiting:
             raise TicketClosed("cannot create a client during interpreter shutdown")
-        forward_log()
-        started = Broker.start(
-            self._addresses,
-            _bytes("secret", secret),
-            _bytes("token", token),
-            _tls(tls),
-            expect_domain,
-            max_pending,
-            only_configured,
-            client_name,
+        secrets = _bytes("secret", secret), _bytes("token", token)
+        self._client = Client(
+            self._addresses, *secrets, _tls(tls), expect_domain, max_pending, only_configured, client_name
         )
-        if isinstance(started, Failure):
-            raise to_exception(started)
-        self._core = started
         self._closed = False
-        _exit.register(self)
+        clients[id(self._client)] = self._client
 
     def acquire(
         self,
-        key: str,
+        key: str | StringLike,
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
         min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
         """Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
@@ -101,6 +90,12 @@ class TicketBroker:
         1 to 250 s. Fractions of a second are rounded up. A grant with less than
         `min_remaining` of its lease left is released immediately. The lock is not
         re-entrant: its holder queues like any other caller.
+
+        A key is 1 to 128 bytes of UTF-8 without a space, CR or LF. See `key_for`.
+
+        With `hold_at_least` (at most 250 s), the lock stays held for that long after the
+        grant, even if it is released earlier; a shorter `lease` is raised to it. If the
+        client closes first, the lock is held until its lease expires.
 
         Await the result: `ticket = await broker.acquire("seat:12")`. The request starts
         when it is awaited or its task runs. If cancelled, it leaves the queue, and a
@@ -119,43 +114,57 @@ class TicketBroker:
         - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
           errors): every connection fails for that reason
         """
-        return Acquire(self._core.acquire, (key, wait, lease, min_remaining), raise_on_release_error)
+        options = wait, lease, min_remaining, hold_at_least
+        return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def acquire_sync(
         self,
-        key: str,
+        key: str | StringLike,
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
         min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `acquire`. Blocks only the calling thread."""
-        outcome = run_call_sync(self._core.acquire, key, wait, lease, min_remaining)
-        return to_ticket(Ticket, outcome, raise_on_release_error)
+        options = wait, lease, min_remaining, hold_at_least
+        return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def try_acquire(
-        self, key: str, lease: Seconds = DEFAULT_LEASE, *, raise_on_release_error: bool = False
+        self,
+        key: str | StringLike,
+        lease: Seconds = DEFAULT_LEASE,
+        *,
+        hold_at_least: Seconds | None = None,
+        raise_on_release_error: bool = False,
     ) -> Acquire:
         """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is held."""
-        return Acquire(self._core.acquire, (key, 0, lease, None), raise_on_release_error)
+        return Acquire(self._client.acquire, (to_key(key), (0, lease, None, hold_at_least)), raise_on_release_error)
 
     def try_acquire_sync(
-        self, key: str, lease: Seconds = DEFAULT_LEASE, *, raise_on_release_error: bool = False
+        self,
+        key: str | StringLike,
+        lease: Seconds = DEFAULT_LEASE,
+        *,
+        hold_at_least: Seconds | None = None,
+        raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `try_acquire`."""
-        return to_ticket(Ticket, run_call_sync(self._core.acquire, key, 0, lease, None), raise_on_release_error)
+        options = 0, lease, None, hold_at_least
+        return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def acquire_all(
         self,
-        keys: Iterable[str],
+        keys: Iterable[str | StringLike],
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
         min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> AcquireAll:
-        """Acquires 2 to 32 distinct locks, all or nothing.
+        """Acquires 1 to 32 locks, all or nothing. Duplicate keys are dropped.
 
         Locks are acquired in the byte order of their keys, so calls that list the same
         keys in different orders cannot deadlock. `wait` is the total for all locks. Locks
@@ -168,30 +177,33 @@ class TicketBroker:
         Raises the same errors as `acquire`, for the lock that was not acquired. After
         `TicketIndeterminate`, that lock is also released in the background.
         """
-        return AcquireAll(self._core.acquire_all, (key_list(keys), wait, lease, min_remaining), raise_on_release_error)
+        options = wait, lease, min_remaining, hold_at_least
+        return AcquireAll(self._client.acquire_all, (to_keys(keys), options), raise_on_release_error)
 
     def acquire_all_sync(
         self,
-        keys: Iterable[str],
+        keys: Iterable[str | StringLike],
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
         min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Tickets:
         """Blocking variant of `acquire_all`."""
-        outcome = run_call_sync(self._core.acquire_all, key_list(keys), wait, lease, min_remaining)
-        return to_ticket(Tickets, outcome, raise_on_release_error)
+        options = wait, lease, min_remaining, hold_at_least
+        return Tickets(run_sync(self._client.acquire_all, to_keys(keys), options), raise_on_release_error)
 
     # A `str` is a single key, although it is also an `Iterable[str]`.
     @overload
     def lock(  # type: ignore[overload-overlap]
         self,
-        key: str,
+        key: str | StringLike,
         wait: Seconds = ...,
         lease: Seconds = ...,
         *,
         min_remaining: Seconds | None = ...,
+        hold_at_least: Seconds | None = ...,
         raise_on_release_error: bool = ...,
         keep: Seconds | None = ...,
     ) -> Lock: ...
@@ -199,28 +211,32 @@ class TicketBroker:
     @overload
     def lock(
         self,
-        key: Iterable[str],
+        key: Iterable[str | StringLike],
         wait: Seconds = ...,
         lease: Seconds = ...,
         *,
         min_remaining: Seconds | None = ...,
+        hold_at_least: Seconds | None = ...,
         raise_on_release_error: bool = ...,
         keep: Seconds | None = ...,
     ) -> Locks: ...
 
     def lock(
         self,
-        key: str | Iterable[str],
+        key: str | StringLike | Iterable[str | StringLike],
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
         min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
         keep: Seconds | None = None,
     ) -> Lock | Locks:
         """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
 
+        A string or string-like object is one key. A collection or an iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
+        The other arguments are those of `acquire`.
 
         >>> async def transfer(broker: "TicketBroker") -> None:
         ...     async with broker.lock("account:7") as ticket:
@@ -228,18 +244,52 @@ class TicketBroker:
         ...     async with broker.lock(["account:7", "account:12"]) as both:
         ...         print("write with the tokens", both.tokens)
         """
-        options: dict[str, Any] = {
-            "wait": wait,
-            "lease": lease,
-            "min_remaining": min_remaining,
-            "raise_on_release_error": raise_on_release_error,
-        }
-        if isinstance(key, (str, bytes)) or not hasattr(key, "__iter__"):
-            # The acquire rejects a key that is not a `str`.
-            return Lock(self, key, keep, **options)
-        return Locks(self, list(key), keep, **options)
+        options = wait, lease, min_remaining, hold_at_least
+        if is_key_list(key):
+            return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error)
+        return Lock(self._client, key, options, keep, raise_on_release_error)
 
-    async def release(self, key: str, token: int) -> None:
+    @overload
+    async def adopt(self, grant: Grant | Mapping[str, Any], lease: Seconds = ...) -> Ticket: ...
+
+    @overload
+    async def adopt(self, grant: str | bytes, lease: Seconds = ...) -> Ticket | Tickets: ...
+
+    @overload
+    async def adopt(self, grant: Sequence[Grant | Mapping[str, Any] | str], lease: Seconds = ...) -> Tickets: ...
+
+    async def adopt(self, grant: Any, lease: Seconds = DEFAULT_LEASE) -> Ticket | Tickets:
+        """Takes over a detached lock: confirms it with the server, renews it for `lease`, and returns a ticket.
+
+        `grant` is a `Grant`, its JSON text or its `dict`, from an SDK in any language. A list
+        of grants, or a JSON array, returns `Tickets`. If the call fails or is cancelled, the
+        locks stay detached.
+
+        Raises `TicketNotHeld` if the lease has expired or the grant is forged, `TicketInvalidInput`
+        if it is malformed, and the other errors of `Ticket.renew`.
+
+        >>> async def ship(broker: "TicketBroker", grant: dict[str, object]) -> None:
+        ...     async with await broker.adopt(grant) as ticket:
+        ...         print("write with the token", ticket.token)
+        """
+        handle = await run(self._client.adopt, grant_json(grant), lease)
+        return Tickets(handle) if handle.is_set() else Ticket(handle)
+
+    @overload
+    def adopt_sync(self, grant: Grant | Mapping[str, Any], lease: Seconds = ...) -> Ticket: ...
+
+    @overload
+    def adopt_sync(self, grant: str | bytes, lease: Seconds = ...) -> Ticket | Tickets: ...
+
+    @overload
+    def adopt_sync(self, grant: Sequence[Grant | Mapping[str, Any] | str], lease: Seconds = ...) -> Tickets: ...
+
+    def adopt_sync(self, grant: Any, lease: Seconds = DEFAULT_LEASE) -> Ticket | Tickets:
+        """Blocking variant of `adopt`."""
+        handle = run_sync(self._client.adopt, grant_json(grant), lease)
+        return Tickets(handle) if handle.is_set() else Ticket(handle)
+
+    async def release(self, key: str | StringLike, token: int) -> None:
         """Releases the lock granted with exactly this token, whichever client acquired it.
 
         Use this for a `Grant`. A `Ticket` has its own `release`.
@@ -248,11 +298,11 @@ class TicketBroker:
         `TicketClientCapacity`, `TicketClosed` and the configuration errors, in which
         case nothing was sent.
         """
-        await run_call(self._core.release, key, token)
+        await run(self._client.release, to_key(key), token)
 
-    def release_sync(self, key: str, token: int) -> None:
+    def release_sync(self, key: str | StringLike, token: int) -> None:
         """Blocking variant of `release`."""
-        run_call_sync(self._core.release, key, token)
+        run_sync(self._client.release, to_key(key), token)
 
     async def wait_ready(self, timeout: Seconds = 10) -> None:
         """Waits until a session is open that can serve lock requests.
@@ -261,44 +311,37 @@ class TicketBroker:
         as every connection fails for that reason, `TicketNotConnected` on timeout,
         and `TicketClosed`.
         """
-        await run_call(self._core.wait_ready, timeout)
+        await run(self._client.wait_ready, timeout)
 
     def wait_ready_sync(self, timeout: Seconds = 10) -> None:
         """Blocking variant of `wait_ready`."""
-        run_call_sync(self._core.wait_ready, timeout)
+        run_sync(self._client.wait_ready, timeout)
 
     def connections(self) -> list[ConnectionStatus]:
         """Returns the status of each connection, in the order of the addresses."""
-        statuses = self._core.connections()
-        if isinstance(statuses, Failure):
-            raise to_exception(statuses)
-        return [ConnectionStatus(*status) for status in statuses]
+        # In a forked child, this subscribes to the log before the client starts.
+        current_process()
+        return [ConnectionStatus(*status) for status in self._client.connections()]
 
     async def close(self) -> None:
-        """Closes the client gracefully, within 5 s, or 2 s if no server responds.
+        """Closes the client gracefully. Closing is idempotent.
 
         New acquires are rejected. Pending ones fail with `TicketClosed`, or with
-        `TicketIndeterminate` if their outcome is unknown. Every lock that a ticket
-        still holds is released, which invalidates the ticket. Detached locks stay
-        held. Closing is idempotent.
+        `TicketIndeterminate` if their outcome is unknown. A ticket outside a block is
+        released, which invalidates it. Detached locks stay held.
+
+        Running blocks are notified (see `Ticket.is_lost`) and have 5 s to end. The lock of
+        a block that is still running then is not released, and its lease expires.
         """
         self._closed = True
-        try:
-            await run_call(self._core.close)
-        except TicketClosed:
-            pass
-        else:
-            self._core.join()
+        await run(self._client.close)
+        self._client.join()
 
     def close_sync(self) -> None:
         """Blocking variant of `close`."""
         self._closed = True
-        try:
-            run_call_sync(self._core.close)
-        except TicketClosed:
-            pass
-        else:
-            self._core.join()
+        run_sync(self._client.close)
+        self._client.join()
 
     async def __aenter__(self) -> TicketBroker:
         return self
@@ -319,7 +362,7 @@ class TicketBroker:
         raise TypeError("a TicketBroker cannot be pickled; create one in each process")
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        if not self._closed and self._core.is_here():
+        if not self._closed and self._client.is_started():
             _warn(f"{self!r} was never closed", ResourceWarning, source=self, stacklevel=2)
 
 

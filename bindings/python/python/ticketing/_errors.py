@@ -5,9 +5,10 @@ Each kind calls for different handling. Kind names are the same in every languag
 
 from __future__ import annotations
 
+import concurrent.futures
 from typing import Any, ClassVar
 
-from ._ticketing import Failure
+from ._ticketing import error_classes, kinds
 
 
 class TicketError(Exception):
@@ -17,12 +18,14 @@ class TicketError(Exception):
     Errors can be pickled and sent to other processes.
 
     >>> error = TicketTimeout("the wait timed out", key="seat:12", owner=7)
-    >>> error.kind, error.key, error.owner, error.token
-    ('timeout', 'seat:12', 7, None)
+    >>> error.kind, error.key, error.owner, error.token, error.transient
+    ('timeout', 'seat:12', 7, None, True)
     """
 
     #: The name of the error kind, which is the same in every language.
     kind: ClassVar[str]
+    #: Whether the same call may succeed later without a change to the program or its configuration.
+    transient: ClassVar[bool] = False
     #: The requested key, if it is valid.
     key: str | None
     #: The owner number that identifies the acquire on the server.
@@ -31,14 +34,11 @@ class TicketError(Exception):
     token: int | None
     #: In a call on multiple locks, the errors for the other locks.
     others: tuple[TicketError, ...] = ()
+    #: If the error reports a lost lock, the reason. See `Ticket.loss_reason`.
+    loss_reason: str | None = None
 
     def __init__(
-        self,
-        message: str,
-        *,
-        key: str | None = None,
-        owner: int | None = None,
-        token: int | None = None,
+        self, message: str, *, key: str | None = None, owner: int | None = None, token: int | None = None
     ) -> None:
         super().__init__(message)
         self.message = message
@@ -49,12 +49,14 @@ class TicketError(Exception):
     def __str__(self) -> str:
         return self.message
 
-    @classmethod
-    def _from_failure(cls, failure: Failure) -> TicketError:
-        return cls(failure.message, key=failure.key, owner=failure.owner, token=failure.token)
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if "kind" in vars(cls) and cls.__module__.startswith("ticketing."):
+            cls.transient = (cls.kind, True) in kinds()
+            error_classes()[cls.kind] = cls
 
     def __reduce__(self) -> tuple[Any, ...]:
-        state = {"others": self.others} if self.others else None
+        state = {"others": self.others, "loss_reason": self.loss_reason}
         return _rebuild, (type(self), self.message, self.key, self.owner, self.token), state
 
 
@@ -150,9 +152,9 @@ class TicketClosed(TicketError):
 
 
 class TicketForked(TicketClosed, RuntimeError):
-    """The client, or an object created from it, belongs to the parent process.
+    """The ticket or pending call belongs to the parent process.
 
-    Connections are not inherited across fork. Create a new `TicketBroker` in each child.
+    Locks are not inherited across fork. Acquire the lock in the child, or pass it a `Grant` to adopt.
     """
 
 
@@ -162,20 +164,10 @@ class TicketUnsupported(TicketError):
     kind = "unsupported"
 
 
-#: Exception classes by the name that the extension module reports.
-CLASSES: dict[str, type[TicketError]] = {
-    name: cls
-    for name, cls in list(globals().items())
-    if isinstance(cls, type) and issubclass(cls, TicketError) and cls is not TicketError
-}
+class Panic(TicketError, RuntimeError):
+    """A bug in this library. If the call was an acquire, its outcome is unknown."""
+
+    kind = "panic"
 
 
-def to_exception(failure: Failure) -> TicketError:
-    """Converts a `Failure` to its exception."""
-    error = CLASSES[failure.class_name]._from_failure(failure)
-    if failure.others:
-        error.others = tuple(
-            CLASSES[name](message, key=key, owner=owner, token=token)
-            for name, message, key, owner, token in failure.others
-        )
-    return error
+error_classes().update(forked=TicketForked, cancelled=concurrent.futures.CancelledError)

@@ -30,24 +30,24 @@ def running_hub() -> object | None:
     return None
 
 
-def start(name: str, function: Callable[..., object], *args: object) -> None:
+def start_thread(name: str, function: Callable[[], object]) -> None:
     """Runs a function in a new daemon thread or greenlet."""
     if running_hub() is None:
-        _start_without_signals(threading.Thread(target=function, args=args, name=name, daemon=True))
+        _start_without_signals(threading.Thread(target=function, name=name, daemon=True))
     else:
         # Avoid `Thread`: greenlets survive a fork, but `threading` forgets their thread objects.
-        _thread.start_new_thread(function, args)
+        _thread.start_new_thread(function, ())
 
 
-def start_soon(name: str, function: Callable[..., object], *args: object) -> None:
-    """Like `start`, but does not wait for the thread to run. That takes two GIL handoffs: 10 ms under load.
+def start_thread_soon(name: str, function: Callable[[], object]) -> None:
+    """Like `start_thread`, but does not wait for the thread to run. That takes two GIL handoffs: 10 ms under load.
 
-    Call it only from a thread created by `start`, because the new thread inherits the signal mask.
+    The new thread inherits the signal mask of the caller.
     """
     if running_hub() is None:
-        _thread.start_new_thread(threading.Thread(target=function, args=args, name=name, daemon=True).start, ())
+        _thread.start_new_thread(threading.Thread(target=function, name=name, daemon=True).start, ())
     else:
-        start(name, function, *args)
+        start_thread(name, function)
 
 
 def _start_without_signals(thread: threading.Thread) -> None:
@@ -55,8 +55,6 @@ def _start_without_signals(thread: threading.Thread) -> None:
 
     Signals sent to the process must interrupt an application thread, such as a uWSGI worker awaiting requests.
     """
-    if sys.platform == "win32":
-        return thread.start()
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
         thread.start()

@@ -2,108 +2,87 @@
 
 from __future__ import annotations
 
-import asyncio
+import copy
 import functools
 import inspect
-import logging
-import opcode
 import warnings
 import weakref
 from collections.abc import Callable
-from types import FrameType
-from typing import Any, NoReturn, TypeVar
+from typing import Any, ClassVar, NoReturn, TypeVar
 
-from . import _exit
-from ._calls import on_completion, run_call, run_call_sync
-from ._errors import TicketError, TicketInvalidInput, TicketWarning, to_exception
-from ._greenlets import start_soon
-from ._kept import Kept
-from ._ticketing import Failure, Held, Keeping
-from ._types import Grant, Seconds
-
-logger = logging.getLogger("ticketing")
+from ._calls import on_completion, run, run_sync
+from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput
+from ._grant import Grant
+from ._keys import describe_keys
+from ._log import logger
+from ._loss import Kept, LossCallback, LossSource
+from ._misuse import source_line, warn_discarded
+from ._process import current_process
+from ._ticketing import Handle, Monitor
+from ._types import Seconds
 
 H = TypeVar("H", bound="TicketBase")
 
 
-class TicketBase:
+class TicketBase(LossSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "__weakref__",
-        "_failure",
-        "_held",
-        "_is_in_task",
-        "_keeping",
-        "_kept",
-        "_on_lost",
-        "_raise_on_release_error",
-    )
+        "__weakref__", "_expiry_error", "_handle", "_is_in_task", "_kept", "_on_lost", "_origin",
+        "_raise_on_release_error", "_renewal", "_section",
+    )  # fmt: skip
 
-    _held: Held
-    _failure: Failure | None
-    """Set if the lease had already expired when the ticket was about to be used."""
+    #: While a pytest fixture is active, the latest handle of each key.
+    _recorded: ClassVar[dict[str, Handle] | None] = None
 
-    _on_lost: Callable[[], object] | None
-    """Stored only here: the callback may reference the ticket, and must not keep it alive."""
-
-    def __init__(self, held: Held, raise_on_release_error: bool = False) -> None:
-        self._held = held
-        self._keeping: Keeping | None = None
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False) -> None:
+        self._handle = handle
+        self._raise_on_release_error = raise_on_release_error
+        #: The line that acquired the lock, until the ticket is used.
+        self._origin = source_line(2)
+        #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
+        self._is_in_task = False
+        self._expiry_error: TicketError | None = None
+        self._renewal: Monitor | None = None
+        self._section: Monitor | None = None
         #: Weak, because `Kept` holds a strong reference to this ticket.
         self._kept: weakref.ref[Kept] | None = None
-        self._on_lost = None
-        self._failure = None
-        self._is_in_task = False
-        self._raise_on_release_error = raise_on_release_error
+        #: Stored only here: the callback may reference the ticket, and must not keep it alive.
+        self._on_lost: LossCallback | None = None
+        if self._recorded is not None:
+            self._recorded.update((key, handle) for key, _ in handle.tokens())
 
-    @classmethod
-    def _from_held(cls: type[H], held: Held, raise_on_release_error: bool = False) -> H:
-        """Creates the ticket when the caller resumes. Raises if too little of the lease is left by then."""
-        failure = held.check_lease()
-        if failure is not None:
-            raise to_exception(failure)
-        return cls(held, raise_on_release_error)
+    def _use(self) -> None:
+        """Raises if this is the first use of a task result and its lease has expired."""
+        if self._is_in_task and (self._expiry_error or self._handle.is_owned() and not self.remaining()):
+            self._check(self._handle.check)
+        self._is_in_task, self._origin = False, None
 
-    def _mark_in_task(self) -> None:
-        """Marks the ticket as a task result, whose lease may expire before the task is awaited."""
-        self._is_in_task = True
-
-    def _claim(self) -> None:
-        """On the first use of a task result, raises if its lease has expired."""
-        if self._is_in_task:
-            self._check_not_expired()
-            self._is_in_task = False
-
-    def _check_not_expired(self) -> None:
-        if self._held.is_here() and not self._held.remaining():
-            self._failure = self._held.check_lease()
-        if self._failure is not None:
-            raise to_exception(self._failure)
-
-    def _enter(self: H) -> H:
-        """Enters a block, or raises if the lock is no longer held."""
-        self._check_not_expired()
-        if not self._held.is_here():
-            raise to_exception(self._held.why_gone())
-        self._is_in_task = False
-        return self
+    def _check(self, check: Callable[[], None]) -> None:
+        """A failed lease check releases the lock, so later ones repeat its error instead of `TicketNotHeld`."""
+        if self._expiry_error is not None:
+            raise copy.copy(self._expiry_error)
+        try:
+            check()
+        except TicketInsufficientLease as error:
+            self._expiry_error = copy.copy(error)
+            raise
 
     def _keys(self) -> str | list[str]:
         """Returns the key or keys, in the form that `broker.lock` accepts."""
-        raise NotImplementedError
+        return [key for key, _ in self._handle.tokens()] if self._handle.is_set() else self._handle.key()
 
-    def _repr_fields(self) -> str:
-        """Formats the fields for `repr`."""
-        raise NotImplementedError
-
-    def _describe(self) -> str:
-        return describe_keys(self._keys())
+    def _get_monitor(self) -> Monitor:
+        if self._renewal is not None:
+            return self._renewal
+        # Stored, so that other threads still see a loss after the block has ended.
+        self._section = self._section or self._handle.monitor()
+        return self._section
 
     @property
     def domain(self) -> str | None:
         """The fencing domain (32 hexadecimal digits) in which tokens are comparable, if the server reported one."""
-        return self._held.domain
+        return self._handle.domain()
 
     def remaining(self) -> float:
         """Returns a lower bound on the remaining lease in seconds; 0 if it has expired or was released.
@@ -111,7 +90,7 @@ class TicketBase:
         The lease is measured from before the request was sent, minus 0.5% for clock
         drift. On Linux, the clock keeps running while the machine is suspended.
         """
-        return self._held.remaining()
+        return self._handle.remaining()
 
     async def renew(self, lease: Seconds) -> None:
         """Extends the lease to `lease` seconds from now (1 to 250). The token does not change.
@@ -135,11 +114,11 @@ class TicketBase:
         ...         await ticket.renew(60)
         ...         print(f"{ticket.remaining():.0f} s left")
         """
-        await run_call(self._held.renew, lease)
+        await run(self._handle.renew, lease)
 
     def renew_sync(self, lease: Seconds) -> None:
         """Blocking variant of `renew`."""
-        run_call_sync(self._held.renew, lease)
+        run_sync(self._handle.renew, lease)
 
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
         """Auto-renews the lease until the ticket is released, detached or dropped, for at most `up_to` seconds.
@@ -149,8 +128,8 @@ class TicketBase:
 
         If the lock is lost anyway, the returned `Kept` reports it while there is still time
         to stop. `on_lost` is then called once, if the ticket still exists. It runs on the
-        event loop that called `keep`, or on its own thread if there was none. Exceptions
-        from it are logged.
+        event loop that called `keep` if that loop is still running, and otherwise on its own
+        thread. Exceptions from it are logged.
 
         Raises `TicketUnsupported` if the server does not support renewal, `TicketInvalidInput`
         if the ticket is already auto-renewed, `TicketNotHeld` if it was already released or
@@ -163,14 +142,11 @@ class TicketBase:
         """
         if on_lost is not None and (not callable(on_lost) or inspect.iscoroutinefunction(on_lost)):
             raise TypeError(f"on_lost must be a synchronous callable, not {on_lost!r}; in a coroutine, await `lost()`")
-        self._claim()
-        keeping = self._held.keep(up_to)
-        if isinstance(keeping, Failure):
-            raise to_exception(keeping)
-        self._keeping = keeping
+        self._use()
+        self._renewal = self._handle.keep(up_to)
         if on_lost is not None:
-            self._on_lost = on_lost
-            on_completion(keeping.lost, functools.partial(_notify_lost, weakref.ref(self)))
+            self._on_lost = LossCallback(on_lost, self._handle)
+            on_completion(self._renewal.lost, functools.partial(_notify_lost, weakref.ref(self)))
         return self.kept
 
     @property
@@ -179,12 +155,12 @@ class TicketBase:
 
         Raises `TicketInvalidInput` if the lock is not auto-renewed.
         """
-        if self._keeping is None:
-            message = f"{self._describe()} is not auto-renewed: call `keep`, or use `broker.lock(…, keep=…)`"
-            raise TicketInvalidInput(message, key=self._held.key, token=self._held.token)
+        if self._renewal is None:
+            message = f"{describe_keys(self._keys())} is not auto-renewed: call `keep`, or use `broker.lock(…, keep=…)`"
+            raise TicketInvalidInput(message, key=self._handle.key(), token=self._handle.token())
         kept = None if self._kept is None else self._kept()
         if kept is None:
-            kept = Kept(self, self._keeping)
+            kept = Kept(self, self._renewal)
             self._kept = weakref.ref(kept)
         return kept
 
@@ -192,43 +168,41 @@ class TicketBase:
         """Releases the lock, and raises if it was no longer held.
 
         The client retries for up to 5 s on every usable connection. If the task is
-        cancelled, the release continues in the background.
+        cancelled, the release continues in the background. Within `hold_at_least`, this
+        returns immediately and the lock is released when that time has elapsed.
 
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
-        await run_call(self._held.release)
+        await run(self._handle.release)
 
     def release_sync(self) -> None:
         """Blocking variant of `release`."""
-        run_call_sync(self._held.release)
+        run_sync(self._handle.release)
 
     def _detach(self) -> list[Grant]:
-        self._claim()
-        grants = self._held.detach()
-        if grants is None:
-            raise to_exception(self._held.why_gone())
-        return [Grant(*grant) for grant in grants]
+        self._use()
+        return [Grant(*fields) for fields in self._handle.detach()]
 
-    async def __aenter__(self: H) -> H:
-        return self._enter()
+    def __enter__(self: H) -> H:
+        self._check(self._handle.enter)
+        self._is_in_task = False
+        return self
 
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if not self._held.is_here():
-            return
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         try:
-            await self.release()
+            if self._handle.is_owned():
+                run_sync(self._handle.exit)
         except TicketError as failure:
             self._report_release_failure(failure, error)
 
-    def __enter__(self: H) -> H:
-        return self._enter()
+    async def __aenter__(self: H) -> H:
+        return self.__enter__()
 
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if not self._held.is_here():
-            return
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         try:
-            self.release_sync()
+            if self._handle.is_owned():
+                await run(self._handle.exit)
         except TicketError as failure:
             self._report_release_failure(failure, error)
 
@@ -242,71 +216,30 @@ class TicketBase:
             logger.warning("release failed on block exit: %s", failure)
 
     def __repr__(self) -> str:
-        state = f"{self.remaining():.1f} s left" if self._held.is_here() else "not held here"
-        return f"<{type(self).__name__} {self._repr_fields()} {state}>"
+        handle = self._handle
+        locks = f"tokens={dict(handle.tokens())}" if handle.is_set() else f"key={handle.key()!r} token={handle.token()}"
+        state = f"{self.remaining():.1f} s left" if handle.is_owned() else "not held here"
+        return f"<{type(self).__name__} {locks} {state}>"
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(f"{type(self).__name__} cannot be pickled; pickle the result of detach() instead")
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        # `_held` is unset if `__init__` was called with invalid arguments.
-        held: Held | None = getattr(self, "_held", None)
-        if held is None or not held.is_here():
+        # `_handle` is unset if `__init__` was called with invalid arguments.
+        handle: Handle | None = getattr(self, "_handle", None)
+        if handle is None or not handle.is_owned():
             return
         description = repr(self)
         # Release first: if warnings are errors, the traceback keeps this ticket alive.
-        self._held.let_go()
-        if is_discarded(inspect.currentframe()):
-            _warn(
-                f"{self._describe()} was released immediately because its ticket was discarded: "
-                f"use {with_statement(self._keys())} around the critical section",
-                TicketWarning,
-                stacklevel=2,
-            )
+        handle.discard()
+        if self._origin == source_line(1):
+            warn_discarded(self._keys(), "was released immediately because its ticket was discarded")
         else:
             _warn(f"{description} was never released", ResourceWarning, source=self, stacklevel=2)
 
 
 def _notify_lost(reference: weakref.ref[TicketBase]) -> None:
-    """Runs when auto-renewal stops. Calls `on_lost` if the lock was lost and has not been released since."""
-    ticket = None if _exit.is_exiting() else reference()
-    if ticket is None or ticket._on_lost is None or not ticket._held.is_here() or not ticket.kept.is_lost():
-        return
-    if asyncio._get_running_loop() is None:
-        # Several locks can be lost at once, and their callbacks must not wait for this one to start or finish.
-        start_soon("ticketing-lost", _call_on_lost, ticket, ticket._on_lost)
-    else:
-        _call_on_lost(ticket, ticket._on_lost)
-
-
-def _call_on_lost(ticket: TicketBase, on_lost: Callable[[], object]) -> None:
-    try:
-        on_lost()
-    except BaseException as error:
-        if not isinstance(error, Exception) and asyncio._get_running_loop() is not None:
-            # Let it stop the loop, as it would from any other callback. On a thread it is only logged.
-            raise
-        logger.exception("%s was lost, and its on_lost callback failed", ticket._describe())
-
-
-def describe_keys(keys: str | list[str]) -> str:
-    """Describes one or more locks for use in a message."""
-    return f"the set of locks {', '.join(map(repr, keys))}" if isinstance(keys, list) else f"lock {keys!r}"
-
-
-def with_statement(keys: str | list[str]) -> str:
-    """Formats the `with` statement that would hold these locks."""
-    return f"`with broker.lock({keys!r}):` (`async with` in a coroutine)"
-
-
-def is_discarded(finalizer: FrameType | None) -> bool:
-    """Returns whether the object being finalized was a bare expression statement or condition.
-
-    The bytecode instruction that dropped the last reference identifies these cases. A variable that
-    goes out of scope or is reassigned drops its value through other instructions.
-    """
-    frame = finalizer and finalizer.f_back
-    if frame is None:
-        return False
-    instruction = opcode.opname[frame.f_code.co_code[frame.f_lasti]]
-    return instruction in ("POP_TOP", "TO_BOOL") or instruction.startswith("POP_JUMP")
+    """Runs when auto-renewal stops. The close at interpreter exit does not count as a loss."""
+    ticket = None if current_process().is_exiting else reference()
+    if ticket is not None and ticket._on_lost is not None and ticket.is_lost():
+        ticket._on_lost.schedule()

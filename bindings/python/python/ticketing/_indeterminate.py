@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ._calls import run_call, run_call_sync
-from ._errors import CLASSES, TicketError, TicketInvalidInput
+from ._calls import run, run_sync
+from ._errors import TicketError, TicketInvalidInput
 from ._ticket import Ticket
-from ._ticketing import Call, CompletionQueue, Failure, Held
+from ._ticketing import Request, Unresolved
 from ._types import Seconds
 
 
@@ -24,7 +24,7 @@ class TicketIndeterminate(TicketError):
 
     kind = "indeterminate"
     # Not pickled: only the originating process can verify.
-    _failure: Failure | None = None
+    _unresolved: Unresolved | None = None
 
     async def verify(self, timeout: Seconds = 5) -> Ticket | None:
         """Queries the leader for the outcome of the acquire.
@@ -37,31 +37,16 @@ class TicketIndeterminate(TicketError):
         `TicketClientCapacity`, `TicketClosed`, and `TicketInvalidInput` if the ticket
         was already returned.
         """
-        return _ticket_or_none(await run_call(self._start, timeout))
+        handle = await run(self._request, timeout)
+        return Ticket(handle) if handle else None
 
     def verify_sync(self, timeout: Seconds = 5) -> Ticket | None:
         """Blocking variant of `verify`."""
-        return _ticket_or_none(run_call_sync(self._start, timeout))
+        handle = run_sync(self._request, timeout)
+        return Ticket(handle) if handle else None
 
-    def _start(self, queue: CompletionQueue | None, call_id: int, timeout: Seconds) -> Call:
-        call = self._failure.verify(queue, call_id, timeout) if self._failure else None
-        if call is None:
-            raise TicketInvalidInput(
-                "this error can only be verified in the process that raised it",
-                key=self.key,
-                owner=self.owner,
-            )
-        return call
-
-    @classmethod
-    def _from_failure(cls, failure: Failure) -> TicketIndeterminate:
-        error = cls(failure.message, key=failure.key, owner=failure.owner, token=failure.token)
-        error._failure = failure
-        return error
-
-
-def _ticket_or_none(outcome: object) -> Ticket | None:
-    return Ticket._from_held(outcome) if isinstance(outcome, Held) else None
-
-
-CLASSES[TicketIndeterminate.__name__] = TicketIndeterminate
+    def _request(self, timeout: Seconds) -> Request:
+        if self._unresolved is None:
+            message = "this error can only be verified in the process that raised it"
+            raise TicketInvalidInput(message, key=self.key, owner=self.owner)
+        return self._unresolved.verify(timeout)

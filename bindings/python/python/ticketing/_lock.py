@@ -7,20 +7,18 @@ import functools
 import inspect
 import sys
 import threading
-import warnings
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._acquire import Acquire, AcquireAll, AcquireBase
-from ._errors import TicketNotHeld, TicketWarning
-from ._holding import TicketBase, describe_keys, is_discarded, with_statement
-from ._kept import LossCanceller, to_secs
-from ._ticket import Ticket
-from ._tickets import Tickets
-from ._types import Seconds
-
-if TYPE_CHECKING:
-    from ._broker import TicketBroker
+from ._calls import run, run_sync
+from ._errors import TicketNotHeld
+from ._holding import TicketBase
+from ._keys import describe_keys, to_key
+from ._loss import LossCanceller
+from ._misuse import source_line, warn_discarded, warn_in_loop
+from ._ticket import Ticket, Tickets
+from ._ticketing import Client, Handle, Request, to_secs
+from ._types import Options, Seconds
 
 if sys.version_info >= (3, 14):
     import annotationlib
@@ -34,78 +32,79 @@ S = TypeVar("S")
 class LockBase(Generic[H]):
     """Base class of `Lock` and `Locks`."""
 
-    __slots__ = ("_broker", "_canceller", "_in_use", "_is_used", "_keep", "_keys", "_options", "_ticket")
+    __slots__ = (
+        "_canceller", "_client", "_in_use", "_keep", "_keys", "_options", "_origin", "_raise_on_release_error",
+        "_ticket",
+    )  # fmt: skip
 
-    def __init__(self, broker: TicketBroker, wanted: Any, keep: Seconds | None = None, **options: Any) -> None:
-        self._is_used = True  # Suppresses the warning in `__del__` if `keep` is invalid.
+    _result_type: type[H]
+
+    def __init__(
+        self, client: Client, keys: Any, options: Options, keep: Seconds | None, raise_on_release_error: bool
+    ) -> None:
         self._keep = None if keep is None else to_secs("keep", keep)
-        self._is_used = False
-        self._canceller: LossCanceller | None = None
-        self._broker = broker
-        self._keys = wanted
+        self._client = client
+        #: Lazy strings are evaluated for each acquire, because a decorator is applied at import time.
+        self._keys = keys
         self._options = options
+        self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
+        self._canceller: LossCanceller | None = None
         self._in_use = threading.Lock()
+        #: The line that called `lock`, until this object is used.
+        self._origin = source_line(2)
 
-    def __del__(self, _warn: Any = warnings.warn) -> None:
-        if not getattr(self, "_is_used", True) and is_discarded(inspect.currentframe()):
-            _warn(
-                f"{describe_keys(self._keys)} was never acquired: "
-                f"use {with_statement(self._keys)} around the critical section",
-                TicketWarning,
-                stacklevel=2,
-            )
+    def __del__(self) -> None:
+        origin = getattr(self, "_origin", None)
+        if origin is not None and origin == source_line(1):
+            warn_discarded(self._keys, "was never acquired")
 
-    def _acquire(self) -> AcquireBase[H]:
+    def _request(self) -> Request:
         raise NotImplementedError
 
-    def _acquire_sync(self) -> H:
-        raise NotImplementedError
-
-    def _start_renewal(self, ticket: H, canceller: LossCanceller | None = None) -> H:
-        if self._keep is not None:
-            try:
-                if canceller is None:
-                    ticket.keep(self._keep)
-                else:
-                    canceller.keeping = ticket.keep(self._keep, canceller.trigger)._keeping
-            except BaseException:
-                ticket._held.let_go()
-                raise
+    def _start_ticket(self, handle: Handle, cancels_task: bool = False) -> H:
+        """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
+        ticket = self._result_type(handle, self._raise_on_release_error)
+        try:
+            handle.enter()
+            if self._keep is not None:
+                kept = ticket.keep(self._keep)
+                if cancels_task:
+                    self._canceller = LossCanceller(handle, kept._monitor)
+        except BaseException:
+            handle.abandon()
+            raise
         return ticket
 
     async def __aenter__(self) -> H:
         self._mark_in_use()
         try:
-            if self._keep is None:
-                self._ticket = await self._acquire()
-            else:
-                self._canceller = LossCanceller()
-                self._ticket = self._start_renewal(await self._acquire(), self._canceller)
+            self._ticket = self._start_ticket(await run(self._request), cancels_task=True)
         except BaseException:
             self._in_use.release()
             raise
         return self._ticket
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        canceller = self._canceller
+        canceller, self._canceller = self._canceller, None
         if (ticket := self._take_ticket()) is None:
             return
-        if canceller is not None and canceller.finish(error):
-            # Release in the background, because the servers may be unreachable.
-            ticket._held.let_go()
-            raise TicketNotHeld(
-                f"{ticket._describe()} was lost, and its block was cancelled: {canceller.reason()}",
-                key=ticket._held.key,
-                token=ticket._held.token,
-            ) from error
-        await ticket.__aexit__(kind, error, trace)
+        if canceller is None or canceller.loss is None:
+            return await ticket.__aexit__(kind, error, trace)
+        # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
+        ticket._handle.let_expire()
+        if canceller.uncancel() and isinstance(error, asyncio.CancelledError):
+            reason, description = canceller.loss
+            message = f"{describe_keys(ticket._keys())} was lost, and its block was cancelled: {description}"
+            lost = TicketNotHeld(message, key=ticket._handle.key(), token=ticket._handle.token())
+            lost.loss_reason = reason
+            raise lost from error
 
     def __enter__(self) -> H:
         self._mark_in_use()
         try:
-            _warn_in_loop("`with` blocks the event loop until the lock is acquired: use `async with`")
-            self._ticket = self._start_renewal(self._acquire_sync())
+            warn_in_loop("`with`", "use `async with`")
+            self._ticket = self._start_ticket(run_sync(self._request))
         except BaseException:
             self._in_use.release()
             raise
@@ -124,12 +123,10 @@ class LockBase(Generic[H]):
     def __call__(self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R]: ...
 
     @overload
-    def __call__(
-        self, method: Callable[Concatenate[S, H, P], R], /
-    ) -> Callable[Concatenate[S, P], R]: ...
+    def __call__(self, method: Callable[Concatenate[S, H, P], R], /) -> Callable[Concatenate[S, P], R]: ...
 
     def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:
-        self._is_used = True
+        self._origin = None
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(
                 f"{function!r} is a generator function: its body would run after the release; use `with` inside it"
@@ -140,19 +137,21 @@ class LockBase(Generic[H]):
         signature = _signature_of(function)
         # The ticket goes after `self` or `cls`.
         ticket_index = 1 if signature and next(iter(signature.parameters), "") in ("self", "cls") else 0
+        settings = self._client, self._keys, self._options, self._keep, self._raise_on_release_error
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with type(self)(self._broker, self._keys, self._keep, **self._options) as ticket:
+                async with type(self)(*settings) as ticket:
                     return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async
         else:
+            name = repr(function)
 
             def locked(*args: Any, **kwargs: Any) -> Any:
-                _warn_in_loop(f"{function!r} blocks the event loop until the lock is acquired: make it `async`")
-                with self._start_renewal(self._acquire_sync()) as ticket:
+                warn_in_loop(name, "make it `async`")
+                with self._start_ticket(run_sync(self._request)) as ticket:
                     result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
                     if inspect.iscoroutine(result):
                         result.close()
@@ -169,7 +168,7 @@ class LockBase(Generic[H]):
         return wrapper
 
     def _mark_in_use(self) -> None:
-        self._is_used = True
+        self._origin = None
         # Held during the acquire too: two concurrent blocks would release each other's ticket.
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError("this Lock is already in use; call lock() again for a new one")
@@ -208,11 +207,13 @@ class Lock(LockBase[Ticket]):
     lease had expired, or no response arrived) is logged as a warning. With
     `raise_on_release_error=True` it is raised, unless the block itself raised.
 
-    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. If
-    the lock is lost anyway, the work must stop. In an `async with` block or a decorated
-    `async def`, the task is cancelled as by `asyncio.timeout`, and the block raises
-    `TicketNotHeld`. Threads cannot be interrupted, so under `with`, check
-    `ticket.kept.is_lost()` between steps.
+    The work must stop if the lock is lost: its lease is about to expire, or the client
+    is closing. Check `ticket.is_lost()` between steps.
+
+    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. A loss
+    then also cancels the task of an `async with` block or a decorated `async def`, as
+    `asyncio.timeout` does. The block raises `TicketNotHeld` and lets the lease expire, so
+    that threads that it started have time to stop.
 
     >>> async def report(broker: "TicketBroker", pages: list[str]) -> None:
     ...     async with broker.lock("report", keep=6 * 3600) as ticket:
@@ -222,12 +223,10 @@ class Lock(LockBase[Ticket]):
     """
 
     __slots__ = ()
+    _result_type = Ticket
 
-    def _acquire(self) -> Acquire:
-        return self._broker.acquire(self._keys, **self._options)
-
-    def _acquire_sync(self) -> Ticket:
-        return self._broker.acquire_sync(self._keys, **self._options)
+    def _request(self) -> Request:
+        return self._client.acquire(to_key(self._keys), self._options)
 
 
 class Locks(LockBase[Tickets]):
@@ -235,7 +234,7 @@ class Locks(LockBase[Tickets]):
 
     Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all
     or nothing, as by `TicketBroker.acquire_all`. With `keep`, the block is cancelled as
-    soon as one lock is lost, and the others are released.
+    soon as one lock is lost, and all leases are left to expire.
 
     >>> async def transfer(broker: "TicketBroker") -> None:
     ...     async with broker.lock(["account:7", "account:12"], keep=3600) as both:
@@ -243,12 +242,10 @@ class Locks(LockBase[Tickets]):
     """
 
     __slots__ = ()
+    _result_type = Tickets
 
-    def _acquire(self) -> AcquireAll:
-        return self._broker.acquire_all(self._keys, **self._options)
-
-    def _acquire_sync(self) -> Tickets:
-        return self._broker.acquire_all_sync(self._keys, **self._options)
+    def _request(self) -> Request:
+        return self._client.acquire_all([to_key(key, "each key") for key in self._keys], self._options)
 
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:
@@ -273,9 +270,3 @@ def _hide_ticket_parameter(wrapper: Any, signature: inspect.Signature, ticket_in
     wrapper.__annotations__ = {
         name: annotation for name, annotation in annotations.items() if annotation is not signature.empty
     }
-
-
-def _warn_in_loop(message: str) -> None:
-    """Warns the caller's caller if an event loop is running on this thread."""
-    if asyncio._get_running_loop() is not None:
-        warnings.warn(message, TicketWarning, stacklevel=3)

@@ -1,9 +1,9 @@
-"""A held lock."""
+"""Held locks."""
 
 from __future__ import annotations
 
+from ._grant import Grant
 from ._holding import TicketBase
-from ._types import Grant
 
 
 class Ticket(TicketBase):
@@ -14,8 +14,11 @@ class Ticket(TicketBase):
     release on exit fails; the failure is logged as a warning. If the acquire set
     `raise_on_release_error=True`, it is raised instead, unless the block itself raised.
 
+    In a block, stop the work when `is_lost` returns `True`. Closing the client never
+    releases the lock of a running block.
+
     A dropped ticket is released in the background with a `ResourceWarning`, or with a
-    `TicketWarning` if it was never stored.
+    `TicketWarning` if the statement that acquired it discards it.
 
     Holding a ticket does not make a write safe, because a process can pause past its
     lease. Store the `token` with the protected data, and reject writes with a lower
@@ -31,7 +34,7 @@ class Ticket(TicketBase):
     @property
     def key(self) -> str:
         """The key of the lock."""
-        return self._held.key
+        return self._handle.key()
 
     @property
     def token(self) -> int:
@@ -39,16 +42,18 @@ class Ticket(TicketBase):
 
         Raises `TicketInsufficientLease` if the lease expired while the ticket sat in a finished task.
         """
-        self._claim()
-        return self._held.token
+        self._use()
+        return self._handle.token()
 
     @property
     def owner(self) -> int:
-        """The owner number that identifies the acquire on the server."""
-        return self._held.owner
+        """The owner ID that identifies the acquire on the server."""
+        return self._handle.owner()
 
     def detach(self) -> Grant:
         """Converts the ticket to plain data. The lock stays held until it is released explicitly or expires.
+
+        Any client can `adopt` the grant to renew or release the lock.
 
         Raises `TicketNotHeld` if the ticket was already released or detached, and `TicketForked`
         in a forked child, because the lock belongs to the parent.
@@ -56,8 +61,36 @@ class Ticket(TicketBase):
         [grant] = self._detach()
         return grant
 
-    def _keys(self) -> str:
-        return self.key
 
-    def _repr_fields(self) -> str:
-        return f"key={self.key!r} token={self._held.token}"
+class Tickets(TicketBase):
+    """Multiple held locks, returned by `TicketBroker.acquire_all` or by `lock` with multiple keys.
+
+    Use it like a `Ticket`: in `async with` or `with`, or with `release`, which releases
+    all locks and reports those that were no longer held. `remaining` is the shortest
+    remaining lease, and a loss is reported as soon as any lock is lost.
+
+    Each lock has its own fencing token. For data protected by two locks, store both
+    tokens, and write only if neither stored token is higher.
+
+    >>> async def transfer(broker: "TicketBroker") -> None:
+    ...     async with broker.lock(["account:7", "account:12"]) as both:
+    ...         print("write with the tokens", both.tokens["account:7"], both.tokens["account:12"])
+    """
+
+    __slots__ = ()
+
+    @property
+    def tokens(self) -> dict[str, int]:
+        """The fencing token for each key, in acquisition order.
+
+        Raises `TicketInsufficientLease` if a lease expired while the tickets sat in a finished task.
+        """
+        self._use()
+        return dict(self._handle.tokens())
+
+    def detach(self) -> list[Grant]:
+        """Converts the tickets to plain data. The locks stay held until they are released explicitly or expire.
+
+        Raises the same errors as `Ticket.detach`.
+        """
+        return self._detach()

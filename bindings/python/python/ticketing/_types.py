@@ -5,10 +5,12 @@ from __future__ import annotations
 import datetime
 import os
 from dataclasses import dataclass, field
-from typing import NamedTuple, Union
+from typing import NamedTuple, TypeAlias, Union
 
 #: A duration: whole or fractional seconds, or a `timedelta`.
 Seconds = Union[int, float, datetime.timedelta]
+#: The `wait`, `lease`, `min_remaining` and `hold_at_least` of an acquire.
+Options: TypeAlias = "tuple[Seconds, Seconds, Seconds | None, Seconds | None]"
 
 
 class Place(NamedTuple):
@@ -18,26 +20,6 @@ class Place(NamedTuple):
     place: int
     #: The number of waiters for the key.
     waiters: int
-
-
-@dataclass(frozen=True)
-class Grant:
-    """A held lock as plain data. It is not released automatically.
-
-    A grant can be pickled and sent to another process, which releases the lock
-    with `broker.release(grant.key, grant.token)`.
-    """
-
-    #: The key of the lock.
-    key: str
-    #: The fencing token.
-    token: int
-    #: The owner number of the acquire.
-    owner: int
-    #: The fencing domain (32 hexadecimal digits), if the server reported one.
-    domain: str | None
-    #: A lower bound on the remaining lease when the ticket was detached, in seconds.
-    remaining: float
 
 
 @dataclass(frozen=True)

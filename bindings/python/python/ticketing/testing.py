@@ -19,9 +19,13 @@ import re
 import shutil
 import subprocess
 import threading
+from collections.abc import Generator
 from importlib import metadata
 
-from ._ticketing import LocalServer
+from ._broker import TicketBroker
+from ._errors import TicketError, TicketNotHeld
+from ._holding import TicketBase
+from ._ticketing import Handle, LocalServer
 
 __all__ = ["InProcessServer", "Server", "ServerNotInstalled", "ServerNotStarted"]
 
@@ -120,7 +124,7 @@ class InProcessServer:
     address: str
 
     def __init__(self) -> None:
-        self._server = LocalServer.start()
+        self._server = LocalServer()
         self.address = self._server.address
 
     def stop(self) -> None:
@@ -132,6 +136,26 @@ class InProcessServer:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+
+@contextlib.contextmanager
+def releasing_leftovers(address: str) -> Generator[None, None, None]:
+    """Releases the locks that this process acquires in the block and that outlive their tickets.
+
+    These are detached locks, locks within their minimum hold, and lost locks that were left to expire.
+    """
+    handles: dict[str, Handle] = {}
+    TicketBase._recorded = handles
+    try:
+        yield
+    finally:
+        TicketBase._recorded = None
+        # The test may have stopped the server.
+        with TicketBroker(address) as broker, contextlib.suppress(TicketError):
+            for key, handle in list(handles.items()):
+                if not handle.remaining():
+                    with contextlib.suppress(TicketNotHeld):
+                        broker.release_sync(key, dict(handle.tokens())[key])
 
 
 def _find() -> str:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import PATIENCE, Server, eventually, is_free, join, on_threads, python, stdout_of
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python, stdout_of
 
 #: Maximum number of keys per call.
 MAX_KEYS = 32
@@ -108,10 +108,8 @@ async def test_invalid_acquire_all_calls_are_rejected(
 ) -> None:
     untyped: Any = broker
     for keys, message in [
-        ([], "0"),
-        ([key], "1"),
-        (names(key, MAX_KEYS + 1), "33"),
-        ([key, "another", key], "duplicate key"),
+        ([], "got none"),
+        (names(key, MAX_KEYS + 1), "got more"),
         ([key, ""], "2"),
         ([key, "\ud800"], "surrogate"),
     ]:
@@ -162,7 +160,7 @@ async def test_block_is_cancelled_when_any_lock_is_lost(broker: ticketing.Ticket
         assert held.remaining() > 0 and not held.kept.is_lost()
         await broker.release(keys[1], held.tokens[keys[1]])
         try:
-            await asyncio.sleep(PATIENCE)
+            await asyncio.sleep(TIMEOUT)
         except asyncio.CancelledError:
             events.append("cancelled")
             raise
@@ -190,7 +188,7 @@ def test_thread_can_poll_for_the_loss_of_any_lock(broker: ticketing.TicketBroker
     with broker.lock(keys, lease=LEASE, keep=HOUR) as held:
         broker.release_sync(keys[0], held.tokens[keys[0]])
         eventually(held.kept.is_lost)
-    assert all(is_free(broker, name) for name in keys)
+    eventually(lambda: all(is_free(broker, name) for name in keys), "the leases to expire")
 
 
 def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBroker, key: str) -> None:
@@ -241,12 +239,12 @@ async def test_exception_in_a_block_releases_all_locks(broker: ticketing.TicketB
 
 async def test_invalid_multi_key_locks_are_rejected(broker: ticketing.TicketBroker, key: str) -> None:
     untyped: Any = broker
-    for keys in ([], [key], names(key, MAX_KEYS + 1), [key, "another", key], [key, ""]):
+    for keys in ([], names(key, MAX_KEYS + 1), [key, ""]):
         with pytest.raises(ticketing.TicketInvalidInput):
             async with broker.lock(keys):
                 pytest.fail("ran without the locks")
     for wrong in ([key, 1], b"ab", None, 7):
-        with pytest.raises(TypeError, match="not an instance of 'str'"):
+        with pytest.raises(TypeError, match="key must be a string, not"):
             async with untyped.lock(wrong):
                 pytest.fail("ran without the locks")
     with pytest.raises(ticketing.TicketInvalidInput, match="invalid keep"):

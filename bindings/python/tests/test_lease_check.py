@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import ticketing
-from support import PATIENCE, Proxy, Server, eventually, is_free, on_threads
+from support import TIMEOUT, Proxy, Server, eventually, is_free, on_threads
 
 #: The lease and `min_remaining`, in seconds.
 LEASE, MIN_REMAINING = 10, 9
@@ -98,7 +98,7 @@ def test_lease_expires_while_another_thread_holds_the_gil(
     eventually(lambda: server.waiting() == 1)
     # `PyDLL` holds the GIL during the call. The grant arrives after 2 s and its lease expires.
     ctypes.PyDLL(None).sleep(4)
-    assert isinstance(acquire.exception(PATIENCE), ticketing.TicketInsufficientLease)
+    assert isinstance(acquire.exception(TIMEOUT), ticketing.TicketInsufficientLease)
 
 
 async def test_verified_ticket_with_insufficient_lease(proxy: Proxy, key: str) -> None:

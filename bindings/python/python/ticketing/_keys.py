@@ -1,0 +1,61 @@
+"""Keys and lists of keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Protocol
+
+from ._ticketing import key_for as key_for_bytes
+
+
+class StringLike(Protocol):
+    """An object that stands for a string, such as a Django lazy string or a `UserString`."""
+
+    def casefold(self) -> object: ...
+
+
+def key_for(name: str | bytes | StringLike) -> str:
+    """Maps any name to a valid key. The result is the same in every language and every version.
+
+    A valid key (1 to 128 bytes of UTF-8 without a space, CR or LF) is returned unchanged.
+    Any other name becomes a readable prefix followed by a hash.
+
+    >>> key_for("seat:12"), key_for("Main Hall")
+    ('seat:12', 'Main_Hall#9a944fd26a72d6044726d73b90a44b8a')
+    """
+    return key_for_bytes(name if isinstance(name, bytes) else to_key(name, "name").encode(errors="surrogatepass"))
+
+
+def to_key(key: Any, argument: str = "key") -> str:
+    """Converts a string-like object to `str`."""
+    # `isinstance` would also accept a proxy that reports `str` as its `__class__`.
+    if issubclass(type(key), str):
+        return key  # type: ignore[no-any-return]
+    if not is_string_like(key):
+        raise TypeError(f"{argument} must be a string, not {type(key).__name__}")
+    return str(key)
+
+
+def to_keys(keys: Any) -> list[str]:
+    """Converts a collection or an iterator. Rejects a string, which would yield one key per character."""
+    if not is_key_list(keys):
+        raise TypeError(f"keys must be an iterable of keys, such as ['a', 'b'], not {keys!r}")
+    return [to_key(key, "each key") for key in keys]
+
+
+def is_key_list(value: object) -> bool:
+    return not isinstance(value, (str, bytes)) and isinstance(value, Iterable) and not is_string_like(value)
+
+
+def is_string_like(value: Any) -> bool:
+    """Whether the value has the methods of a string, or iterates over the characters of its `str`."""
+    if hasattr(value, "casefold"):
+        return True
+    if type(value).__str__ is object.__str__ or hasattr(value, "__next__") or not hasattr(value, "__iter__"):
+        return False
+    return list(value) == list(str(value))
+
+
+def describe_keys(keys: object) -> str:
+    """Describes one or more locks in a message."""
+    return f"the set of locks {str(keys)[1:-1]}" if type(keys) is list else f"lock {keys!r}"

@@ -1,0 +1,81 @@
+"""Delivery of completed calls to tasks, greenlets and callbacks."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import select
+from typing import Any, TypeVar
+
+from ._greenlets import start_thread, wait_readable
+from ._ticketing import Call, Queue, Request
+
+F = TypeVar("F", bound="asyncio.Future[Any] | concurrent.futures.Future[Any]")
+
+
+class Mailbox:
+    """A completion queue, and a future for each of its pending calls."""
+
+    __slots__ = ("has_reader", "is_batching", "pending", "queue")
+
+    def __init__(self) -> None:
+        self.queue = Queue()
+        self.pending: dict[int, asyncio.Future[None] | concurrent.futures.Future[None]] = {}
+        self.has_reader = False
+        self.is_batching = False
+
+    def submit(self, request: Request, future: F) -> tuple[Call, F]:
+        tag = id(future)
+        # Register first, because another thread may deliver the completion before `submit` returns.
+        self.pending[tag] = future
+        return request.submit(self.queue, tag), future
+
+    def deliver(self) -> None:
+        for tag in self.queue.drain():
+            future = self.pending.pop(tag)
+            if not future.done():
+                future.set_result(None)
+
+    def start_batch(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Lets the requests of this loop iteration share one wake-up of the client thread."""
+        self.is_batching = True
+        self.queue.start_batch()
+        loop.call_soon(self._end_batch)
+
+    def _end_batch(self) -> None:
+        self.is_batching = False
+        self.queue.end_batch()
+
+    def serve_greenlets(self) -> None:
+        """Delivers from a greenlet, until no call is pending or the process has forked."""
+
+        def serve() -> None:
+            while self.pending and not self.queue.is_closed():
+                wait_readable(self.queue.fileno())
+                self.deliver()
+            self.has_reader = False
+
+        if not self.has_reader:
+            self.has_reader = True
+            start_thread("ticketing", serve)
+
+    def serve_forever(self) -> None:
+        poller = select.poll()
+        poller.register(self.queue.fileno(), select.POLLIN)
+        while poller.poll():
+            self.deliver()
+
+
+class LoopReader:
+    """An event loop's reader callback. The loop drops it on close, which cancels the pending calls."""
+
+    def __init__(self, mailbox: Mailbox) -> None:
+        self._mailbox = mailbox
+
+    def __call__(self) -> None:
+        self._mailbox.deliver()
+
+    def __del__(self) -> None:
+        self._mailbox.queue.close()
+        # The futures reference the loop and would keep it from being collected.
+        self._mailbox.pending.clear()

@@ -1,0 +1,95 @@
+//! Conversion of arguments. No method that a subclass overrides is called.
+
+use std::convert::Infallible;
+
+use pyo3::exceptions::PyTypeError;
+use pyo3::inspect::PyStaticExpr;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyFloat, PyInt, PyString};
+use pyo3::{PyTypeInfo, type_hint_union};
+use ticketing::bridge::{self, AcquireArgs};
+
+use crate::error::{exception, invalid};
+
+/// A duration argument: seconds as `int` or `float`, or a `timedelta`.
+#[derive(Clone, Copy)]
+pub(crate) struct Seconds<'a, 'py>(Borrowed<'a, 'py, PyAny>);
+
+impl<'a, 'py> FromPyObject<'a, 'py> for Seconds<'a, 'py> {
+    type Error = Infallible;
+
+    const INPUT_TYPE: PyStaticExpr =
+        type_hint_union!(PyInt::TYPE_HINT, PyFloat::TYPE_HINT, PyDelta::TYPE_HINT);
+
+    fn extract(value: Borrowed<'a, 'py, PyAny>) -> Result<Self, Infallible> {
+        Ok(Self(value))
+    }
+}
+
+impl Seconds<'_, '_> {
+    /// Converts the argument `name`. The core validates its range.
+    pub(crate) fn read(self, name: &str) -> PyResult<f64> {
+        let value = self.0;
+        if value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>() {
+            value.extract::<i64>().map(|secs| secs as f64).or_else(|_| {
+                let is_positive = value.py().get_type::<PyInt>().call_method1("__gt__", (value, 0))?;
+                Ok(if is_positive.is_truthy()? { f64::MAX } else { f64::NEG_INFINITY })
+            })
+        } else if let Ok(number) = value.cast::<PyFloat>() {
+            Ok(number.value())
+        } else if let Ok(delta) = value.cast::<PyDelta>() {
+            let whole = f64::from(delta.get_days()) * 86_400.0 + f64::from(delta.get_seconds());
+            Ok(whole + f64::from(delta.get_microseconds()) / 1e6)
+        } else {
+            let found = value.get_type().name()?;
+            let message =
+                format!("{name} must be seconds (int or float) or a datetime.timedelta, not {found}");
+            Err(PyTypeError::new_err(message))
+        }
+    }
+}
+
+/// The `wait`, `lease`, `min_remaining` and `hold_at_least` of an acquire.
+pub(crate) type Options<'a, 'py> =
+    (Seconds<'a, 'py>, Seconds<'a, 'py>, Option<Seconds<'a, 'py>>, Option<Seconds<'a, 'py>>);
+
+pub(crate) fn acquire_args((wait, lease, min_remaining, min_hold): Options<'_, '_>) -> PyResult<AcquireArgs> {
+    Ok(AcquireArgs::new(
+        wait.read("wait")?,
+        lease.read("lease")?,
+        min_remaining.map_or(Ok(0.0), |secs| secs.read("min_remaining"))?,
+        min_hold.map_or(Ok(0.0), |secs| secs.read("hold_at_least"))?,
+    ))
+}
+
+pub(crate) fn text(name: &str, string: &Bound<'_, PyString>) -> PyResult<String> {
+    let surrogate = |_| invalid(format!("{name} is not valid Unicode: it contains a lone surrogate"));
+    string.to_str().map(str::to_owned).map_err(surrogate)
+}
+
+pub(crate) fn unsigned(name: &str, value: &Bound<'_, PyInt>) -> PyResult<u64> {
+    if value.is_instance_of::<PyBool>() {
+        return Err(PyTypeError::new_err(format!("{name} must be an int, not bool")));
+    }
+    value.extract().map_err(|_| invalid(format!("invalid {name}: expected an unsigned 64-bit integer")))
+}
+
+/// Validates a duration that the Python layer needs itself, and returns it in seconds.
+#[pyfunction]
+pub(crate) fn to_secs(name: &str, value: Seconds<'_, '_>) -> PyResult<f64> {
+    let secs = value.read(name)?;
+    bridge::seconds(name, secs).map(|_| secs).map_err(exception)
+}
+
+/// The defaults of `wait` and `lease`.
+#[pyfunction]
+pub(crate) fn defaults() -> (u64, u64) {
+    let options = ticketing::AcquireOptions::default();
+    (options.wait.as_secs(), options.lease.as_secs())
+}
+
+/// Maps any name to a valid key.
+#[pyfunction]
+pub(crate) fn key_for(name: &[u8]) -> String {
+    ticketing::key_for(name)
+}

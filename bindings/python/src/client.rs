@@ -1,0 +1,109 @@
+//! The client.
+
+use std::path::PathBuf;
+
+use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::{PyInt, PyString};
+use ticketing::bridge::{self, Config, TlsConfig};
+use ticketing::{ConnectionStatus, Grant};
+
+use crate::args::{Options, Seconds, acquire_args, text, unsigned};
+use crate::call::Request;
+use crate::error::exception;
+
+/// The fields of `ConnectionStatus`.
+type Status = (String, bool, Option<String>, Option<u64>, Option<bool>, bool, Option<String>);
+
+/// The fields of `TlsOptions`.
+type Tls = (Option<PathBuf>, Option<PyBackedBytes>, Option<String>, bool);
+
+/// The core client.
+#[pyclass(frozen, weakref, module = "ticketing._ticketing")]
+pub(crate) struct Client(bridge::Client);
+
+#[pymethods]
+#[allow(clippy::needless_pass_by_value, reason = "PyO3 extracts lists as owned values")]
+impl Client {
+    #[new]
+    #[allow(clippy::too_many_arguments, reason = "they mirror `TicketBroker`")]
+    fn new(
+        py: Python<'_>,
+        addrs: Vec<Bound<'_, PyString>>,
+        secret: Option<PyBackedBytes>,
+        token: Option<PyBackedBytes>,
+        tls: Option<Tls>,
+        expect_domain: Option<&Bound<'_, PyString>>,
+        max_pending: Option<&Bound<'_, PyInt>>,
+        only_configured: bool,
+        client_name: Option<&Bound<'_, PyString>>,
+    ) -> PyResult<Self> {
+        let max_pending = max_pending.map(|limit| unsigned("max_pending", limit)).transpose()?;
+        let mut config = Config::default();
+        config.addresses = addrs.iter().map(|it| text("an address", it)).collect::<PyResult<_>>()?;
+        config.secret = secret.as_deref().unwrap_or_default().to_vec().into();
+        config.legacy_secret = token.as_deref().unwrap_or_default().to_vec().into();
+        config.tls = tls.map(tls_config);
+        config.expect_domain = expect_domain.map(|it| text("expect_domain", it)).transpose()?;
+        config.max_pending = max_pending.map(|limit| limit.try_into().unwrap_or(usize::MAX));
+        config.only_configured = only_configured;
+        config.client_name = client_name.map(|it| text("client_name", it)).transpose()?;
+        py.detach(|| bridge::Client::open(config)).map(Self).map_err(exception)
+    }
+
+    fn acquire(&self, key: &Bound<'_, PyString>, options: Options<'_, '_>) -> PyResult<Request> {
+        Ok(self.0.acquire(text("key", key)?, acquire_args(options)?).into())
+    }
+
+    fn acquire_all(&self, keys: Vec<Bound<'_, PyString>>, options: Options<'_, '_>) -> PyResult<Request> {
+        let keys = keys.iter().map(|key| text("a key", key)).collect::<PyResult<_>>()?;
+        Ok(self.0.acquire_all(keys, acquire_args(options)?).into())
+    }
+
+    /// Adopts a JSON object as one lock, and a JSON array as a set.
+    fn adopt(&self, grant: &Bound<'_, PyString>, lease: Seconds<'_, '_>) -> PyResult<Request> {
+        let (json, lease) = (text("grant", grant)?, lease.read("lease")?);
+        let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
+            Grant::list_from_json(&json).map(|grants| self.0.adopt_all(grants, lease))
+        } else {
+            Grant::from_json(&json).map(|grant| self.0.adopt(grant, lease))
+        };
+        Ok(request.map_err(exception)?.into())
+    }
+
+    fn release(&self, key: &Bound<'_, PyString>, token: &Bound<'_, PyInt>) -> PyResult<Request> {
+        Ok(self.0.release(text("key", key)?, unsigned("token", token)?).into())
+    }
+
+    fn wait_ready(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {
+        Ok(self.0.wait_ready(timeout.read("timeout")?).into())
+    }
+
+    fn close(&self) -> Request {
+        self.0.close().into()
+    }
+
+    /// Waits for the thread of a closed client to exit.
+    fn join(&self, py: Python<'_>) {
+        py.detach(|| self.0.join());
+    }
+
+    /// Whether the client has been created or used in this process.
+    fn is_started(&self) -> bool {
+        self.0.is_started()
+    }
+
+    fn connections(&self) -> PyResult<Vec<Status>> {
+        let status = |ConnectionStatus { address, open, domain, node, leads, extension, last_error }| {
+            (address, open, domain.as_ref().map(ToString::to_string), node, leads, extension, last_error)
+        };
+        Ok(self.0.connections().map_err(exception)?.into_iter().map(status).collect())
+    }
+}
+
+fn tls_config((ca_file, ca_pem, server_name, accept_any): Tls) -> TlsConfig {
+    let mut config = TlsConfig::default();
+    (config.ca_file, config.ca_pem) = (ca_file, ca_pem.map(|pem| pem.to_vec()));
+    (config.server_name, config.dangerously_accept_any_certificate) = (server_name, accept_any);
+    config
+}

@@ -1,0 +1,115 @@
+//! Held locks and their loss notification. The methods are documented in `ticketing::bridge`.
+
+use pyo3::prelude::*;
+use ticketing::LossReason;
+use ticketing::bridge;
+
+use crate::args::Seconds;
+use crate::call::Request;
+use crate::error::exception;
+use crate::grant::{Fields, fields};
+
+/// One held lock, or a set. `key`, `token` and `owner` describe the first lock.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct Handle(pub(crate) bridge::Handle);
+
+#[pymethods]
+impl Handle {
+    fn key(&self) -> &str {
+        &self.0.first().key
+    }
+
+    fn token(&self) -> u64 {
+        self.0.first().token
+    }
+
+    fn owner(&self) -> u64 {
+        self.0.first().owner
+    }
+
+    fn tokens(&self) -> Vec<(&str, u64)> {
+        self.0.locks().iter().map(|lock| (&*lock.key, lock.token)).collect()
+    }
+
+    fn domain(&self) -> Option<String> {
+        self.0.domain().as_ref().map(ToString::to_string)
+    }
+
+    fn is_set(&self) -> bool {
+        self.0.is_set()
+    }
+
+    fn is_owned(&self) -> bool {
+        self.0.is_owned()
+    }
+
+    fn remaining(&self) -> f64 {
+        self.0.remaining()
+    }
+
+    fn check(&self) -> PyResult<()> {
+        self.0.check().map_err(exception)
+    }
+
+    fn enter(&self) -> PyResult<()> {
+        self.0.enter().map_err(exception)
+    }
+
+    fn exit(&self) -> Request {
+        self.0.exit().into()
+    }
+
+    fn release(&self) -> Request {
+        self.0.release().into()
+    }
+
+    fn renew(&self, lease: Seconds<'_, '_>) -> PyResult<Request> {
+        Ok(self.0.renew(lease.read("lease")?).into())
+    }
+
+    fn keep(&self, up_to: Seconds<'_, '_>) -> PyResult<Monitor> {
+        self.0.keep(up_to.read("up_to")?).map(Monitor).map_err(exception)
+    }
+
+    fn monitor(&self) -> PyResult<Monitor> {
+        self.0.monitor().map(Monitor).map_err(exception)
+    }
+
+    fn detach(&self) -> PyResult<Vec<Fields>> {
+        Ok(self.0.detach().map_err(exception)?.into_iter().map(fields).collect())
+    }
+
+    fn discard(&self) {
+        self.0.discard();
+    }
+
+    fn let_expire(&self) {
+        self.0.let_expire();
+    }
+
+    fn abandon(&self) {
+        self.0.abandon();
+    }
+}
+
+/// The loss notification of a handle.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct Monitor(bridge::Monitor);
+
+#[pymethods]
+impl Monitor {
+    /// The name of the loss reason (or `forked`) and its description, or `None` if there is no loss.
+    fn loss(&self) -> Option<(&'static str, String)> {
+        let loss = self.0.loss()?;
+        let describe = |reason: LossReason| (reason.as_str(), reason.to_string());
+        Some(loss.loss_reason().map_or_else(|| (loss.code().as_str(), loss.to_string()), describe))
+    }
+
+    fn lost(&self) -> Request {
+        self.0.lost().into()
+    }
+
+    fn warning(&self) -> Option<&str> {
+        self.0.warning()
+    }
+}

@@ -1,0 +1,166 @@
+"""Every form of block sees a loss, and its lock is never released while its code may still run."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+
+import pytest
+import ticketing
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python, stdout_of
+
+Work = Callable[[ticketing.Ticket], object]
+Form = Callable[[ticketing.TicketBroker, str, int, Work], object]
+
+
+def with_lock(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
+    with broker.lock(key, lease=lease) as ticket:
+        work(ticket)
+
+
+def with_ticket(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
+    with broker.acquire_sync(key, lease=lease) as ticket:
+        work(ticket)
+
+
+def decorator(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
+    broker.lock(key, lease=lease)(work)()
+
+
+def async_with_ticket(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
+    async def block() -> None:
+        async with await broker.acquire(key, lease=lease) as ticket:
+            await asyncio.to_thread(work, ticket)
+
+    asyncio.run(block())
+
+
+def async_decorator(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
+    @broker.lock(key, lease=lease)
+    async def block(ticket: ticketing.Ticket) -> None:
+        await asyncio.to_thread(work, ticket)
+
+    asyncio.run(block())
+
+
+FORMS = [with_lock, with_ticket, decorator, async_with_ticket, async_decorator]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_close_notifies_a_block_and_does_not_release_its_lock(
+    server: Server, broker: ticketing.TicketBroker, key: str, form: Form
+) -> None:
+    closing = ticketing.connect(server.address)
+    entered, closed = threading.Event(), threading.Event()
+
+    def work(ticket: ticketing.Ticket) -> None:
+        entered.set()
+        assert closed.wait(TIMEOUT) and not is_free(broker, key)
+        assert ticket.is_lost() and ticket.loss_reason == "closed"
+
+    block = on_threads(1, lambda _: form(closing, key, 250, work))
+    assert entered.wait(TIMEOUT)
+    closing.close_sync()
+    closed.set()
+    join(block)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_block_without_keep_sees_its_lease_expiring(broker: ticketing.TicketBroker, key: str, form: Form) -> None:
+    tickets: list[ticketing.Ticket] = []
+
+    def work(ticket: ticketing.Ticket) -> None:
+        assert ticket.lost_sync(TIMEOUT)
+        tickets.append(ticket)
+
+    form(broker, key, 2, work)
+    assert [ticket.loss_reason for ticket in tickets] == ["lease_expiring"]
+
+
+async def test_release_is_not_a_loss(broker: ticketing.TicketBroker, key: str) -> None:
+    async with broker.lock(key) as polled:
+        assert not polled.is_lost() and not polled.lost_sync(0)
+        waiting = asyncio.create_task(polled.lost())
+        await asyncio.sleep(0)
+    async with broker.lock(key) as unpolled:
+        pass
+    assert not await waiting and not await unpolled.lost()
+    assert polled.loss_reason is unpolled.loss_reason is None
+
+
+async def test_cancelled_block_lets_its_lease_expire(
+    server: Server, broker: ticketing.TicketBroker, key: str
+) -> None:
+    """A thread that the block started outlives the cancellation."""
+    closing = ticketing.connect(server.address)
+    with pytest.raises(ticketing.TicketNotHeld) as caught:
+        async with closing.lock(key, lease=250, keep=3600) as ticket:
+            close = asyncio.create_task(closing.close())
+            await asyncio.sleep(TIMEOUT)
+    await close
+    assert caught.value.loss_reason == ticket.loss_reason == ticket.kept.loss_reason == "closed"
+    assert not is_free(broker, key)
+
+
+def test_exit_does_not_release_the_lock_of_a_daemon_thread(server: Server, broker: ticketing.TicketBroker) -> None:
+    script = """
+        import sys, threading, ticketing
+        broker = ticketing.connect(sys.argv[1])
+        entered = threading.Event()
+        def work():
+            with broker.lock("daemon", lease=250):
+                entered.set()
+                threading.Event().wait()
+        threading.Thread(target=work, daemon=True).start()
+        entered.wait()
+    """
+    stdout_of(python(script, server.address))
+    assert not is_free(broker, "daemon")
+
+
+@pytest.mark.parametrize("closes", ["before the loss", "after the loss"])
+def test_on_lost_is_called_after_its_loop_has_closed(
+    broker: ticketing.TicketBroker, key: str, new_loop: Callable[[], asyncio.AbstractEventLoop], closes: str
+) -> None:
+    ticket = broker.acquire_sync(key, lease=2)
+    loop, called = new_loop(), threading.Event()
+
+    def keep() -> None:
+        ticket.keep(3600, called.set)
+        loop.stop()
+        if closes == "after the loss":
+            broker.release_sync(key, ticket.token)
+            assert ticket.kept.lost_sync(TIMEOUT)
+            # Give the callback time to be scheduled. It must not run on another thread yet.
+            assert not called.wait(0.2)
+
+    loop.call_soon(keep)
+    loop.run_forever()
+    loop.close()
+    if closes == "before the loss":
+        broker.release_sync(key, ticket.token)
+    assert called.wait(TIMEOUT) and ticket.loss_reason == "not_held"
+    ticket.detach()
+
+
+def test_keep_beyond_the_maximum_hold_warns(key: str) -> None:
+    server = Server("--max-hold", "600")
+    with ticketing.connect(server.address) as broker, broker.lock(key, keep=3600) as ticket:
+        assert "--max-hold" in (ticket.kept.warning or "")
+    server.stop()
+
+
+async def test_every_form_accepts_a_minimum_hold(broker: ticketing.TicketBroker, server: Server) -> None:
+    await (await broker.acquire("a", hold_at_least=200)).release()
+    await (await broker.try_acquire("b", hold_at_least=200)).release()
+    await (await broker.acquire_all(["c"], hold_at_least=200)).release()
+    broker.acquire_sync("d", hold_at_least=200).release_sync()
+    broker.try_acquire_sync("e", hold_at_least=200).release_sync()
+    broker.acquire_all_sync(["f"], hold_at_least=200).release_sync()
+    async with broker.lock("g", hold_at_least=200), broker.lock(["h"], hold_at_least=200):
+        pass
+    eventually(lambda: server.held() == 8)
+    assert not any(is_free(broker, key) for key in "abcdefgh")
+    with pytest.raises(ticketing.TicketInvalidInput, match="hold_at_least"):
+        broker.acquire_sync("i", hold_at_least=251)

@@ -1,0 +1,61 @@
+"""Which objects are one key, and which are lists of keys."""
+
+from __future__ import annotations
+
+import collections
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+import ticketing
+from django.utils.functional import SimpleLazyObject, lazy, lazystr
+from support import is_free
+
+
+class Text:
+    """Iterates like a string, without the methods of one."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+    def __str__(self) -> str:
+        return self.text
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.text)
+
+
+@pytest.mark.parametrize("wrap", [lazystr, collections.UserString, lambda key: SimpleLazyObject(lambda: key), Text])
+def test_string_like_object_is_one_key(broker: ticketing.TicketBroker, wrap: Callable[[str], Any]) -> None:
+    with broker.lock(wrap("report")) as ticket:
+        assert ticket.key == "report" and not is_free(broker, "report")
+    with broker.lock([wrap("report"), "other"]) as both:
+        assert list(both.tokens) == ["other", "report"]
+    broker.release_sync(wrap("report"), broker.acquire_sync(wrap("report")).detach().token)
+    assert ticketing.key_for(wrap("two words")) == ticketing.key_for("two words")
+    with pytest.raises(TypeError, match="iterable of keys"):
+        broker.acquire_all_sync(wrap("report"))
+
+
+def test_lazy_key_of_a_decorator_is_evaluated_for_each_call(broker: ticketing.TicketBroker) -> None:
+    keys = iter(["first", "second"])
+    key: Any = lazy(keys.__next__, str)()
+    locked = broker.lock(key)(lambda ticket: ticket.key)
+    assert [locked(), locked()] == ["first", "second"]
+
+
+@pytest.mark.parametrize("collect", [list, tuple, set, iter, collections.deque, dict.fromkeys])
+@pytest.mark.parametrize("keys", [["a"], ["a", "a"], ["b", "a", "b"]])
+def test_collections_and_iterators_are_lists(
+    broker: ticketing.TicketBroker, collect: Callable[[list[str]], list[str]], keys: list[str]
+) -> None:
+    with broker.lock(collect(keys)) as held:
+        assert list(held.tokens) == sorted(set(keys))
+
+
+def test_key_for_accepts_any_name(broker: ticketing.TicketBroker) -> None:
+    names: list[str | bytes] = ["", "two words", "é" * 100, "\ud800", "\udcff", b"\xff"]
+    with broker.lock(map(ticketing.key_for, names)) as held:
+        assert len(held.tokens) == len(names)
+    with pytest.raises(TypeError, match="name must be a string"):
+        ticketing.key_for(7)  # type: ignore[arg-type]
