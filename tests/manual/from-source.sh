@@ -57,6 +57,10 @@ step Ruby
 follow docs/languages.md "gem install"
 acquires_lock ruby -e "$(block docs/languages.md ruby "our turn")"
 
+step "Kotlin and Swift sources"
+follow docs/languages.md "xtask bindings"
+ls bindings/uniffi/generated/{kotlin/ticketing/ticketing_uniffi.kt,swift/Ticketing.swift}
+
 step C
 follow docs/c.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
 follow docs/c.md PKG_CONFIG_PATH

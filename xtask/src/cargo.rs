@@ -66,21 +66,16 @@ pub(crate) fn build_all(options: &[&str]) -> Result<()> {
 
 /// Builds only these packages in a fresh clone. Once the workspace has been built, updating it is faster.
 pub(crate) fn build(packages: &[&str]) -> Result<()> {
-    build_with(packages, &[])
-}
-
-/// [`build`] with additional Cargo options.
-pub(crate) fn build_with(packages: &[&str], options: &[&str]) -> Result<()> {
     // No caller names this package, so it exists only after a workspace build.
     if paths::program("ticketing-simulation")?.exists() {
-        return build_all(options);
+        return build_all(&[]);
     }
     let mut build = command(["build", "--lib", "--bins", "--examples"]);
     if packages.contains(&"ticketing-server") {
         // Omit jemalloc, which takes over a minute to compile.
         build.args(["--no-default-features", "--features", "ticketing-server/full"]);
     }
-    run(build.args(options).args(packages.iter().flat_map(|package| ["--package", package])))
+    run(build.args(packages.iter().flat_map(|package| ["--package", package])))
 }
 
 /// Makes a build in another target directory link the jemalloc that the workspace has already compiled.

@@ -9,7 +9,7 @@ use crate::{cargo, paths};
 /// The runners of each language.
 const RUNNERS: [(&str, &[&str]); 5] = [
     ("rust", &["rust", "rust-blocking"]),
-    ("c", &["c", "c-blocking"]),
+    ("c", &["c", "c-blocking", "c-queue"]),
     ("node", &["node"]),
     ("python", &["python", "python-blocking"]),
     ("ruby", &["ruby"]),

@@ -13,6 +13,7 @@ const GEM: &str = "bindings/uniffi/ruby";
 
 /// Generates the sources of every language into a directory that git ignores.
 pub(crate) fn generate() -> Result<()> {
+    cargo::build(&["ticketing-uniffi"])?;
     let mut generator = Command::new(build_generator()?);
     let directory = paths::root().join(GENERATED);
     paths::remove(&directory)?;
@@ -21,11 +22,13 @@ pub(crate) fn generate() -> Result<()> {
     Ok(())
 }
 
-/// Builds the library and the generator, and returns the generator's path.
+/// Builds the generator and returns its path.
+///
+/// `--workspace` lets it reuse the dependencies that are already compiled. Selecting only its binary keeps its
+/// features from causing a rebuild of the server.
 fn build_generator() -> Result<PathBuf> {
-    // This feature only adds packages, so a workspace build recompiles none of the others.
-    let feature = ["--features", "ticketing-uniffi-generator/generate"];
-    cargo::build_with(&["ticketing-uniffi", "ticketing-uniffi-generator"], &feature)?;
+    let mut build = cargo::command(["build", "--workspace", "--bin", "ticketing-uniffi-generator"]);
+    cargo::run(build.args(["--features", "ticketing-uniffi-generator/generate"]))?;
     paths::program("ticketing-uniffi-generator")
 }
 

@@ -81,7 +81,7 @@ class ConformanceTest < Minitest::Test
       when 'wait_ready'
         -> { broker.wait_ready(seconds(call['timeout'])) && nil || { kind: 'ready' } }
       when 'connections'
-        statuses = broker.connections.map { |connection| connection.to_h.except(:domain).merge(node: connection.node&.to_s) }
+        statuses = broker.connections.map { |status| status.to_h.except(:domain).merge(node: status.node&.to_s) }
         -> { { kind: 'connections', connections: statuses } }
       when 'close'
         -> { broker.close && nil || { kind: 'done' } }
@@ -108,7 +108,8 @@ class ConformanceTest < Minitest::Test
     end
 
     def acquire(broker, call)
-      acquire = @acquires[call['id']] = broker.public_send("begin_#{call['call']}", target(call), **acquire_options(call))
+      acquire = broker.public_send("begin_#{call['call']}", target(call), **acquire_options(call))
+      @acquires[call['id']] = acquire
       -> { outcome(call) { call['keys'] ? acquire.tickets : acquire.ticket } }
     end
 

@@ -173,7 +173,7 @@ class MultiLockTest < Minitest::Test
 
   def test_invalid_arguments_are_rejected
     broker = connect
-    [[[], '0'], [Array.new(MAX_KEYS + 1, &:to_s), '33'], [['k'].cycle, 'keys'],
+    [[[], 'none'], [Array.new(MAX_KEYS + 1, &:to_s), '1 to 32'], [['k'].cycle, 'keys'],
      [['k', ''], '2'], [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
       error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
       assert_includes error.message, message

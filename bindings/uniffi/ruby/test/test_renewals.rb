@@ -127,7 +127,8 @@ class RenewalsTest < Minitest::Test
     end
     assert_nil ticket.kept
 
-    kept = ticket.keep(10**20)
+    kept = nil
+    capture_io { kept = ticket.keep(10**20) }
     assert_match(/keep was already called/, assert_invalid { ticket.keep(10) }.message)
     assert_same kept, ticket.kept
     assert_raises(TypeError) { Marshal.dump(kept) }
