@@ -58,8 +58,7 @@ impl Event {
                 (event.token, event.owner) = (handle.first().token, handle.first().owner);
                 (event.has_domain, event.domain) = domain_fields(handle.domain());
                 event.lock_count = handle.locks().len().try_into().unwrap_or(u32::MAX);
-                let ticket = Ticket { handle, kept: Default::default(), is_entered: false.into() };
-                event.ticket.id = TICKETS.insert(Arc::new(ticket));
+                event.ticket.id = TICKETS.insert(Arc::new(Ticket::new(handle)));
             }
             Output::Position(position) => (event.place, event.waiters) = (position.place, position.waiters),
             Output::NotAcquired => {

@@ -1,7 +1,7 @@
 //! Handles, and the objects that they refer to.
 
 use std::ffi::c_int;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ticketing::bridge::{Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
@@ -69,11 +69,27 @@ pub(crate) static DETAILS: Registry<Failure> = Registry::new("error");
 pub(crate) struct Ticket {
     pub(crate) handle: Handle,
     /// Set if the ticket is auto-renewed.
-    pub(crate) kept: OnceLock<Monitor>,
-    pub(crate) is_entered: AtomicBool,
+    kept: OnceLock<Monitor>,
+    is_entered: AtomicBool,
 }
 
 impl Ticket {
+    pub(crate) const fn new(handle: Handle) -> Self {
+        Self { handle, kept: OnceLock::new(), is_entered: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn enter(&self) -> Result<(), ErrorInfo> {
+        self.handle.enter().map(|()| self.is_entered.store(true, Ordering::Release))
+    }
+
+    pub(crate) fn loss(&self) -> Result<Option<ErrorInfo>, ErrorInfo> {
+        if self.kept.get().is_none() && !self.is_entered.load(Ordering::Acquire) {
+            let message = "the ticket is not monitored; call ticketing_keep or ticketing_ticket_enter first";
+            return Err(ErrorInfo::invalid(message));
+        }
+        Ok(self.monitor()?.loss())
+    }
+
     pub(crate) fn keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
         self.handle.keep(up_to).map(|monitor| self.kept.get_or_init(|| monitor).clone())
     }

@@ -1,7 +1,6 @@
 //! Requests: the one description of every operation, however it is run.
 
 use std::ffi::{c_char, c_int};
-use std::sync::atomic::Ordering;
 
 use ticketing::Grant;
 use ticketing::bridge::{self, Client, Output};
@@ -9,7 +8,9 @@ use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::event::Event;
 use crate::failure::Failure;
-use crate::handles::{BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, TICKETS, TicketHandle};
+use crate::handles::{
+    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, TICKETS, Ticket, TicketHandle,
+};
 use crate::options::{AcquireOptions, BrokerOptions};
 use crate::raw::{self, MAX_BYTES};
 use crate::sized::Extensible;
@@ -133,19 +134,9 @@ impl Request {
                 event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);
             }
             TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.handle.check()).inspect_err(free)?,
-            TICKETING_OP_ENTER => {
-                self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?;
-                TICKETS.get(self.ticket.id)?.is_entered.store(true, Ordering::Release);
-            }
+            TICKETING_OP_ENTER => self.ticket.with(Ticket::enter).inspect_err(free)?,
             TICKETING_OP_IS_LOST => {
-                let loss = self.ticket.with(|ticket| {
-                    if ticket.kept.get().is_none() && !ticket.is_entered.load(Ordering::Acquire) {
-                        let message = "auto-renewal is not enabled; call ticketing_keep or ticketing_ticket_enter first";
-                        return Err(bridge::ErrorInfo::invalid(message));
-                    }
-                    Ok(ticket.monitor()?.loss())
-                });
-                event = Event::of(loss?.map_or(Output::Done, Output::Lost))?;
+                event = Event::of(self.ticket.with(Ticket::loss)?.map_or(Output::Done, Output::Lost))?;
             }
             _ => return Ok(None),
         }
