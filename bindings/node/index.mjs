@@ -6,6 +6,7 @@ export const {
   Ticket,
   Tickets,
   Grant,
+  keyFor,
   TicketError,
   TicketTimeout,
   TicketBusy,

@@ -63,7 +63,12 @@ async function startServer(...flags) {
   const program = find();
   // Settings for production servers must not affect a test.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('TICKETING_')));
-  const child = spawn(program, ['--listen', '127.0.0.1:0', '--end-with-stdin', ...flags], { env, stdio: ['pipe', 'ignore', 'pipe'] });
+  // The address is logged at the info level. The log is discarded after that line, so a higher level has no use. The
+  // variable overrides a config file.
+  env.TICKETING_LOG_LEVEL = 'info';
+  const isLogLevel = (/** @type {number} */ index) => flags[index - 1] === '--log-level' || `${flags[index]}`.startsWith('--log-level=');
+  const args = flags.map((flag, index) => (isLogLevel(index) ? flag.replace(/\b(warn|error)$/, 'info') : flag));
+  const child = spawn(program, ['--listen', '127.0.0.1:0', '--end-with-stdin', ...args], { env, stdio: ['pipe', 'ignore', 'pipe'] });
   try {
     await once(child, 'spawn');
   } catch (error) {
@@ -75,7 +80,8 @@ async function startServer(...flags) {
   try {
     const address = await listening(child);
     child.unref();
-    /** @type {import('node:net').Socket} */ (child.stdin).unref();
+    // In Bun, stdin is not a socket and does not keep the process alive.
+    /** @type {import('node:net').Socket} */ (child.stdin).unref?.();
     return new Server(address, () => kill(child));
   } catch (error) {
     await kill(child);
@@ -108,7 +114,8 @@ async function startInProcess() {
 async function listening({ stderr, spawnfile }) {
   const lines = [];
   for await (const line of createInterface({ input: stderr })) {
-    const [, address] = line.match(/listening client=(\S+)/) ?? [];
+    // Matches both the text and the JSON format.
+    const [, address] = line.match(/listening\W+client\W+([\d.:]+)/) ?? [];
     if (address !== undefined) {
       // The server tolerates a closed stderr, as it does a stalled reader.
       stderr.destroy();

@@ -45,9 +45,9 @@ class Acquiring extends Promise {
     });
     this.#call = call;
     try {
-      call.begin(validate());
+      call.start(validate());
     } catch (error) {
-      call.abandon(error);
+      call.fail(error);
     }
   }
 
@@ -131,7 +131,7 @@ class Call {
   }
 
   /** @param {AcquireParams} params */
-  begin(params) {
+  start(params) {
     const { keys, signal, throwOnReleaseError } = params;
     if (signal?.aborted) throw signal.reason;
     this.keys = keys;
@@ -149,7 +149,7 @@ class Call {
   }
 
   /** @param {unknown} error */
-  abandon(error) {
+  fail(error) {
     this.markSettled();
     this.reject(error);
   }
@@ -162,36 +162,32 @@ class Call {
   /** @param {unknown} reason */
   cancel(reason) {
     if (this.settled) return;
-    this.markSettled();
-    this.reject(reason);
+    this.fail(reason);
     if (this.number !== undefined) this.bridge.cancel(this.number);
   }
 
-  /** @type {(failure?: Failure, held?: any) => void} */
-  end(failure, held) {
-    if (this.settled) {
-      // The grant won the race against the cancellation.
-      if (held) this.bridge.giveBack(held);
-      return;
-    }
+  /** @type {(failure?: Failure, handle?: any) => void} */
+  end(failure, handle) {
+    // The core releases the grant of a cancelled acquire.
+    if (this.settled) return;
     this.markSettled();
-    this.resolve(failure ? this.rejectWith(failure) : this.ticket(held));
+    this.resolve(failure ? this.rejectWith(failure) : this.ticket(handle));
   }
 
-  /** @type {(held: any) => any} */
-  ticket(held) {
+  /** @type {(handle: any) => any} */
+  ticket(handle) {
     const { bridge, keys, throwOnReleaseError } = this;
-    if (typeof keys === 'string') return new Ticket(bridge, keys, held, throwOnReleaseError);
-    return new Tickets(bridge, held, throwOnReleaseError);
+    if (typeof keys === 'string') return new Ticket(bridge, keys, handle, throwOnReleaseError);
+    return new Tickets(bridge, handle, throwOnReleaseError);
   }
 
   /** @type {(failure: Failure) => Promise<never>} */
   rejectWith(failure) {
-    return fail(failure, (uncertain, timeout) => {
+    return fail(failure, (unresolved, timeout) => {
       const secs = input.seconds('timeout', timeout);
-      return this.bridge.ask(
-        (core, number) => core.verify(number, uncertain, secs),
-        (held) => (held ? this.ticket(held) : null),
+      return this.bridge.call(
+        (core, number) => core.verify(number, unresolved, secs),
+        (handle) => (handle ? this.ticket(handle) : null),
         (nextFailure) => this.rejectWith(nextFailure),
       );
     });
@@ -206,8 +202,8 @@ class Call {
   async place() {
     if (this.number === undefined) throw new TicketInvalidInput('no queue position: the acquire was never started');
     // Once the acquire has settled, another call may reuse its number.
-    const waiting = this.settled ? undefined : this.number;
-    return this.bridge.ask((core, number) => core.place(number, this.keys, waiting), ([place, waiters]) => ({ place, waiters }));
+    const pending = this.settled ? undefined : this.number;
+    return this.bridge.call((core, number) => core.position(number, this.keys, pending), ([place, waiters]) => ({ place, waiters }));
   }
 }
 

@@ -1,351 +1,309 @@
 'use strict';
 
-// Tracks the calls and tickets of one client. Each call has a number, under which the addon also
-// stores the ticket it acquires. Outcomes arrive in batches, and each settles the call with its
-// number. Calls made in the same tick are submitted together.
+// Connects the event loop to the addon. Each call has a number, under which the addon also stores the ticket that the
+// call acquires. Calls made in the same tick are submitted together, and completions arrive in batches.
 
 /**
  * @import { AcquireParams } from './broker.js'
- * @import { TicketErrorAbout } from './errors.js'
- * @import { Holding } from './holding.js'
- * @import { Connection, Core, Failure, Settings } from './native.js'
+ * @import { Connection, Core, Failure } from './native.js'
  *
- * @typedef {{ end(failure?: Failure, value?: any): void }} Waiting
- * @typedef {(failure: Failure) => Promise<never>} Explain
+ * @typedef {{ end(failure?: Failure, value?: any): void }} Caller
+ * @typedef {(failure: Failure) => Promise<never>} Reject
  */
 
 const { TicketClosed, errorOf, fail } = require('./errors.js');
-const { Forgotten } = require('./forgotten.js');
-const { Kept } = require('./kept.js');
-const { nameOf } = require('./names.js');
+const { Handle } = require('./handle.js');
+const { Monitor } = require('./monitor.js');
 const native = require('./native.js');
-const { Held, read } = require('./outcomes.js');
+const { Tracker } = require('./tracker.js');
 const { warn } = require('./warnings.js');
 
-// Keeps clients with in-flight calls from being garbage-collected when only their own outcomes
-// reference them.
-const busy = new Set();
+// Keeps a client with pending calls from being garbage-collected when only its own completions reference it.
+const active = new Set();
 
 // Not queueMicrotask, which tests with fake timers replace.
-const endOfTurn = Promise.resolve();
+const nextMicrotask = Promise.resolve();
 
-// A batch of this size is submitted mid-tick, so that the client thread and server work in
-// parallel.
-const BURST = 32;
+// A batch of this size is submitted mid-tick, so that the client thread and the server work in parallel.
+const MAX_BATCH = 32;
 
 // The encoding is defined in src/submissions.rs.
-const SUBMISSION = 6;
-const [ACQUIRE, RELEASE, CANCEL] = [0, 1, 2];
-
-// The most common reason for losing an auto-renewed lock.
-const OVER = 'the lease has expired or is about to expire, and auto-renewal has stopped';
+const RECORD_LENGTH = 7;
+const [ACQUIRE, RELEASE, EXIT, CANCEL] = [0, 1, 2, 3];
 
 class Bridge {
-  #core;
-  #forgotten = new Forgotten(this);
-  /** @type {any[]} */
-  #calls = [];
-  #numbers = 0;
+  /** @readonly */
+  core;
+  tracker = new Tracker(this);
+  /** @type {any[]} The `Caller` of each pending call. */
+  #callers = [];
+  #nextNumber = 0;
   /** @type {number[]} */
-  #free = [];
-  #waiting = 0;
-  #submissions = new Float64Array(BURST * SUBMISSION);
-  #submitted = 0;
+  #freeNumbers = [];
+  // Monitors are not counted, so that they do not keep the process alive.
+  #pending = 0;
+  #records = new Float64Array(MAX_BATCH * RECORD_LENGTH);
+  #recordCount = 0;
   #keys = '';
-  #flushing = false;
-  #isAlive = false;
-  #isClosing = false;
+  #isFlushScheduled = false;
+  #isActive = false;
   #isClosed = false;
-  /**
-   * The auto-renewed locks, by token.
-   *
-   * @type {Map<bigint, Kept>}
-   */
-  #kept = new Map();
   /** @type {Connection[] | undefined} */
-  #lastConnections;
+  #finalConnections;
 
-  /** @param {Settings} settings */
+  /** @param {object} settings The `Settings` of src/settings.rs. */
   constructor(settings) {
-    // The addon retains the callback, so a strong reference would keep an unused client from ever
-    // being garbage-collected.
-    const here = new WeakRef(this);
+    // The addon retains the callback, so a strong reference would keep an unused client from being garbage-collected.
+    const self = new WeakRef(this);
     const started = native.start(settings, () => {
-      const bridge = here.deref();
+      const bridge = self.deref();
       if (bridge) bridge.#deliver();
     });
     if (!(started instanceof native.Core)) throw errorOf(started);
-    this.#core = started;
-  }
-
-  get core() {
-    return this.#core;
+    this.core = started;
   }
 
   connections() {
-    return this.#lastConnections ?? this.#core.connections();
+    return this.#finalConnections ?? this.core.connections();
   }
 
-  /**
-   * Starts an acquire; `call.end` receives its failure or ticket.
-   *
-   * @type {(call: Waiting, wishes: AcquireParams) => number}
-   */
-  acquire(call, { keys, wait, lease, minRemaining = -1 }) {
+  /** @type {(caller: Caller, params: AcquireParams) => number} Starts an acquire, and returns its number. */
+  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast }) {
     if (typeof keys !== 'string') {
-      return this.#begin(call, (core, number) => core.acquireAll(number, keys, wait, lease, minRemaining));
+      return this.#start(caller, (core, number) => core.acquireAll(number, keys, [wait, lease, minRemaining, holdAtLeast]));
     }
-    this.#mustBeOpen();
+    this.#checkOpen();
     // Done first: if the concatenated keys are too long, this throws before anything has started.
     this.#keys += keys;
-    const number = this.#number();
-    this.#enter(number, call);
-    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining);
+    const number = this.#allocate();
+    this.#register(number, caller);
+    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast);
     return number;
   }
 
   /** @param {number} number */
   cancel(number) {
     this.#submit(CANCEL, number);
+    // The call may be part of the batch that is being delivered, and must not be claimed first.
+    this.#flush();
   }
 
   /**
-   * Starts an infrequent, unbatched call. `start` receives the core and the call number, `read`
-   * converts the value to the result, and `explain` rejects with the error for a failure.
+   * Starts an infrequent, unbatched call. `convert` converts its value to the result, and `reject` its failure.
    *
-   * @type {<T = void>(
-   *   start: (core: Core, number: number) => void, read?: (value: any) => T, explain?: Explain,
-   * ) => Promise<T>}
+   * @type {<T = void>(start: (core: Core, number: number) => void, convert?: (value: any) => T, reject?: Reject) => Promise<T>}
    */
-  ask(start, read, explain) {
-    return new Promise((resolve) => {
-      this.#begin(promised(resolve, read, explain), start);
-    });
+  call(start, convert, reject) {
+    return new Promise((resolve) => this.#start(promiseCaller(resolve, convert, reject), start));
   }
 
-  /**
-   * Closes the client, including its handles and thread. Only memory remains, which is left to the
-   * garbage collector.
-   */
+  /** Closes the client, including its handles and thread. Only memory is left to the garbage collector. */
   async close() {
-    const closed = this.ask((core, number) => core.close(number));
-    this.#isClosing = true;
-    for (const kept of this.#kept.values()) kept.lose('the client was closed', TicketClosed);
-    this.#kept.clear();
+    const closed = this.call((core, number) => core.close(number));
+    this.tracker.promoteAll();
+    for (const caller of this.#callers) if (caller instanceof Monitor) caller.poll();
     await closed;
-    // The core still responds to requests made in the meantime.
+    // The core still completes the requests that were made in the meantime.
     this.#flush();
     this.#isClosed = true;
-    this.#rest();
+    this.#checkIdle();
   }
 
   /**
-   * Registers a ticket to be released when it is garbage-collected.
+   * Returns a monitor that starts when its ticket is promoted, so that a short block never pays for it.
    *
-   * @type {(ticket: Holding, keys: string | readonly string[], held: Held) => void}
+   * @param {Handle} handle
    */
-  watch(ticket, keys, held) {
-    this.#forgotten.watch(ticket, keys, held);
+  monitor(handle) {
+    const monitor = new Monitor(this.core);
+    (handle.monitors ??= []).push(monitor);
+    if (!this.tracker.isYoung(handle)) this.promoted(handle);
+    return monitor;
   }
 
-  /**
-   * Auto-renews a ticket's lease until the ticket is released.
-   *
-   * @type {(held: Held, upTo: number, name: string, about: TicketErrorAbout) => Kept}
-   */
-  keep({ number, token }, upTo, name, about) {
-    if (this.#isClosing) throw new TicketClosed('client is closed');
-    const failure = this.#core.keep(number, upTo);
+  /** @type {(handle: Handle, upTo: number) => Monitor} Starts auto-renewal. */
+  keep(handle, upTo) {
+    const monitor = new Monitor(this.core);
+    const failure = this.#startMonitor(monitor, handle, upTo);
     if (failure) throw errorOf(failure);
-    const kept = new Kept(name, about);
-    this.#kept.set(token, kept);
-    return kept;
+    (handle.monitors ??= []).push(monitor);
+    return monitor;
   }
 
-  /** @type {(ticket: Holding, held: Held) => Promise<void>} */
-  release(ticket, held) {
-    this.#letGo(ticket, held);
+  /** @type {(handle: Handle, endsBlock: boolean) => Promise<void>} */
+  release(handle, endsBlock) {
+    this.#untrack(handle);
     return new Promise((resolve) => {
-      this.#mustBeOpen();
-      this.#enter(held.number, promised(resolve));
-      this.#submit(RELEASE, held.number);
+      this.#checkOpen();
+      this.#register(handle.number, promiseCaller(resolve));
+      this.#submit(endsBlock ? EXIT : RELEASE, handle.number);
     });
   }
 
-  /** @type {(ticket: Holding, held: Held) => number[]} */
-  detach(ticket, held) {
-    this.#letGo(ticket, held);
-    const remaining = this.#core.detach(held.number);
-    this.#free.push(held.number);
-    return remaining;
+  /** @param {Handle} handle */
+  detach(handle) {
+    this.#untrack(handle);
+    this.#freeNumbers.push(handle.number);
+    return this.core.detach(handle.number);
   }
 
-  /**
-   * Releases the lock, whether or not its ticket has been created.
-   *
-   * @type {(held: Held, ticket?: Holding) => void}
-   */
-  giveBack(held, ticket) {
-    if (ticket) this.#letGo(ticket, held);
-    this.#giveBack(held.number);
+  /** @param {Handle} handle */
+  discard(handle) {
+    this.#untrack(handle);
+    this.#freeNumbers.push(handle.number);
+    this.core.discard(handle.number);
   }
 
-  /**
-   * Releases the lock of a garbage-collected ticket.
-   *
-   * @type {(keys: string | readonly string[], held: Held) => void}
-   */
-  lose(keys, held) {
-    this.#unkeep(held.token)?.lose('released because the ticket was garbage-collected');
-    const wasHeld = this.#giveBack(held.number);
-    // The lease had already expired, or the client was closed.
+  /** @type {(handle: Handle) => void} Starts the deferred monitors of a ticket. */
+  promoted(handle) {
+    for (const monitor of handle.monitors ?? []) {
+      const failure = monitor.number === undefined && this.#startMonitor(monitor, handle);
+      if (failure) monitor.end(failure);
+    }
+  }
+
+  /** @type {(handle: Handle) => void} Releases the lock of a garbage-collected ticket. */
+  collected(handle) {
+    const { name, keys, context, monitors = [] } = handle;
+    const loss = { code: 'not_held', message: `${name} was lost: released because the ticket was garbage-collected`, ...context };
+    for (const monitor of monitors) monitor.end(loss);
+    const wasHeld = this.core.remaining(handle.number) > 0;
+    this.discard(handle);
     if (!wasHeld) return;
     const message =
-      `${nameOf(keys)} was released before its lease expired because the ticket was garbage-collected. ` +
+      `${name} was released before its lease expired because the ticket was garbage-collected. ` +
       `Use \`await broker.withLock(${JSON.stringify(keys)}, async () => { … })\`, or keep a reference to the ` +
       'ticket and call `release()`. To hold the lock until its lease expires, call `detach()`';
     warn('TICKETING_TICKET_DROPPED', message);
   }
 
-  // This thread may have been busy since the grant arrived. Each lease is therefore rechecked
-  // immediately before its caller resumes, and that caller runs before the next ticket is checked.
+  // Claiming a grant rechecks its lease. Each grant is therefore claimed immediately before its caller resumes, and
+  // that caller runs before the next one is claimed.
   async #deliver() {
     // Batch the requests that the resumed callers make.
-    this.#flushing = true;
-    for (const { number, failure, value, lost } of read(this.#core.take())) {
-      if (lost !== undefined) {
-        this.#unkeep(lost)?.lose(OVER);
-        continue;
-      }
-      const call = this.#calls[number];
-      this.#calls[number] = undefined;
-      this.#waiting -= 1;
-      if (!(value instanceof Held)) {
-        this.#free.push(number);
-        call.end(failure, value);
-        continue;
-      }
-      const late = this.#core.checkLease(number);
-      if (late) {
-        this.#giveBack(number);
-        call.end(late);
-      } else {
-        call.end(undefined, value);
+    this.#isFlushScheduled = true;
+    for (const entry of this.core.drain()) {
+      const number = entry < 0 ? ~entry : entry;
+      const result = entry < 0 ? undefined : this.core.claim(number);
+      const caller = this.#callers[number];
+      this.#callers[number] = undefined;
+      if (!(caller instanceof Monitor)) this.#pending -= 1;
+      if (typeof result === 'bigint') {
+        caller.end(undefined, new Handle(number, result));
         await undefined;
+        continue;
       }
+      this.#freeNumbers.push(number);
+      if (Array.isArray(result)) caller.end(undefined, result);
+      else caller.end(result);
     }
     await undefined;
-    this.#flushing = false;
+    this.#isFlushScheduled = false;
     this.#flush();
-    this.#rest();
+    this.#checkIdle();
   }
 
-  // Called when the holder releases or detaches the ticket.
-  /** @type {(ticket: Holding, held: Held) => void} */
-  #letGo(ticket, held) {
-    this.#forgotten.unwatch(ticket, held);
-    if (this.#kept.size === 0) return;
-    const kept = this.#unkeep(held.token);
-    // This thread may have been too busy to receive the loss notification.
-    if (kept && this.#core.isLost(held.number)) kept.lose(OVER);
-    else kept?.giveBack();
+  /** @type {(monitor: Monitor, handle: Handle, upTo?: number) => Failure | undefined} */
+  #startMonitor(monitor, handle, upTo) {
+    const number = this.#allocate();
+    const result = this.core.monitor(number, handle.number, upTo);
+    if (typeof result === 'string') {
+      warn('TICKETING_KEEP_EXCEEDS_MAX_HOLD', `${handle.name}: ${result}`);
+    } else if (result) {
+      this.#freeNumbers.push(number);
+      return result;
+    }
+    monitor.number = number;
+    this.#callers[number] = monitor;
   }
 
-  /** @param {bigint} token */
-  #unkeep(token) {
-    const kept = this.#kept.get(token);
-    this.#kept.delete(token);
-    return kept;
+  /** @param {Handle} handle */
+  #untrack(handle) {
+    this.tracker.remove(handle);
+    if (handle.monitors === undefined) return;
+    for (const monitor of handle.monitors) {
+      monitor.poll();
+      monitor.end();
+    }
   }
 
-  /** @param {number} number */
-  #giveBack(number) {
-    this.#free.push(number);
-    return this.#core.giveBack(number);
-  }
-
-  /** @type {(call: Waiting, start: (core: Core, number: number) => void) => number} */
-  #begin(call, start) {
-    this.#mustBeOpen();
-    // Preserve ordering with earlier submissions.
+  /** @type {(caller: Caller, start: (core: Core, number: number) => void) => number} */
+  #start(caller, start) {
+    this.#checkOpen();
+    // Preserve the order of submission.
     this.#flush();
-    const number = this.#number();
-    start(this.#core, number);
-    this.#enter(number, call);
+    const number = this.#allocate();
+    start(this.core, number);
+    this.#register(number, caller);
     return number;
   }
 
-  #mustBeOpen() {
+  #checkOpen() {
     if (this.#isClosed) throw new TicketClosed('client is closed');
   }
 
-  // Returns a number that no call or ticket is using.
-  #number() {
-    return this.#free.pop() ?? this.#numbers++;
+  #allocate() {
+    return this.#freeNumbers.pop() ?? this.#nextNumber++;
   }
 
-  /** @type {(number: number, call: Waiting) => void} */
-  #enter(number, call) {
-    this.#calls[number] = call;
-    this.#waiting += 1;
-    this.#stay(true);
+  /** @type {(number: number, caller: Caller) => void} */
+  #register(number, caller) {
+    this.#callers[number] = caller;
+    this.#pending += 1;
+    this.#setActive(true);
   }
 
-  /**
-   * @param {number} what
-   * @param {number} number
-   */
-  #submit(what, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0) {
-    const [submissions, at] = [this.#submissions, this.#submitted * SUBMISSION];
-    submissions[at] = what;
-    submissions[at + 1] = number;
-    submissions[at + 2] = keyLength;
-    submissions[at + 3] = wait;
-    submissions[at + 4] = lease;
-    submissions[at + 5] = minRemaining;
-    this.#submitted += 1;
-    if (this.#submitted === BURST) this.#flush();
-    else this.#flushSoon();
+  /** @type {(operation: number, number: number, ...acquireArgs: number[]) => void} */
+  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0) {
+    const [records, at] = [this.#records, this.#recordCount * RECORD_LENGTH];
+    records[at] = operation;
+    records[at + 1] = number;
+    records[at + 2] = keyLength;
+    records[at + 3] = wait;
+    records[at + 4] = lease;
+    records[at + 5] = minRemaining;
+    records[at + 6] = holdAtLeast;
+    this.#recordCount += 1;
+    if (this.#recordCount === MAX_BATCH) this.#flush();
+    else if (!this.#isFlushScheduled) this.#scheduleFlush();
   }
 
-  #flushSoon() {
-    if (this.#flushing) return;
-    this.#flushing = true;
-    endOfTurn.then(() => {
-      this.#flushing = false;
+  #scheduleFlush() {
+    this.#isFlushScheduled = true;
+    nextMicrotask.then(() => {
+      this.#isFlushScheduled = false;
       this.#flush();
     });
   }
 
   #flush() {
-    if (this.#submitted === 0) return;
-    this.#core.begin(this.#submissions, this.#submitted, this.#keys);
-    this.#submitted = 0;
+    if (this.#recordCount === 0) return;
+    this.core.submitBatch(this.#records, this.#recordCount, this.#keys);
+    this.#recordCount = 0;
     this.#keys = '';
   }
 
-  #rest() {
-    if (this.#waiting > 0) return;
-    this.#stay(false);
-    if (!this.#isClosed || this.#lastConnections) return;
-    this.#lastConnections = this.#core.connections();
-    this.#core.end();
+  #checkIdle() {
+    if (this.#pending > 0) return;
+    this.#setActive(false);
+    if (!this.#isClosed || this.#finalConnections) return;
+    this.#finalConnections = this.core.connections();
+    this.core.free();
   }
 
-  // Keeps the client and the process alive while calls are pending.
-  /** @param {boolean} alive */
-  #stay(alive) {
-    if (alive === this.#isAlive) return;
-    this.#isAlive = alive;
-    if (alive) busy.add(this);
-    else busy.delete(this);
-    this.#core.keepAlive(alive);
+  /** @type {(isActive: boolean) => void} Keeps the client and the process alive while calls are pending. */
+  #setActive(isActive) {
+    if (isActive === this.#isActive) return;
+    this.#isActive = isActive;
+    if (isActive) active.add(this);
+    else active.delete(this);
+    this.core.keepAlive(isActive);
   }
 }
 
-/** @type {(resolve: (value: any) => void, read?: (value: any) => unknown, explain?: Explain) => Waiting} */
-function promised(resolve, read, explain = fail) {
-  return { end: (failure, value) => resolve(failure ? explain(failure) : read?.(value)) };
+/** @type {(resolve: (value: any) => void, convert?: (value: any) => unknown, reject?: Reject) => Caller} */
+function promiseCaller(resolve, convert, reject = fail) {
+  return { end: (failure, value) => resolve(failure ? reject(failure) : convert?.(value)) };
 }
 
 module.exports = { Bridge };

@@ -10,6 +10,9 @@
  *   exceed the slowest run of the critical section. Default: 60.
  * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
  *   with less is released. Default: no minimum.
+ * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant (at most 250), even if
+ *   it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
+ *   until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
  * @property {boolean | undefined} [throwOnReleaseError] Whether `withLock` and `await using` throw if the final release
  *   fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
  *   undo the work.
@@ -21,27 +24,43 @@
  * The auto-renewal option of `withLock`, for a critical section that can outlast one lease.
  *
  * @typedef {object} Keeping
- * @property {number} keep The maximum time, in seconds, to auto-renew the lease while the callback runs.
+ * @property {number | undefined} [keep] The maximum time, in seconds, to auto-renew the lease while the callback runs.
+ *   If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
  */
 
 /**
- * Multiple keys: an array, a set or any other iterable. A string is a single key.
+ * A list of 1 to 32 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
+ * key.
  *
  * @typedef {Iterable<string> & object} Keys
  */
 
 /**
+ * A `Grant`, or an object that was parsed from its JSON form.
+ *
+ * @typedef {{ readonly key: string, readonly token: bigint | string }} GrantLike
+ */
+
+/**
+ * Options for `adopt`. A number is the `lease`.
+ *
+ * @typedef {Pick<AcquireOptions, 'lease' | 'throwOnReleaseError'> | number} AdoptOptions
+ */
+
+/**
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
  * @import { BrokerOptions, ConnectOptions } from './input.js'
- * @import { Ticket } from './ticket.js'
- * @import { Tickets } from './tickets.js'
  */
 
 const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
-const { wait: WAIT, lease: LEASE, together: MAX_KEYS } = require('./native.js').constants();
+const native = require('./native.js');
+const { Ticket } = require('./ticket.js');
+const { Tickets } = require('./tickets.js');
+
+const { wait: WAIT, lease: LEASE, maxKeyList: MAX_KEY_LIST } = native.constants();
 
 const UNCLONEABLE = Symbol(
   'a TicketBroker cannot be sent to another thread: send its options and create a new client there',
@@ -49,7 +68,7 @@ const UNCLONEABLE = Symbol(
 
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
-const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'throwOnReleaseError', 'signal'];
+const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal'];
 
 /**
  * The client. It acquires and releases locks, and manages its own connections.
@@ -136,7 +155,7 @@ class TicketBroker {
   }
 
   /**
-   * Acquires 2 to 32 distinct locks, all or nothing.
+   * Acquires 1 to 32 distinct locks, all or nothing. Duplicate keys are dropped.
    *
    * Locks are acquired in the byte order of their keys, so calls that list them in different orders cannot deadlock.
    * `wait` applies to the whole call. Locks that are already held are renewed while the call waits for the next one,
@@ -169,7 +188,7 @@ class TicketBroker {
    * @param {number} [lease]
    */
   acquireAll(keys, wait, lease) {
-    return new AcquireAll(this.#bridge, () => acquireParams(input.keys(keys, MAX_KEYS), wait, lease));
+    return new AcquireAll(this.#bridge, () => acquireParams(input.keys(keys, MAX_KEY_LIST), wait, lease));
   }
 
   /**
@@ -204,38 +223,28 @@ class TicketBroker {
   }
 
   /**
-   * Acquires the lock, runs `fn`, and releases the lock however `fn` exits.
+   * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
    *
-   * Settles with the result or error of `fn`. The release can fail, usually because the lease expired while `fn` was
-   * running, in which case another client may have held the lock. A failed release emits a process warning. With
-   * `throwOnReleaseError` it throws instead, unless `fn` threw.
+   * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. The
+   * lock is never released while `fn` is running, and a lost lock is left to expire.
    *
-   * @template T
-   * @overload
-   * @param {string} key
-   * @param {(ticket: Ticket) => T | PromiseLike<T>} fn
-   * @returns {Promise<T>}
-   */
-  /**
-   * Runs `fn` under the lock and auto-renews the lease like `Ticket.keep`, for a critical section that can outlast one
-   * lease. `signal` aborts if the lock is lost. If the server does not renew leases, this rejects with
-   * `TicketUnsupported` and does not run `fn`.
+   * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
+   * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
    *
    * @template T
    * @overload
    * @param {string} key
-   * @param {AcquireOptions & Keeping} options
    * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
    * @returns {Promise<T>}
    */
   /**
-   * Runs `fn` under a lock that is acquired with `options`.
+   * Runs `fn` under a lock that is acquired with `options`. With `keep`, the lease is auto-renewed like `Ticket.keep`.
    *
    * @template T
    * @overload
    * @param {string} key
-   * @param {AcquireOptions | undefined} options
-   * @param {(ticket: Ticket) => T | PromiseLike<T>} fn
+   * @param {(AcquireOptions & Keeping) | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
    * @returns {Promise<T>}
    */
   /**
@@ -244,18 +253,17 @@ class TicketBroker {
    * @template T
    * @overload
    * @param {Keys} keys
-   * @param {(tickets: Tickets) => T | PromiseLike<T>} fn
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
    * @returns {Promise<T>}
    */
   /**
-   * Runs `fn` under multiple locks that are acquired with `options`. With `keep`, `fn` also receives a `signal`.
+   * Runs `fn` under multiple locks that are acquired with `options`.
    *
    * @template T
-   * @template {number | undefined} [K=undefined]
    * @overload
    * @param {Keys} keys
-   * @param {(AcquireOptions & { keep?: K }) | undefined} options
-   * @param {(tickets: Tickets, signal: K extends number ? AbortSignal : undefined) => T | PromiseLike<T>} fn
+   * @param {(AcquireOptions & Keeping) | undefined} options
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
    * @returns {Promise<T>}
    */
   /**
@@ -273,6 +281,50 @@ class TicketBroker {
   }
 
   /**
+   * Takes over a lock that was detached by any client, in any language. The server confirms the grant and renews its
+   * lease (default 60 s). Rejects with `TicketNotHeld` if the lease has expired, `TicketInvalidInput` if the grant is
+   * malformed, `TicketWrongDomain` if it is from another fencing domain, and otherwise like `Ticket.renew`.
+   *
+   * @overload
+   * @param {GrantLike} grant
+   * @param {AdoptOptions} [lease]
+   * @returns {Promise<Ticket>}
+   */
+  /**
+   * Takes over multiple locks, all or nothing.
+   *
+   * @overload
+   * @param {readonly GrantLike[]} grants
+   * @param {AdoptOptions} [lease]
+   * @returns {Promise<Tickets>}
+   */
+  /**
+   * Takes over the grant, or the array of grants, in JSON text.
+   *
+   * @overload
+   * @param {string} json
+   * @param {AdoptOptions} [lease]
+   * @returns {Promise<Ticket | Tickets>}
+   */
+  /**
+   * @param {unknown} grant
+   * @param {AdoptOptions} [lease]
+   */
+  async adopt(grant, lease) {
+    // A ticket has the same JSON form, but its lock would then have two owners.
+    if ([grant].flat().some((one) => one instanceof Holding)) throw input.typeError('grant', 'the result of detach()', grant);
+    const [bridge, json] = [this.#bridge, input.grantJson(grant)];
+    const isList = json.trimStart().startsWith('[');
+    const options = typeof lease === 'object' ? input.options('options', lease, ['lease', 'throwOnReleaseError']) : { lease };
+    const { lease: secs, throwOnReleaseError } = acquireParams('', options);
+    const own = (/** @type {import('./handle.js').Handle} */ handle) => {
+      if (isList) return new Tickets(bridge, handle, throwOnReleaseError);
+      return new Ticket(bridge, bridge.core.locks(handle.number)[0]?.[0] ?? '', handle, throwOnReleaseError);
+    };
+    return await bridge.call((core, number) => core.adopt(number, json, isList, secs), own);
+  }
+
+  /**
    * Releases the lock that was granted with exactly this token, to any client. Use this for a `Grant`; a ticket has its
    * own `release`.
    *
@@ -281,7 +333,7 @@ class TicketBroker {
    */
   async release(key, token) {
     const [name, exact] = [input.text('key', key), input.u64('token', token)];
-    await this.#bridge.ask((core, number) => core.releaseToken(number, name, exact));
+    await this.#bridge.call((core, number) => core.releaseToken(number, name, exact));
   }
 
   /**
@@ -291,7 +343,7 @@ class TicketBroker {
    */
   async waitReady(timeout = 10) {
     const secs = input.seconds('timeout', timeout);
-    await this.#bridge.ask((core, number) => core.waitReady(number, secs));
+    await this.#bridge.call((core, number) => core.waitReady(number, secs));
   }
 
   /** Returns the status of each connection, in address order. */
@@ -300,9 +352,12 @@ class TicketBroker {
   }
 
   /**
-   * Closes the client gracefully, within 5 s, or within 2 s if no server responds. New acquires are rejected. Pending
-   * acquires reject with `TicketClosed`, or with `TicketIndeterminate` if their outcome is unknown. Every lock that a
-   * ticket still holds is released, so first detach any lock that must outlive the client. Idempotent.
+   * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
+   * `TicketIndeterminate` if their outcome is unknown. Idempotent.
+   *
+   * A running `withLock`, `await using` or `using` block is notified through its signal and has 5 s to finish; after
+   * that, its lease is left to expire. Every other ticket is released, which takes at most 5 s, or 2 s if no server
+   * responds. First detach any lock that must outlive the client.
    */
   close() {
     this.#closed ??= this.#bridge.close();
@@ -409,13 +464,14 @@ function acquireParams(keys, wait, lease) {
     if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
-  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining, signal } = options;
-  const { throwOnReleaseError = false } = options;
+  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
+  const { throwOnReleaseError = false, signal } = options;
   return {
     keys,
     wait: input.seconds('wait', waitSecs),
     lease: input.seconds('lease', leaseSecs),
-    minRemaining: minRemaining === undefined ? undefined : input.seconds('minRemaining', minRemaining),
+    minRemaining: input.seconds('minRemaining', minRemaining),
+    holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
     throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
     signal: input.signal(signal),
   };
@@ -432,4 +488,14 @@ function splitKeep(options) {
   return [acquireOptions, keep === undefined ? undefined : input.seconds('keep', keep)];
 }
 
-module.exports = { TicketBroker };
+/**
+ * Maps any name to a valid key, with the same result in every language. A valid key (1 to 128 bytes of UTF-8 without a
+ * space, CR or LF) is returned unchanged. Any other name becomes a readable prefix followed by a hash.
+ *
+ * @param {string | Uint8Array} name
+ */
+function keyFor(name) {
+  return native.keyFor(input.bytes('name', name));
+}
+
+module.exports = { TicketBroker, keyFor };

@@ -6,7 +6,7 @@
  * @import { Failure } from './native.js'
  * @import { Ticket } from './ticket.js'
  *
- * @typedef {(uncertain: object, timeout: number) => Promise<Ticket | null>} Verify
+ * @typedef {(unresolved: object, timeout: number) => Promise<Ticket | null>} Verify
  */
 
 /**
@@ -18,14 +18,30 @@
  */
 
 /**
+ * Why a lock was lost. The names are the same in every language, and later versions may add more.
+ * - `time_limit`: the `keep` time limit was reached
+ * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
+ * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
+ * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
+ * - `not_held`: the lock was released elsewhere, for example by an operator
+ * - `closed`: the client was closed
+ *
+ * @typedef {'time_limit' | 'lease_expiring' | 'renewal_rejected' | 'renewal_unconfirmed' | 'not_held' | 'closed' |
+ *   (string & {})} LossReason
+ */
+
+/**
  * The context of an error.
  *
  * @typedef {object} TicketErrorAbout
  * @property {string | undefined} [key]
  * @property {bigint | undefined} [owner]
  * @property {bigint | undefined} [token]
+ * @property {LossReason | undefined} [reason]
  * @property {readonly TicketError[] | undefined} [others]
  */
+
+const { transientKinds } = require('./native.js').constants();
 
 /**
  * The base class of all Ticketing errors. No lock was acquired, unless the subclass says that the outcome is unknown.
@@ -49,7 +65,7 @@ class TicketError extends Error {
    */
   constructor(message, about = {}) {
     super(message);
-    const { key, owner, token, others = [] } = about;
+    const { key, owner, token, reason, others = [] } = about;
     this.#others = others;
     if (key !== undefined) {
       /**
@@ -75,6 +91,19 @@ class TicketError extends Error {
        */
       this.token = token;
     }
+    if (reason !== undefined) {
+      /**
+       * Why the lock was lost, if this error reports a loss.
+       *
+       * @readonly
+       */
+      this.reason = reason;
+    }
+  }
+
+  /** Whether the same call may succeed later, without a change to the program or its configuration. */
+  get transient() {
+    return transientKinds.includes(this.code);
   }
 
   /** The errors for the other locks of a multi-lock call. */
@@ -88,9 +117,9 @@ class TicketError extends Error {
    * @returns {object}
    */
   toJSON() {
-    const { name, code, message, key } = this;
+    const { name, code, message, key, reason } = this;
     const others = this.others.length > 0 ? this.others : undefined;
-    return { name, code, message, key, owner: this.owner?.toString(), token: this.token?.toString(), others };
+    return { name, code, message, key, owner: this.owner?.toString(), token: this.token?.toString(), reason, others };
   }
 }
 
@@ -239,10 +268,10 @@ const byCode = new Map(Object.values(kinds).map((Kind) => [new Kind('').code, Ki
  *
  * @type {(failure: Failure, verify?: Verify) => Error}
  */
-function errorOf({ code, message, uncertain, others, ...context }, verify) {
+function errorOf({ code, message, unresolved, others, ...context }, verify) {
   const about = { ...context, others: others?.map((other) => /** @type {TicketError} */ (errorOf(other))) };
-  if (uncertain && verify) {
-    return TicketIndeterminate.withVerifier((timeout) => verify(uncertain, timeout), message, about);
+  if (unresolved && verify) {
+    return TicketIndeterminate.withVerifier((timeout) => verify(unresolved, timeout), message, about);
   }
   const Kind = byCode.get(code);
   // An internal bug has no error kind, because the caller cannot handle it.

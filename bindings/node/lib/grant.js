@@ -16,7 +16,7 @@ function json({ key, token, owner, domain }, remaining) {
   return { key, token: token.toString(), owner: owner.toString(), domain, remaining };
 }
 
-/** A held lock as plain data. Release it with `TicketBroker.release(key, token)`. */
+/** A held lock as plain data. Pass it, or its JSON form, to `TicketBroker.adopt` in any process or language. */
 class Grant {
   /**
    * @internal

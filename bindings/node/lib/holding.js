@@ -2,11 +2,11 @@
 
 const { TicketNotHeld, errorOf } = require('./errors.js');
 const input = require('./input.js');
-const { nameOf } = require('./names.js');
+const { Kept } = require('./kept.js');
 const { warn } = require('./warnings.js');
 
 const UNCLONEABLE = Symbol(
-  'a ticket cannot be sent to another thread: send its key and token, or the result of detach()',
+  'a ticket cannot be sent to another thread: send the result of detach(), and adopt it there',
 );
 
 /** The base class of `Ticket` and `Tickets`, which implements renewal, release and loss notification. */
@@ -19,10 +19,28 @@ class Holding {
    */
   uncloneable = UNCLONEABLE;
   #bridge;
-  #keys;
-  #held;
+  #handle;
   #throwOnReleaseError;
   #consumed = false;
+  /** @type {import('./monitor.js').Monitor | undefined} */
+  #monitor;
+
+  // `using` and `await using` read the dispose method at the declaration, which is where their block starts. The getter
+  // must not throw, because an explicit call at the end of the work also reads it.
+  static {
+    for (const symbol of [Symbol.dispose, Symbol.asyncDispose]) {
+      const dispose = Reflect.get(this.prototype, symbol);
+      Object.defineProperty(this.prototype, symbol, {
+        get() {
+          if (#handle in this && !this.#consumed) this.#bridge.core.enterIfHeld(this.#handle.number);
+          return dispose;
+        },
+        set(value) {
+          Object.defineProperty(this, symbol, { value, writable: true, configurable: true });
+        },
+      });
+    }
+  }
 
   /**
    * If the ticket is garbage-collected while held, its lock is released.
@@ -30,15 +48,15 @@ class Holding {
    * @internal
    * @param {import('./bridge.js').Bridge} bridge
    * @param {string | readonly string[]} keys
-   * @param {import('./outcomes.js').Held} held
+   * @param {import('./handle.js').Handle} handle
    * @param {boolean} throwOnReleaseError
    */
-  constructor(bridge, keys, held, throwOnReleaseError) {
+  constructor(bridge, keys, handle, throwOnReleaseError) {
+    handle.keys = keys;
     this.#bridge = bridge;
-    this.#keys = keys;
-    this.#held = held;
+    this.#handle = handle;
     this.#throwOnReleaseError = throwOnReleaseError;
-    bridge.watch(this, keys, held);
+    bridge.tracker.add(this, handle);
   }
 
   /**
@@ -48,25 +66,26 @@ class Holding {
    * @template {Holding} H
    * @template T
    * @param {H} ticket
-   * @param {(ticket: H, signal?: any) => T | PromiseLike<T>} section
+   * @param {(ticket: H, signal: AbortSignal) => T | PromiseLike<T>} section
    * @param {number | undefined} [upTo] The auto-renewal limit, in seconds.
    */
   static async hold(ticket, section, upTo) {
-    // The event loop may have been blocked since the ticket was delivered.
-    const leaseFailure = ticket.#bridge.core.checkLease(ticket.#held.number);
-    if (leaseFailure) {
+    const [bridge, handle] = [ticket.#bridge, ticket.#handle];
+    const failure = bridge.core.enter(handle.number);
+    if (failure) {
       ticket[Symbol.dispose]();
-      throw errorOf(leaseFailure);
+      throw errorOf(failure);
     }
     let result;
     try {
-      result = await (upTo === undefined ? section(ticket) : section(ticket, ticket.keep(upTo).signal));
+      ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
+      result = await section(ticket, ticket.#monitor.signal);
     } catch (error) {
       // The critical section's error takes precedence over a release error.
-      await ticket.#exitScope(false, 'release failed after the critical section threw');
+      await ticket.#exitBlock(false, 'release failed after the critical section threw');
       throw error;
     }
-    await ticket.#exitScope(ticket.#throwOnReleaseError);
+    await ticket.#exitBlock(ticket.#throwOnReleaseError);
     return result;
   }
 
@@ -80,12 +99,27 @@ class Holding {
   static detach(ticket) {
     if (ticket.#consumed) throw ticket.#notHeld();
     ticket.#consumed = true;
-    return ticket.#bridge.detach(ticket, ticket.#held);
+    return ticket.#bridge.detach(ticket.#handle);
   }
 
   /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
   get domain() {
-    return this.#held.domain;
+    return this.#handle.domain;
+  }
+
+  /**
+   * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
+   * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
+   * This is the signal that `withLock` passes to its callback.
+   *
+   * @type {AbortSignal}
+   */
+  get signal() {
+    if (this.#consumed) return this.#monitor?.signal ?? new AbortController().signal;
+    this.#monitor ??= this.#bridge.monitor(this.#handle);
+    this.#bridge.promoted(this.#handle);
+    this.#monitor.poll();
+    return this.#monitor.signal;
   }
 
   /**
@@ -93,7 +127,7 @@ class Holding {
    * this is the shortest lease.
    */
   remaining() {
-    return this.#consumed ? 0 : this.#bridge.core.remaining(this.#held.number);
+    return this.#consumed ? 0 : this.#bridge.core.remaining(this.#handle.number);
   }
 
   /**
@@ -115,7 +149,7 @@ class Holding {
   async renew(lease) {
     const secs = input.seconds('lease', lease);
     if (this.#consumed) throw this.#notHeld();
-    await this.#bridge.ask((core, number) => core.renew(number, this.#held.number, secs));
+    await this.#bridge.call((core, number) => core.renew(number, this.#handle.number, secs));
   }
 
   /**
@@ -124,7 +158,8 @@ class Holding {
    * the loss of the lock, or of any one of multiple locks.
    *
    * Throws `TicketUnsupported` if the server does not renew leases, `TicketInvalidInput` if auto-renewal is already
-   * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed.
+   * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed. Emits a
+   * process warning if `upTo` exceeds the server's `--max-hold`.
    *
    * ```js
    * const { signal } = ticket.keep(6 * 3600);
@@ -137,7 +172,7 @@ class Holding {
   keep(upTo) {
     const secs = input.seconds('upTo', upTo);
     if (this.#consumed) throw this.#notHeld();
-    return this.#bridge.keep(this.#held, secs, nameOf(this.#keys), this.#errorContext());
+    return new Kept(this, this.#bridge.keep(this.#handle, secs));
   }
 
   /**
@@ -152,32 +187,33 @@ class Holding {
   release() {
     if (this.#consumed) return Promise.reject(this.#notHeld());
     this.#consumed = true;
-    return this.#bridge.release(this, this.#held);
+    return this.#bridge.release(this.#handle, false);
   }
 
   /**
-   * Calls `release`, for `await using`. Has no effect if the ticket was released or detached. A failed release does not
-   * undo the work, so it only emits a warning, unless the acquire set `throwOnReleaseError`.
+   * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
+   * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
    */
   async [Symbol.asyncDispose]() {
-    await this.#exitScope(this.#throwOnReleaseError);
+    await this.#exitBlock(this.#throwOnReleaseError);
   }
 
-  /** Releases the lock in the background, for `using`. Does not report whether the lock was still held. */
+  /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
   [Symbol.dispose]() {
     if (this.#consumed) return;
     this.#consumed = true;
-    this.#bridge.giveBack(this.#held, this);
+    this.#bridge.discard(this.#handle);
   }
 
   /**
    * @param {boolean} throws
    * @param {string} [context] The prefix of the warning message.
    */
-  async #exitScope(throws, context = 'release failed after the critical section completed') {
+  async #exitBlock(throws, context = 'release failed after the critical section completed') {
     if (this.#consumed) return;
+    this.#consumed = true;
     try {
-      await this.release();
+      await this.#bridge.release(this.#handle, true);
     } catch (error) {
       if (throws) throw error;
       const { message } = /** @type {Error} */ (error);
@@ -186,14 +222,7 @@ class Holding {
   }
 
   #notHeld() {
-    return new TicketNotHeld(`${nameOf(this.#keys)}: the ticket was already released or detached`, this.#errorContext());
-  }
-
-  // The error context, which is empty for multiple locks.
-  #errorContext() {
-    if (typeof this.#keys !== 'string') return {};
-    const { owner, token } = this.#held;
-    return { key: this.#keys, owner, token };
+    return new TicketNotHeld(`${this.#handle.name}: the ticket was already released or detached`, this.#handle.context);
   }
 }
 

@@ -42,6 +42,8 @@
  * @typedef {Omit<BrokerOptions, 'addrs'>} ConnectOptions
  */
 
+const { isStringObject } = require('node:util').types;
+
 const { TicketInvalidInput } = require('./errors.js');
 
 /** @type {(name: string, expected: string, value: unknown) => TypeError} */
@@ -59,20 +61,33 @@ function text(name, value) {
 }
 
 /**
- * Collects at most `max + 1` keys, so that the core rejects an oversized or infinite iterable. A string is rejected
- * because it would yield one key per character.
+ * Collects at most `max + 1` keys, so that the core rejects an oversized or infinite iterable. A string, even a boxed
+ * one, is rejected because it would yield one key per character.
  *
  * @type {(value: any, max: number) => string[]}
  */
 function keys(value, max) {
   const expected = "an iterable of strings, such as ['a', 'b']";
-  if (typeof value === 'string' || typeof value?.[Symbol.iterator] !== 'function') throw typeError('keys', expected, value);
+  if (typeof value === 'string' || isStringObject(value)) throw typeError('keys', expected, '');
+  if (typeof value?.[Symbol.iterator] !== 'function') throw typeError('keys', expected, value);
   const collected = [];
   for (const key of value) {
     collected.push(text('each key', key));
     if (collected.length > max) break;
   }
   return collected;
+}
+
+/**
+ * Returns the JSON text of a grant or a list of grants, which the core parses.
+ *
+ * @type {(value: unknown) => string}
+ */
+function grantJson(value) {
+  if (typeof value === 'string') return text('grant', value);
+  if (typeof value !== 'object' || value === null) throw typeError('grant', 'a Grant, an array of grants, or JSON text', value);
+  // A grant that was posted to a worker has lost its `toJSON`.
+  return JSON.stringify(value, (_, field) => (typeof field === 'bigint' ? field.toString() : field));
 }
 
 /** @type {(name: string, value: unknown) => number} */
@@ -120,7 +135,7 @@ function options(what, value, known) {
   return value;
 }
 
-/** @type {(value: unknown) => import('./native.js').Tls | undefined} */
+/** @type {(value: unknown) => object | undefined} */
 function tls(value) {
   if (value === undefined || value === false) return undefined;
   if (value === true) return { dangerouslyAcceptAnyCertificate: false };
@@ -143,7 +158,7 @@ function count(name, value) {
   return value;
 }
 
-/** @type {(value: unknown) => import('./native.js').Settings} */
+/** @type {(value: unknown) => object} */
 function settings(value) {
   const known = ['addrs', 'secret', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'token'];
   const { addrs, secret, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('options', value, known);
@@ -169,4 +184,4 @@ function signal(value) {
   return value;
 }
 
-module.exports = { count, flag, keys, options, seconds, settings, signal, text, typeError, u64 };
+module.exports = { bytes, flag, grantJson, keys, options, seconds, settings, signal, text, typeError, u64 };

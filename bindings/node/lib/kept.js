@@ -1,29 +1,22 @@
 'use strict';
 
-/** @import { TicketErrorAbout } from './errors.js' */
-
-const { TicketNotHeld } = require('./errors.js');
-
-/** The auto-renewal of one or more locks. It does not keep the ticket alive: also keep a reference to the ticket. */
+/** The auto-renewal of one or more locks. It keeps its ticket from being garbage-collected; its signal does not. */
 class Kept {
-  #name;
-  #about;
-  #controller = new AbortController();
-  /** @type {any} */
-  #resolveLost;
+  // Never read: the reference keeps the ticket alive.
+  #ticket;
+  #monitor;
   /** @type {Promise<boolean>} */
-  #lost = new Promise((resolve) => {
-    this.#resolveLost = resolve;
-  });
+  #lost;
 
   /**
    * @internal
-   * @param {string} name The name of the lock or lock set in messages.
-   * @param {TicketErrorAbout} about
+   * @param {object} ticket
+   * @param {import('./monitor.js').Monitor} monitor
    */
-  constructor(name, about) {
-    this.#name = name;
-    this.#about = about;
+  constructor(ticket, monitor) {
+    this.#ticket = ticket;
+    this.#monitor = monitor;
+    this.#lost = new Promise((resolve) => (monitor.onEnd = resolve));
   }
 
   /**
@@ -34,7 +27,17 @@ class Kept {
    * @type {AbortSignal}
    */
   get signal() {
-    return this.#controller.signal;
+    return this.#monitor.signal;
+  }
+
+  /**
+   * Why the lock was lost, if it was. This is current even while the event loop is blocked.
+   *
+   * @type {import('./errors.js').LossReason | undefined}
+   */
+  get reason() {
+    this.#monitor.poll();
+    return this.signal.reason?.reason;
   }
 
   /**
@@ -43,21 +46,6 @@ class Kept {
    */
   lost() {
     return this.#lost;
-  }
-
-  /** @internal */
-  giveBack() {
-    this.#resolveLost(false);
-  }
-
-  /**
-   * @internal
-   * @param {string} reason
-   * @param {new (message: string, about: TicketErrorAbout) => Error} [Kind]
-   */
-  lose(reason, Kind = TicketNotHeld) {
-    this.#controller.abort(new Kind(`${this.#name} was lost: ${reason}`, this.#about));
-    this.#resolveLost(true);
   }
 }
 

@@ -4,54 +4,38 @@
 // platform package.
 
 /**
- * The addon's exports, documented in `src/core.rs` and `src/local_server.rs`.
+ * The addon's exports, documented in `src/`.
  *
  * @typedef {object} Native
- * @property {() => { version: string, wait: number, lease: number, together: number, kinds: string[] }} constants
- * @property {(settings: Settings, deliver: () => void) => any} start A `Core`, or a `Failure`.
+ * @property {() => { version: string, wait: number, lease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
+ * @property {(name: Uint8Array) => string} keyFor
+ * @property {(settings: object, deliver: () => void) => any} start A `Core`, or a `Failure`.
  * @property {new () => Core} Core
- * @property {() => LocalServer} startLocalServer
+ * @property {() => { address: string, stop(): void }} startLocalServer
  *
  * @typedef {object} Core
- * @property {(submissions: Float64Array, count: number, keys: string) => void} begin
- * @property {(number: number, keys: readonly string[], wait: number, lease: number, minRemaining: number) => void} acquireAll
- * @property {(number: number, key: string, of: number | undefined) => void} place
+ * @property {(records: Float64Array, count: number, keys: string) => void} submitBatch
+ * @property {() => Int32Array} drain
+ * @property {(number: number) => bigint | number[] | Failure | undefined} claim
+ * @property {(number: number, keys: readonly string[], args: number[]) => void} acquireAll
+ * @property {(number: number, json: string, isList: boolean, lease: number) => void} adopt
+ * @property {(number: number, key: string, acquire: number | undefined) => void} position
  * @property {(number: number, key: string, token: bigint) => void} releaseToken
- * @property {(number: number, uncertain: object, timeout: number) => void} verify
+ * @property {(number: number, unresolved: object, timeout: number) => void} verify
  * @property {(number: number, timeout: number) => void} waitReady
- * @property {(number: number) => void} close
- * @property {() => void} end
- * @property {(number: number) => [key: string, token: bigint, owner: bigint][]} locks
- * @property {(number: number) => number} remaining
  * @property {(number: number, ticket: number, lease: number) => void} renew
- * @property {(ticket: number, upTo: number) => Failure | null} keep
- * @property {(ticket: number) => boolean} isLost
- * @property {(number: number) => number[]} detach
- * @property {(number: number) => Failure | null} checkLease
- * @property {(number: number) => boolean} giveBack
+ * @property {(number: number) => void} close
+ * @property {() => void} free
+ * @property {(number: number, ticket: number, upTo?: number) => string | Failure | null} monitor
+ * @property {(monitor: number) => Failure | null} loss
+ * @property {(ticket: number) => Failure | null} enter
+ * @property {(ticket: number) => void} enterIfHeld
+ * @property {(ticket: number) => number} remaining
+ * @property {(ticket: number) => [key: string, token: bigint, owner: bigint][]} locks
+ * @property {(ticket: number) => number[]} detach
+ * @property {(ticket: number) => void} discard
  * @property {() => Connection[]} connections
  * @property {(alive: boolean) => void} keepAlive
- * @property {() => [BigUint64Array, ...any[]]} take
- *
- * @typedef {object} LocalServer
- * @property {string} address
- * @property {() => void} stop
- *
- * @typedef {object} Settings
- * @property {string[]} addresses
- * @property {Buffer | undefined} secret
- * @property {Buffer | undefined} token
- * @property {Tls | undefined} tls
- * @property {string | undefined} expectDomain
- * @property {number | undefined} maxPending
- * @property {boolean | undefined} [onlyConfigured]
- * @property {string | undefined} [clientName]
- *
- * @typedef {object} Tls
- * @property {string | undefined} [caFile]
- * @property {Buffer | undefined} [caPem]
- * @property {string | undefined} [serverName]
- * @property {boolean} dangerouslyAcceptAnyCertificate
  *
  * @typedef {object} Connection
  * @property {string} address
@@ -65,11 +49,12 @@
  * @typedef {object} Failure
  * @property {string} code
  * @property {string} message
- * @property {string} [key]
- * @property {bigint} [owner]
- * @property {bigint} [token]
+ * @property {string | undefined} [key]
+ * @property {bigint | undefined} [owner]
+ * @property {bigint | undefined} [token]
  * @property {Failure[]} [others]
- * @property {object} [uncertain]
+ * @property {string} [reason]
+ * @property {object} [unresolved]
  */
 
 const fs = require('node:fs');
@@ -84,23 +69,23 @@ const requireAddon = createRequire(__filename);
 
 /** @returns {Native} */
 function load() {
-  const here = platform();
-  const file = `ticketing.${here}.node`;
+  const suffix = platform();
+  const file = `ticketing.${suffix}.node`;
   const built = [path.join(__dirname, '..', file), path.join(__dirname, file)].find(fs.existsSync);
   if (built !== undefined) return requireAddon(built);
-  if (PREBUILT.includes(here)) {
+  if (PREBUILT.includes(suffix)) {
     try {
-      return requireAddon(`ticketing-${here}`);
+      return requireAddon(`ticketing-${suffix}`);
     } catch (error) {
       const message =
-        `cannot load the native addon package ticketing-${here}. ` +
+        `cannot load the native addon package ticketing-${suffix}. ` +
         'It is an optional dependency: install without --omit=optional, on the platform that runs the program. ' +
         `If you use a bundler, copy ${file} next to the bundle`;
       throw new Error(message, { cause: error });
     }
   }
   throw new Error(
-    `ticketing has no prebuilt native addon for ${here} (available: ${PREBUILT.join(', ')}). ` +
+    `ticketing has no prebuilt native addon for ${suffix} (available: ${PREBUILT.join(', ')}). ` +
       'To build from source, see "Other platforms" in docs/node.md in the repository',
   );
 }

@@ -13,19 +13,19 @@ const inspect = Symbol.for('nodejs.util.inspect.custom');
  */
 class Ticket extends Holding {
   #key;
-  #held;
+  #handle;
 
   /**
    * @internal
    * @param {import('./bridge.js').Bridge} bridge
    * @param {string} key
-   * @param {import('./outcomes.js').Held} held
+   * @param {import('./handle.js').Handle} handle
    * @param {boolean} throwOnReleaseError
    */
-  constructor(bridge, key, held, throwOnReleaseError) {
-    super(bridge, key, held, throwOnReleaseError);
+  constructor(bridge, key, handle, throwOnReleaseError) {
+    super(bridge, key, handle, throwOnReleaseError);
     this.#key = key;
-    this.#held = held;
+    this.#handle = handle;
   }
 
   /** The lock key. */
@@ -35,17 +35,17 @@ class Ticket extends Holding {
 
   /** The fencing token, which is greater than that of every earlier grant in the domain, for any key. */
   get token() {
-    return this.#held.token;
+    return this.#handle.token;
   }
 
   /** The owner ID that identifies the acquire to the server. */
   get owner() {
-    return this.#held.owner;
+    return this.#handle.owner;
   }
 
   /**
-   * Converts the ticket to plain data, to hand the lock to another process. The lock is then held until it is released
-   * by token or its lease expires.
+   * Converts the ticket to plain data, to hand the lock to another process. The lock stays held until it is adopted,
+   * it is released by token, or its lease expires.
    */
   detach() {
     const [remaining = 0] = Holding.detach(this);

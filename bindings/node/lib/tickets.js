@@ -33,12 +33,12 @@ class Tickets extends Holding {
   /**
    * @internal
    * @param {import('./bridge.js').Bridge} bridge
-   * @param {import('./outcomes.js').Held} held
+   * @param {import('./handle.js').Handle} handle
    * @param {boolean} throwOnReleaseError
    */
-  constructor(bridge, held, throwOnReleaseError) {
-    const locks = bridge.core.locks(held.number);
-    super(bridge, locks.map(([key]) => key), held, throwOnReleaseError);
+  constructor(bridge, handle, throwOnReleaseError) {
+    const locks = bridge.core.locks(handle.number);
+    super(bridge, locks.map(([key]) => key), handle, throwOnReleaseError);
     this.#locks = locks;
     this.#tokens = new Map(locks.map(([key, token]) => [key, token]));
   }
@@ -53,8 +53,8 @@ class Tickets extends Holding {
   }
 
   /**
-   * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock is then held until it
-   * is released by token or its lease expires.
+   * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock stays held until it is
+   * adopted, it is released by token, or its lease expires.
    */
   detach() {
     const { domain } = this;

@@ -1,27 +1,24 @@
 //! Fault injection for tests.
 
-#![allow(clippy::panic, reason = "that is the mistake")]
+#![allow(clippy::panic, reason = "the panic is the injected fault")]
 
 use napi_derive::napi;
-use ticketing::TicketError;
 
-use crate::core::Core;
+use crate::client::Core;
 
 #[napi]
 impl Core {
     /// Panics in a call from JavaScript.
     #[napi(catch_unwind)]
-    pub fn panic_here(&self) {
+    pub fn panic_on_js_thread(&self) {
         panic!("injected panic on the JavaScript thread");
     }
 
     /// Panics on the client thread during a call.
     #[napi(catch_unwind)]
-    pub fn panic_there(&self, number: u32) -> napi::Result<()> {
-        self.call(number, panics())
+    pub fn panic_on_client_thread(&mut self, number: u32) {
+        self.submit(number, |client, _| {
+            Ok(client.inject(async { panic!("injected panic on the client thread") }))
+        });
     }
-}
-
-async fn panics() -> Result<(), TicketError> {
-    panic!("injected panic on the client thread");
 }

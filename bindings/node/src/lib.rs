@@ -1,32 +1,31 @@
 //! The native layer of the Ticketing client for Node.js.
 //!
-//! All client logic is in the `ticketing` crate and runs on a dedicated thread. Numbered requests arrive
-//! in batches (`Submissions`), in-flight calls and held tickets are tracked here (`CallTable`), and
-//! `Outcome`s return to the JavaScript thread in batches (`Completions`). Promises, signals, error
-//! classes and disposal are implemented in `lib/`.
+//! It converts between JavaScript and [`ticketing::bridge`]. JavaScript numbers each call, and the call, then
+//! its ticket, is stored under that number (`slots`). Acquires and releases arrive in batches
+//! (`submissions`). Promises, signals, error classes and disposal are implemented in `lib/`.
 //!
 //! Each Node environment (the main thread and each worker) has its own objects. When one exits, Node
 //! finalizes them, which is the only cleanup needed: requests are cancelled, tickets are released, and
 //! the client closes.
 
-#![allow(unsafe_code, reason = "the macros of napi expand to it; what is written here says why")]
-#![allow(clippy::needless_pass_by_value, reason = "arguments of JavaScript come as values")]
-#![allow(unreachable_pub, reason = "the macros of napi want it on what they export")]
+#![allow(unsafe_code, reason = "the napi macros expand to unsafe code")]
+#![allow(clippy::needless_pass_by_value, reason = "napi passes arguments by value")]
+#![allow(unreachable_pub, reason = "the napi macros require exported items to be public")]
 
-mod call_table;
-mod completions;
-mod core;
+mod client;
 mod failure;
 #[cfg(feature = "seeded-faults")]
 mod faults;
+mod fencing;
 mod local_server;
-mod outcome;
 mod settings;
+mod slots;
 mod submissions;
+mod waker;
 
 use napi_derive::napi;
-use ticketing::embed::MULTI_LOCK_KEYS;
-use ticketing::{AcquireOptions, ErrorKind};
+use ticketing::ErrorKind;
+use ticketing::bridge::{AcquireArgs, MAX_KEY_LIST};
 
 /// Constants that JavaScript shares with the core.
 #[napi(object, object_from_js = false)]
@@ -37,22 +36,32 @@ pub struct Constants {
     pub wait: f64,
     /// The default of `lease`, in seconds.
     pub lease: f64,
-    /// The maximum number of locks in a multi-lock acquire.
-    pub together: u32,
+    /// The length limit of a key list, including duplicates.
+    pub max_key_list: u32,
     /// The language-independent name of every error kind.
     pub kinds: Vec<&'static str>,
+    /// The names of the transient kinds.
+    pub transient_kinds: Vec<&'static str>,
 }
 
 /// Returns the constants that JavaScript shares with the core.
 #[napi(catch_unwind)]
 #[must_use]
 pub fn constants() -> Constants {
-    let AcquireOptions { wait, lease, .. } = AcquireOptions::default();
+    let (AcquireArgs { wait, lease, .. }, kinds) = (AcquireArgs::default(), ErrorKind::ALL.into_iter());
     Constants {
         version: env!("CARGO_PKG_VERSION"),
-        wait: wait.as_secs_f64(),
-        lease: lease.as_secs_f64(),
-        together: u32::try_from(*MULTI_LOCK_KEYS.end()).unwrap_or(u32::MAX),
-        kinds: ErrorKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+        wait,
+        lease,
+        max_key_list: u32::try_from(MAX_KEY_LIST).unwrap_or(u32::MAX),
+        kinds: kinds.clone().map(ErrorKind::as_str).collect(),
+        transient_kinds: kinds.filter(|kind| kind.is_transient()).map(ErrorKind::as_str).collect(),
     }
+}
+
+/// Maps any name to a valid key.
+#[napi(catch_unwind)]
+#[must_use]
+pub fn key_for(name: &[u8]) -> String {
+    ticketing::key_for(name)
 }

@@ -279,6 +279,72 @@ test('a detached grant is released by key and token', async (t) => {
   assert.deepEqual([error.key, error.token], ['k', grant.token]);
 });
 
+test('a grant is adopted in each of its forms', async (t) => {
+  const broker = await start(t);
+  const other = connect(t, broker.server.addr);
+  const forms = [(grant) => grant, JSON.stringify, (grant) => JSON.parse(JSON.stringify(grant)), structuredClone];
+  for (const form of forms) {
+    const grant = (await broker.acquire('k', { lease: 10 })).detach();
+    const ticket = await other.adopt(form(grant));
+    assert.ok(ticket instanceof Ticket && ticket.remaining() > 30);
+    assert.deepEqual([ticket.key, ticket.token, ticket.owner, ticket.domain], ['k', grant.token, grant.owner, grant.domain]);
+    await ticket.renew(120);
+    await ticket.release();
+    assert.ok((await failure(other.adopt(form(grant)))) instanceof TicketNotHeld);
+
+    for (const keys of [['a'], ['a', 'b']]) {
+      const tickets = await broker.acquireAll(keys, { lease: 10 });
+      const adopted = await other.adopt(form(tickets.detach()), { lease: 120 });
+      assert.deepEqual(adopted.tokens, tickets.tokens);
+      assert.ok(adopted.remaining() > 60);
+      await adopted.release();
+    }
+  }
+});
+
+test('adopt rejects an invalid argument and names it', async (t) => {
+  const broker = await start(t);
+  const ticket = await broker.acquire('k');
+  const cases = [
+    ...[undefined, null, 7, ticket, [ticket]].map((grant) => [[grant], TypeError, /grant/]),
+    ...['', '{', {}, [], [7], { key: 'k' }, { key: 'k', token: -1n }].map((grant) => [[grant], TicketInvalidInput, /grant/]),
+    ...['60', { wait: 5 }].map((lease) => [[ticket.toJSON(), lease], TypeError, /lease/]),
+    ...[0, 251, NaN].map((lease) => [[ticket.toJSON(), lease], TicketInvalidInput, /lease/]),
+  ];
+  for (const [args, Kind, message] of cases) {
+    const error = await failure(broker.adopt(...args));
+    assert.ok(error instanceof Kind && message.test(error.message), `${inspect(args)}: ${error}`);
+  }
+  await ticket.release();
+});
+
+test('holdAtLeast delays the release of every acquire form', async (t) => {
+  const broker = await start(t);
+  const options = { holdAtLeast: 2 };
+  const forms = {
+    a: async () => (await broker.acquire('a', options)).release(),
+    b: async () => (await broker.tryAcquire('b', options)).release(),
+    c: async () => (await broker.acquireAll(['c'], options)).release(),
+    d: () => broker.withLock('d', options, () => {}),
+  };
+  const started = performance.now();
+  const check = async ([key, run]) => {
+    await run();
+    await broker.withLock(key, () => assert.ok(performance.now() - started >= 2000, key));
+  };
+  await Promise.all(Object.entries(forms).map(check));
+});
+
+test('keyFor maps strings and bytes to valid keys', async (t) => {
+  const broker = await start(t);
+  assert.equal(ticketing.keyFor('seat:12'), 'seat:12');
+  for (const name of ['', 'Main Hall', 'é'.repeat(200)]) {
+    assert.equal(ticketing.keyFor(new TextEncoder().encode(name)), ticketing.keyFor(name));
+    await broker.withLock(ticketing.keyFor(name), () => {});
+  }
+  assert.throws(() => ticketing.keyFor(7), TypeError);
+});
+
 test('tickets, errors and connections support JSON and inspection', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
@@ -383,6 +449,9 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   for (const minRemaining of [-1, NaN, Infinity, 60.1]) {
     await expectInvalid(minRemaining, broker.acquire('k', { minRemaining }));
   }
+  for (const holdAtLeast of [-1, NaN, Infinity, 250.1]) {
+    await expectInvalid(holdAtLeast, broker.acquire('k', { holdAtLeast }), broker.acquireAll(['k'], { holdAtLeast }));
+  }
   for (const timeout of [-1, NaN, Infinity]) {
     await expectInvalid(timeout, broker.waitReady(timeout));
   }
@@ -405,6 +474,7 @@ test('an argument of the wrong type is a TypeError', async (t) => {
     broker.acquire('k', { lease: 5 }, 5),
     broker.acquire('k', { leese: 5 }),
     broker.acquire('k', { minRemaining: '1' }),
+    broker.acquire('k', { holdAtLeast: '1' }),
     broker.acquire('k', { signal: {} }),
     broker.acquire('k', { signal: { aborted: false, addEventListener() {} } }),
     broker.acquire('k', { signal: null }),
@@ -450,7 +520,7 @@ test('connect accepts separate addresses, an array, or a comma-separated string'
 test('optional arguments accept undefined', async (t) => {
   const { addr } = await startServer(t);
   const settings = { secret: undefined, token: undefined, tls: undefined, expectDomain: undefined, maxPending: undefined, onlyConfigured: undefined, clientName: undefined };
-  const options = { wait: undefined, lease: undefined, minRemaining: undefined, throwOnReleaseError: undefined, signal: undefined };
+  const options = { wait: undefined, lease: undefined, minRemaining: undefined, holdAtLeast: undefined, throwOnReleaseError: undefined, signal: undefined };
   for (const broker of [TicketBroker.connect([addr], undefined), TicketBroker.connect(addr, settings), new TicketBroker({ addrs: addr, ...settings })]) {
     await broker.waitReady(undefined);
     await broker.withLock('k', undefined, () => {});
@@ -480,8 +550,16 @@ test('the client authenticates with a secret', async (t) => {
   await broker.close();
   const unauthorized = new TicketBroker({ addrs: server.addr, secret: 'another secret of 16+ bytes' });
   const error = await failure(unauthorized.acquire('k'));
-  assert.ok(error instanceof ticketing.TicketAuthError);
+  assert.ok(error instanceof ticketing.TicketAuthError && !error.transient);
   await unauthorized.close();
+});
+
+test('a secret that was read from a file may end with a line break', async (t) => {
+  for (const end of ['\n', '\r\n', '\r']) {
+    const secret = `the secret of this test${end}`;
+    const server = await startServer(t, '--client-secret-file', await secretFile(t, secret));
+    for (const form of [secret, Buffer.from(secret)]) await connect(t, server.addr, { secret: form }).withLock('k', () => {});
+  }
 });
 
 async function secretFile(t, secret) {
@@ -532,5 +610,6 @@ test('every core error kind has a class, shared by ESM and CommonJS', async () =
     assert.ok(error instanceof common[Kind.name] && error instanceof common.TicketError && error instanceof Error);
     assert.deepEqual([error.name, error.key, error.owner, error.token], [Kind.name, 'k', 1n, 2n]);
   }
+  assert.deepEqual([new TicketTimeout('').transient, new ticketing.TicketAuthError('').transient], [true, false]);
   assert.ok((await failure(new TicketIndeterminate('constructed directly').verify())) instanceof TicketInvalidInput);
 });

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 
-import { TicketBroker, TicketError, Tickets } from '../index.mjs';
+import { TicketBroker, TicketError, Tickets, keyFor } from '../index.mjs';
 import { binary, built, repository } from './support.mjs';
 
 const SERVER = binary('ticketing-scripted-server');
@@ -23,6 +24,10 @@ class Session {
   tickets = new Map();
   kept = new Map();
   errors = new Map();
+  /** For each running block, a function that ends it and returns its outcome. */
+  blocks = new Map();
+  /** For each block, a promise that resolves when it has ended. */
+  ended = new Map();
 
   /** Executes one scripted call and returns its outcome. */
   async call(call) {
@@ -50,8 +55,14 @@ class Session {
         this.tickets.get(call.of)?.[Symbol.dispose]();
         return { kind: 'done' };
       case 'detach':
-        this.tickets.get(call.of).detach();
-        return { kind: 'done' };
+        return { kind: 'done', json: JSON.stringify(this.tickets.get(call.of).detach()) };
+      case 'adopt':
+        return this.storeTicket(call, await this.brokers.get(call.broker).adopt(call.grant, seconds(call.lease)));
+      case 'key_for':
+        return { kind: 'key', key: keyFor(call.name) };
+      case 'exit':
+        await this.blocks.get(call.of)();
+        return { kind: 'released' };
       case 'remaining':
         return { kind: 'remaining', remaining_ms: this.tickets.get(call.of).remaining() * 1000 };
       case 'renew':
@@ -61,7 +72,7 @@ class Session {
         this.kept.set(call.of, this.tickets.get(call.of).keep(seconds(call.up_to)));
         return { kind: 'done' };
       case 'lost':
-        return { kind: (await this.kept.get(call.of).lost()) ? 'lost' : 'given_back' };
+        return this.lost(call.of);
       case 'verify': {
         const ticket = await this.errors.get(call.of).verify(Number(call.timeout));
         return ticket ? this.storeTicket(call, ticket) : { kind: 'not_acquired' };
@@ -83,13 +94,14 @@ class Session {
     // A JavaScript string cannot hold invalid UTF-8.
     if (call.key_hex !== undefined) return { kind: 'inexpressible' };
     const broker = this.brokers.get(call.broker);
-    const [wait, lease, minRemaining] = [call.wait, call.lease, call.min_remaining].map(seconds);
-    const begin = {
-      acquire: () => broker.acquire(call.key, { wait, lease, minRemaining }),
-      try_acquire: () => broker.tryAcquire(call.key, lease),
-      acquire_all: () => broker.acquireAll(call.keys, { wait, lease, minRemaining }),
+    const [wait, lease, minRemaining, holdAtLeast] = [call.wait, call.lease, call.min_remaining, call.hold_at_least].map(seconds);
+    const options = { wait, lease, minRemaining, holdAtLeast };
+    const start = {
+      acquire: () => broker.acquire(call.key, options),
+      try_acquire: () => broker.tryAcquire(call.key, { lease, holdAtLeast }),
+      acquire_all: () => broker.acquireAll(call.keys, options),
     };
-    const acquire = begin[call.call]();
+    const acquire = call.block ? this.enter(broker, call, options) : start[call.call]();
     this.acquires.set(call.id, acquire);
     try {
       return this.storeTicket(call, await acquire);
@@ -98,6 +110,32 @@ class Session {
       this.errors.set(call.id, error);
       throw error;
     }
+  }
+
+  /** Starts a block that runs until `exit`, and returns a cancellable promise of its ticket. */
+  enter(broker, call, options) {
+    const controller = new AbortController();
+    const entered = new Promise((resolve, reject) => {
+      const section = (ticket) =>
+        new Promise((finish) => {
+          this.blocks.set(call.id, () => {
+            finish();
+            return block;
+          });
+          resolve(ticket);
+        });
+      const block = broker.withLock(call.keys ?? call.key, { ...options, signal: controller.signal, throwOnReleaseError: true }, section);
+      block.catch(reject);
+      this.ended.set(call.id, block.catch(() => {}));
+    });
+    return Object.assign(entered, { cancel: () => controller.abort() });
+  }
+
+  async lost(id) {
+    const kept = this.kept.get(id);
+    const { signal } = kept ?? this.tickets.get(id);
+    if (!signal.aborted) await (kept?.lost() ?? Promise.race([once(signal, 'abort'), this.ended.get(id)]));
+    return signal.aborted ? { kind: 'lost', reason: signal.reason.reason } : { kind: 'given_back' };
   }
 
   storeTicket(call, ticket) {
@@ -112,6 +150,7 @@ class Session {
   }
 
   async close() {
+    for (const exit of this.blocks.values()) exit();
     await Promise.all([...this.brokers.values()].map((broker) => broker.close()));
   }
 }
@@ -145,9 +184,9 @@ function connectionFields({ address, open, extension, leads, node, lastError }) 
 
 function errorOutcome(error) {
   if (!(error instanceof TicketError)) throw error;
-  const { code, message, owner, token } = error;
+  const { code, message, owner, token, transient, reason } = error;
   const others = error.others.length > 0 ? error.others.map((other) => String(other.token)) : undefined;
-  return { kind: code, message, owner: owner?.toString(), token: token?.toString(), others };
+  return { kind: code, message, owner: owner?.toString(), token: token?.toString(), others, transient, reason };
 }
 
 /** Runs one case and returns its verdict. */

@@ -32,7 +32,7 @@ for (const page of PAGES) {
       const env = { ...process.env, TICKETING_CLIENT_SECRET: 'a secret of 16+ bytes', TICKETING_SERVERS: `${addr}, ${addr}` };
       const { code, text } = await new Process(t, process.execPath, [file], { env }).ended;
       assert.equal(code, 0, `${source}\n${text}`);
-      if (source.includes('our turn')) assert.match(text, /our turn, token \d+n/);
+      if (source.includes('acquired, token')) assert.match(text, /acquired, token \d+n/);
       for (const [, comment] of source.matchAll(/^console\.log\(await \w+\.catch.*\/\/ (\w+)$/gm)) assert.ok(text.includes(comment), text);
     }
   });
@@ -54,17 +54,12 @@ test('the TypeScript examples compile and run', async (t) => {
   for (const file of files) {
     const { code, text } = await new Process(t, process.execPath, [path.join(directory, file.replace('.mts', '.mjs'))]).ended;
     assert.equal(code, 0, text);
-    assert.match(text, /our turn, token \d+n/);
+    assert.match(text, /acquired, token \d+n/);
   }
 });
 
-test('docs/fencing.md contains the fence SQL and the error names', () => {
+test('docs/fencing.md contains the error names', () => {
   const page = readFileSync(path.join(repository, 'docs', 'fencing.md'), 'utf8');
-  const { dialects } = require('../lib/fencing/dialects.js');
-  const documented = examples('docs/fencing.md', 'sql').map((block) => block.trim());
-  for (const { create, raiseAndRead } of Object.values(dialects)) {
-    for (const statement of [create, ...raiseAndRead]) assert.ok(documented.includes(statement), statement);
-  }
   for (const name of Object.keys(require('../lib/fencing/errors.js'))) assert.ok(name === 'FencingError' || page.includes(`| \`${name}\``), name);
 });
 

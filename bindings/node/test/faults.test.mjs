@@ -28,13 +28,13 @@ test('a panic fails only its own call', { skip: !faulty && 'no TICKETING_FAULTY_
       const held = await broker.acquire('k', 30, 60);
       const waiting = broker.acquire('k', 60);
       for (let round = 0; round < 20; round += 1) {
-        const clientThreadError = await bridge.ask((core, number) => core.panicThere(number)).catch((error) => error);
+        const clientThreadError = await bridge.call((core, number) => core.panicOnClientThread(number)).catch((error) => error);
         if (!/panicked/.test(clientThreadError.message) || clientThreadError.code) throw clientThreadError;
-        const jsThreadError = await bridge.ask((core) => core.panicHere()).catch((error) => error);
+        const jsThreadError = await bridge.call((core) => core.panicOnJsThread()).catch((error) => error);
         if (!(jsThreadError instanceof Error)) throw new Error('no error');
       }
       // Both clients still work.
-      await bridge.ask((core, number) => core.waitReady(number, 30));
+      await bridge.call((core, number) => core.waitReady(number, 30));
       await held.release();
       await (await waiting).release();
       // Use stderr, like the panics, because the order across two pipes is undefined.

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 
 import { TicketClosed, TicketInvalidInput, TicketNotHeld, TicketTimeout, TicketUnsupported } from '../index.mjs';
-import { busy, connect, failure, failures, program, start, startServer, until } from './support.mjs';
+import { busy, connect, failure, failures, program, start, startServer, until, warnings } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 const index = require.resolve('../index.js');
@@ -40,6 +40,7 @@ test('a lock that is no longer held cannot be renewed', async (t) => {
   await until('the signal', () => signal.aborted);
   // Only the server's response sets this to 0: a lease that is about to expire still has time left.
   assert.equal(kept.remaining(), 0);
+  assert.equal(signal.reason.reason, 'not_held');
 });
 
 test('withLock does not run the callback if the server cannot renew', async (t) => {
@@ -119,8 +120,26 @@ test('auto-renewal stops at its time limit', async (t) => {
   const next = broker.acquire('k');
   assert.equal(await kept.lost(), true);
   assert.match(kept.signal.reason.message, /^lock "k" was lost: /);
+  assert.deepEqual([kept.reason, kept.signal.reason.reason], ['time_limit', 'time_limit']);
   await (await next).release();
   assert.ok((await failure(ticket.release())) instanceof TicketNotHeld);
+});
+
+test('a keep time beyond the maximum hold time emits a warning', async (t) => {
+  const broker = connect(t, (await startServer(t, '--max-hold', '600')).addr);
+  const emitted = warnings(t);
+  await broker.withLock('within', { keep: 600 }, () => {});
+  await broker.withLock('beyond', { keep: HOUR }, () => {});
+  await until('a warning', () => emitted.length > 0);
+  assert.deepEqual(emitted.map(({ name, code }) => [name, code]), [['TicketWarning', 'TICKETING_KEEP_EXCEEDS_MAX_HOLD']]);
+  assert.match(emitted[0].message, /^lock "beyond": .*--max-hold of 600 s/);
+});
+
+test('the reason of a loss is readable while the event loop is blocked', async (t) => {
+  const broker = await start(t);
+  const kept = (await broker.acquire('k', 30, 3)).keep(0);
+  busy(3);
+  assert.deepEqual([kept.reason, kept.signal.aborted], ['time_limit', true]);
 });
 
 test('a loss is reported even if the event loop was blocked until the release', async (t) => {
@@ -181,18 +200,14 @@ test('withLock auto-renews with the keep option', async (t) => {
   const { cause } = await failure(broker.withLock('k', { lease: 2, keep: 3 }, stop));
   assert.ok(cause instanceof TicketNotHeld);
 
-  const count = (...args) => args.length;
-  assert.equal(await broker.withLock('k', count), 1);
-  assert.equal(await broker.withLock('k', { lease: 5 }, count), 1);
-  assert.equal(await broker.withLock('k', { keep: undefined }, count), 1);
-
   const never = () => assert.fail('the callback ran');
   const rejected = [-1, NaN, '60', null].map((keep) => broker.withLock('k', { keep }, never));
   const codes = (await failures(rejected)).map(({ code }) => code);
   assert.deepEqual(codes, ['invalid_input', 'invalid_input', 'ERR_INVALID_ARG_TYPE', 'ERR_INVALID_ARG_TYPE']);
   // Only withLock accepts `keep`.
   assert.ok((await failure(broker.acquire('k', { keep: HOUR }))) instanceof TypeError);
-  await (await broker.tryAcquire('k')).release();
+  // The lost lock was left to expire.
+  await (await broker.acquire('k')).release();
 });
 
 test('auto-renewal does not keep the process alive or cause unhandled rejections', async (t) => {
@@ -208,6 +223,20 @@ test('auto-renewal does not keep the process alive or cause unhandled rejections
     console.log('lost', signal.aborted);
   `);
   assert.deepEqual(await ended, { code: 0, signal: null, text: 'lost true' });
+});
+
+test('a Kept object keeps its ticket from being collected', async (t) => {
+  const { ended } = await program(t, `
+    const kept = await broker.acquire('k').then((ticket) => ticket.keep(3600));
+    // This ticket is as old as the first one, so its collection shows that both were eligible.
+    const signal = await broker.acquire('other').then((ticket) => ticket.keep(3600).signal);
+    while (!signal.aborted) {
+      gc();
+      await new Promise((resolve) => setTimeout(resolve, 10));
+    }
+    console.log(kept.signal.aborted, await broker.tryAcquire('k').catch((error) => error.code));
+  `, { args: ['--expose-gc', '--no-warnings'] });
+  assert.deepEqual(await ended, { code: 0, signal: null, text: 'false timeout' });
 });
 
 test('collecting a ticket aborts its auto-renewal signal', async (t) => {

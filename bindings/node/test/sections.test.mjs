@@ -1,13 +1,14 @@
-// Critical sections start with enough lease time left, and their outcome reaches the caller.
+// Critical sections start with enough lease time left, hold their lock until they end, and report their outcome.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { transform } from 'esbuild';
 
-import { TicketInsufficientLease, TicketNotHeld } from '../index.mjs';
-import { busy, failure, run, start, startServer, until, warnings } from './support.mjs';
+import { Ticket, TicketClosed, TicketInsufficientLease, TicketNotHeld, TicketTimeout } from '../index.mjs';
+import { busy, connect, failure, run, start, startServer, until, warnings } from './support.mjs';
 
 test('a grant that ages while the event loop is blocked is released if too little lease remains', async (t) => {
   const broker = await start(t);
@@ -96,4 +97,98 @@ test('await using preserves the outcome of its block', async (t) => {
   const head = `import { TicketBroker } from './index.mjs'; const broker = TicketBroker.connect(${JSON.stringify(addr)});`;
   const { text } = await run(t, head + code, { args: ['--no-warnings'] });
   assert.equal(text, 'sold\nStaleToken\nTicketNotHeld');
+});
+
+/** Compiles a function that uses `using`, which Node.js 20 cannot parse. */
+async function compile(source) {
+  const { code } = await transform(`async function block(broker, keys, section) { ${source} }`, { target: 'node20' });
+  return new Function(`${code}; return block;`)();
+}
+
+const BLOCKS = {
+  withLock: (broker, keys, section) => broker.withLock(keys, (_, signal) => section(signal)),
+  'withLock with keep': (broker, keys, section) => broker.withLock(keys, { keep: 3600 }, (_, signal) => section(signal)),
+  'await using': await compile('await using held = await broker.acquireAll(keys); return await section(held.signal);'),
+  using: await compile('using held = await broker.acquire(keys[0]); return await section(held.signal);'),
+};
+
+for (const [name, block] of Object.entries(BLOCKS)) {
+  test(`close notifies a block and releases its lock only when it ends: ${name}`, async (t) => {
+    const broker = await start(t);
+    const other = connect(t, broker.server.addr);
+    const outside = await broker.acquire('outside');
+    let closing;
+    const result = await block(broker, ['k'], async (signal) => {
+      closing = broker.close();
+      assert.ok(signal.reason instanceof TicketClosed);
+      assert.equal(signal.reason.reason, 'closed');
+      // This shows that the shutdown has reached the tickets.
+      await other.withLock(outside.key, () => {});
+      assert.ok((await failure(other.tryAcquire('k'))) instanceof TicketTimeout);
+      return 'finished';
+    });
+    assert.equal(result, 'finished');
+    await closing;
+    await (await other.tryAcquire('k')).release();
+  });
+}
+
+test('close lets the lease of a block expire if the block does not end', async (t) => {
+  const broker = await start(t);
+  const error = await failure(broker.withLock('k', { throwOnReleaseError: true }, () => broker.close()));
+  assert.ok(error instanceof TicketClosed, String(error));
+  assert.ok((await failure(connect(t, broker.server.addr).tryAcquire('k'))) instanceof TicketTimeout);
+});
+
+test('a grant that is still undelivered at close does not start a block', async (t) => {
+  const { server } = await start(t);
+  for (const block of Object.values(BLOCKS)) {
+    const broker = connect(t, server.addr);
+    await broker.waitReady(60);
+    const ended = failure(block(broker, ['k'], () => assert.fail('the block ran')));
+    // The first microtask submits the acquire.
+    await undefined;
+    busy(0.3);
+    const closing = broker.close();
+    assert.match((await ended).code, /^(closed|indeterminate)$/);
+    await closing;
+  }
+});
+
+test('without keep, the signal aborts before the lease expires, and the exit needs no server', async (t) => {
+  const broker = await start(t);
+  // A release would fail with TicketReleaseUnconfirmed.
+  const reason = await broker.withLock('k', { lease: 10, throwOnReleaseError: true }, async (ticket, signal) => {
+    assert.equal(ticket.signal, signal);
+    await broker.server.stop();
+    await until('the signal', () => signal.aborted);
+    assert.ok(ticket.remaining() <= 2);
+    return signal.reason;
+  });
+  assert.ok(reason instanceof TicketNotHeld);
+  assert.deepEqual([reason.reason, reason.key], ['lease_expiring', 'k']);
+});
+
+test('a block that outlives its lost lease reports the reason', async (t) => {
+  const broker = await start(t);
+  const section = async (ticket, signal) => {
+    await Promise.all([once(signal, 'abort'), until('the lease has expired', () => ticket.remaining() === 0)]);
+  };
+  const error = await failure(broker.withLock('k', { lease: 2, throwOnReleaseError: true }, section));
+  assert.deepEqual([error.code, error.reason], ['not_held', 'lease_expiring']);
+});
+
+test('the signal of a block never aborts after the block has ended', async (t) => {
+  const broker = await start(t);
+  const signals = await Promise.all([0, 50].map((ms) => broker.withLock(`${ms}`, (_, signal) => sleep(ms, signal))));
+  await broker.close();
+  assert.deepEqual(signals.map(({ aborted }) => aborted), [false, false]);
+});
+
+test('the dispose methods can be read from the prototype and replaced', async (t) => {
+  const ticket = await (await start(t)).acquire('k');
+  const original = Ticket.prototype[Symbol.asyncDispose];
+  ticket[Symbol.asyncDispose] = () => original.call(ticket);
+  await ticket[Symbol.asyncDispose]();
+  assert.equal(ticket.remaining(), 0);
 });

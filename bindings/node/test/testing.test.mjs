@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
+import path from 'node:path';
 import { test } from 'node:test';
 
 import { TicketBroker, TicketBusy } from '../index.mjs';
 import { startInProcess, startServer } from '../testing.mjs';
-import { binary, failure, packageRoot, project, run, testManual, until } from './support.mjs';
+import { binary, failure, packageRoot, project, run, temporary, testManual, until } from './support.mjs';
 
 process.env.TICKETING_SERVER_BIN = binary('ticketing-server');
 
@@ -44,6 +46,16 @@ test('a server accepts flags, ignores environment variables, and stops on reques
   await server.stop();
   assert.equal(await isListening(server.address), false);
   await server.stop();
+});
+
+test('a server starts with any log settings', async (t) => {
+  const config = path.join(await temporary(t), 'server.toml');
+  await writeFile(config, 'log-level = "error"\n');
+  for (const flags of [['--log-level', 'warn'], ['--log-level=error'], ['--log-format', 'json'], ['--config', config]]) {
+    const server = await startServer(...flags);
+    assert.equal(await isListening(server.address), true);
+    await server.stop();
+  }
 });
 
 test('a server neither keeps its parent alive nor outlives it, and does not load the addon', async (t) => {

@@ -5,10 +5,12 @@ import {
   TicketError,
   TicketIndeterminate,
   TicketTimeout,
+  keyFor,
   type Acquire,
   type AcquireAll,
   type Grant,
   type Kept,
+  type LossReason,
   type Place,
   type Ticket,
   type Tickets,
@@ -39,7 +41,7 @@ export async function use(signal: AbortSignal): Promise<bigint> {
   await (await broker.tryAcquire('k', { lease: 5 })).release();
   const length: number = await broker.withLock('k', (held) => held.key.length);
   const async: string = await broker.withLock('k', { wait: 1 }, async (held) => held.key);
-  const visit = (_held: Ticket, times = 1): number => times;
+  const visit = (held: Ticket): number => held.remaining();
   const times: number = await broker.withLock('k', { wait: 1 }, visit);
   const response: Response = await broker.withLock('k', { wait: 1, keep: 3600 }, (_held, signal) => fetch('http://a/', { signal }));
   await broker.withLock('k', { keep: 3600 }, (held) => held.renew(60));
@@ -67,6 +69,21 @@ export async function useMultiple(keys: Set<string>): Promise<bigint | undefined
   return both.tokens.get('a');
 }
 
+export async function useOptional(keep: number | undefined, holdAtLeast: number | undefined): Promise<boolean> {
+  await broker.withLock(keyFor('Main Hall'), (_held, signal) => signal.throwIfAborted());
+  await broker.withLock(['a'], { keep, holdAtLeast }, (_held, signal) => signal.throwIfAborted());
+  return broker.withLock('k', { keep, holdAtLeast }, (_held, signal) => signal.aborted);
+}
+
+export async function adopt(grant: Grant, json: string): Promise<LossReason | undefined> {
+  const ticket: Ticket = await broker.adopt(grant, 30);
+  const parsed: Ticket = await broker.adopt(grant.toJSON(), { lease: undefined });
+  const tickets: Tickets = await broker.adopt([grant]);
+  await using either = await broker.adopt(json);
+  console.log(parsed, tickets, either.signal.aborted);
+  return ticket.keep(60).reason;
+}
+
 export function handleError(error: unknown): string {
   if (error instanceof TicketIndeterminate) {
     error.verify(5).then((ticket: Ticket | null) => ticket?.release());
@@ -76,6 +93,7 @@ export function handleError(error: unknown): string {
   if (error instanceof TicketTimeout) return error.key ?? 'no key';
   if (error instanceof TicketError) {
     if (error.others.length > 0) return error.others.map(({ key }) => key).join();
+    if (error.transient || error.reason === 'time_limit') return 'again';
     switch (error.code) {
       case 'busy':
         return 'later';
@@ -100,12 +118,12 @@ export function invalidUsage(ticket: Ticket): void {
   broker.tryAcquire('k', { wait: 5 });
   // @ts-expect-error: only withLock accepts keep
   broker.acquire('k', { keep: 5 });
-  // @ts-expect-error: without keep there is no signal
-  broker.withLock('k', { wait: 5 }, (_held: Ticket, signal: AbortSignal) => signal.aborted);
+  // @ts-expect-error: the second parameter is the signal
+  broker.withLock('k', { wait: 5 }, (_held: Ticket, times: number) => times);
   // @ts-expect-error: a string is not a list of keys
   broker.acquireAll('ab');
-  // @ts-expect-error: without keep there is no signal
-  broker.withLock(['a', 'b'], { wait: 5 }, (_held: Tickets, signal: AbortSignal) => signal.aborted);
+  // @ts-expect-error: a grant has a token
+  broker.adopt({ key: 'k' });
   // @ts-expect-error: seconds are numbers
   ticket.keep();
   // @ts-expect-error: addrs is required

@@ -57,7 +57,7 @@ test('the generated declarations are up to date', () => {
 
 test('the declarations match the runtime exports', () => {
   const types = readFileSync(path.join(typeFiles, 'index.d.ts'), 'utf8');
-  const declared = [...types.matchAll(/^export (?:abstract )?class (\w+)/gm)];
+  const declared = [...types.matchAll(/^export (?:abstract )?(?:class|function) (\w+)/gm)];
   assert.deepEqual(declared.map(([, name]) => name).sort(), Object.keys(ticketing).sort());
   for (const [, name, body] of types.matchAll(/^export (?:abstract )?class (\w+)[^{]*\{\n([\s\S]*?)\n\}/gm)) {
     const names = [...body.matchAll(/^ {4}(?:static )?(\w+)(?:<T>)?\(/gm)].map(([, method]) => method);

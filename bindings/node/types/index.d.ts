@@ -44,7 +44,7 @@ export class TicketBroker {
      */
     acquire(key: string, wait?: number | undefined, lease?: number | undefined): Acquire;
     /**
-     * Acquires 2 to 32 distinct locks, all or nothing.
+     * Acquires 1 to 32 distinct locks, all or nothing. Duplicate keys are dropped.
      *
      * Locks are acquired in the byte order of their keys, so calls that list them in different orders cannot deadlock.
      * `wait` applies to the whole call. Locks that are already held are renewed while the call waits for the next one,
@@ -71,33 +71,41 @@ export class TicketBroker {
      */
     tryAcquire(key: string, lease?: number | undefined): Acquire;
     /**
-     * Acquires the lock, runs `fn`, and releases the lock however `fn` exits.
+     * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
      *
-     * Settles with the result or error of `fn`. The release can fail, usually because the lease expired while `fn` was
-     * running, in which case another client may have held the lock. A failed release emits a process warning. With
-     * `throwOnReleaseError` it throws instead, unless `fn` threw.
+     * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. The
+     * lock is never released while `fn` is running, and a lost lock is left to expire.
+     *
+     * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
+     * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
      */
-    withLock<T>(key: string, fn: (ticket: Ticket) => T | PromiseLike<T>): Promise<T>;
+    withLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
-     * Runs `fn` under the lock and auto-renews the lease like `Ticket.keep`, for a critical section that can outlast one
-     * lease. `signal` aborts if the lock is lost. If the server does not renew leases, this rejects with
-     * `TicketUnsupported` and does not run `fn`.
+     * Runs `fn` under a lock that is acquired with `options`. With `keep`, the lease is auto-renewed like `Ticket.keep`.
      */
-    withLock<T>(key: string, options: AcquireOptions & Keeping, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    /**
-     * Runs `fn` under a lock that is acquired with `options`.
-     */
-    withLock<T>(key: string, options: AcquireOptions | undefined, fn: (ticket: Ticket) => T | PromiseLike<T>): Promise<T>;
+    withLock<T>(key: string, options: (AcquireOptions & Keeping) | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
      * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
      */
-    withLock<T>(keys: Keys, fn: (tickets: Tickets) => T | PromiseLike<T>): Promise<T>;
+    withLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
-     * Runs `fn` under multiple locks that are acquired with `options`. With `keep`, `fn` also receives a `signal`.
+     * Runs `fn` under multiple locks that are acquired with `options`.
      */
-    withLock<T, K extends number | undefined = undefined>(keys: Keys, options: (AcquireOptions & {
-        keep?: K;
-    }) | undefined, fn: (tickets: Tickets, signal: K extends number ? AbortSignal : undefined) => T | PromiseLike<T>): Promise<T>;
+    withLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Takes over a lock that was detached by any client, in any language. The server confirms the grant and renews its
+     * lease (default 60 s). Rejects with `TicketNotHeld` if the lease has expired, `TicketInvalidInput` if the grant is
+     * malformed, `TicketWrongDomain` if it is from another fencing domain, and otherwise like `Ticket.renew`.
+     */
+    adopt(grant: GrantLike, lease?: AdoptOptions | undefined): Promise<Ticket>;
+    /**
+     * Takes over multiple locks, all or nothing.
+     */
+    adopt(grants: readonly GrantLike[], lease?: AdoptOptions | undefined): Promise<Tickets>;
+    /**
+     * Takes over the grant, or the array of grants, in JSON text.
+     */
+    adopt(json: string, lease?: AdoptOptions | undefined): Promise<Ticket | Tickets>;
     /**
      * Releases the lock that was granted with exactly this token, to any client. Use this for a `Grant`; a ticket has its
      * own `release`.
@@ -112,9 +120,12 @@ export class TicketBroker {
     /** Returns the status of each connection, in address order. */
     connections(): ConnectionStatus[];
     /**
-     * Closes the client gracefully, within 5 s, or within 2 s if no server responds. New acquires are rejected. Pending
-     * acquires reject with `TicketClosed`, or with `TicketIndeterminate` if their outcome is unknown. Every lock that a
-     * ticket still holds is released, so first detach any lock that must outlive the client. Idempotent.
+     * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
+     * `TicketIndeterminate` if their outcome is unknown. Idempotent.
+     *
+     * A running `withLock`, `await using` or `using` block is notified through its signal and has 5 s to finish; after
+     * that, its lease is left to expire. Every other ticket is released, which takes at most 5 s, or 2 s if no server
+     * responds. First detach any lock that must outlive the client.
      */
     close(): Promise<void>;
     /** Calls `close`, for `await using`. */
@@ -215,6 +226,12 @@ export type AcquireOptions = {
      */
     minRemaining?: number | undefined;
     /**
+     * Keeps the lock held for this long after the grant (at most 250), even if
+     * it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
+     * until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
+     */
+    holdAtLeast?: number | undefined;
+    /**
      * Whether `withLock` and `await using` throw if the final release
      * fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
      * undo the work.
@@ -264,14 +281,20 @@ export class Ticket {
     /** The owner ID that identifies the acquire to the server. */
     get owner(): bigint;
     /**
-     * Converts the ticket to plain data, to hand the lock to another process. The lock is then held until it is released
-     * by token or its lease expires.
+     * Converts the ticket to plain data, to hand the lock to another process. The lock stays held until it is adopted,
+     * it is released by token, or its lease expires.
      */
     detach(): Grant;
     /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
     toJSON(): LockJson;
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
+    /**
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
+     * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
+     * This is the signal that `withLock` passes to its callback.
+     */
+    get signal(): AbortSignal;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -298,7 +321,8 @@ export class Ticket {
      * the loss of the lock, or of any one of multiple locks.
      *
      * Throws `TicketUnsupported` if the server does not renew leases, `TicketInvalidInput` if auto-renewal is already
-     * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed.
+     * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed. Emits a
+     * process warning if `upTo` exceeds the server's `--max-hold`.
      *
      * ```js
      * const { signal } = ticket.keep(6 * 3600);
@@ -316,15 +340,15 @@ export class Ticket {
      */
     release(): Promise<void>;
     /**
-     * Calls `release`, for `await using`. Has no effect if the ticket was released or detached. A failed release does not
-     * undo the work, so it only emits a warning, unless the acquire set `throwOnReleaseError`.
+     * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
+     * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Releases the lock in the background, for `using`. Does not report whether the lock was still held. */
+    /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
     [Symbol.dispose](): void;
 }
 
-/** A held lock as plain data. Release it with `TicketBroker.release(key, token)`. */
+/** A held lock as plain data. Pass it, or its JSON form, to `TicketBroker.adopt` in any process or language. */
 export class Grant {
     private constructor();
     readonly key: string;
@@ -350,7 +374,7 @@ export type LockJson = {
     remaining: number;
 };
 
-/** The auto-renewal of one or more locks. It does not keep the ticket alive: also keep a reference to the ticket. */
+/** The auto-renewal of one or more locks. It keeps its ticket from being garbage-collected; its signal does not. */
 export interface Kept {
     /**
      * Aborts when the lock, or any one of multiple locks, is lost. Stop the protected work: another client can acquire
@@ -359,11 +383,26 @@ export interface Kept {
      */
     get signal(): AbortSignal;
     /**
+     * Why the lock was lost, if it was. This is current even while the event loop is blocked.
+     */
+    get reason(): LossReason | undefined;
+    /**
      * Resolves to `true` if the lock is lost, or to `false` if the ticket is released, detached or disposed of first.
      * Never rejects, and does not keep the process alive.
      */
     lost(): Promise<boolean>;
 }
+
+/**
+ * Why a lock was lost. The names are the same in every language, and later versions may add more.
+ * - `time_limit`: the `keep` time limit was reached
+ * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
+ * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
+ * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
+ * - `not_held`: the lock was released elsewhere, for example by an operator
+ * - `closed`: the client was closed
+ */
+export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | "renewal_unconfirmed" | "not_held" | "closed" | (string & {});
 
 /**
  * The queue position of an acquire.
@@ -381,7 +420,8 @@ export type Place = {
 };
 
 /**
- * Multiple keys: an array, a set or any other iterable. A string is a single key.
+ * A list of 1 to 32 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
+ * key.
  */
 export type Keys = Iterable<string> & object;
 
@@ -410,8 +450,8 @@ export class Tickets {
      */
     get tokens(): ReadonlyMap<string, bigint>;
     /**
-     * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock is then held until it
-     * is released by token or its lease expires.
+     * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock stays held until it is
+     * adopted, it is released by token, or its lease expires.
      */
     detach(): Grant[];
     /**
@@ -420,6 +460,12 @@ export class Tickets {
     toJSON(): LocksJson;
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
+    /**
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
+     * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
+     * This is the signal that `withLock` passes to its callback.
+     */
+    get signal(): AbortSignal;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -446,7 +492,8 @@ export class Tickets {
      * the loss of the lock, or of any one of multiple locks.
      *
      * Throws `TicketUnsupported` if the server does not renew leases, `TicketInvalidInput` if auto-renewal is already
-     * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed.
+     * active, `TicketNotHeld` if the ticket was released or detached, and `TicketClosed` if the client is closed. Emits a
+     * process warning if `upTo` exceeds the server's `--max-hold`.
      *
      * ```js
      * const { signal } = ticket.keep(6 * 3600);
@@ -464,11 +511,11 @@ export class Tickets {
      */
     release(): Promise<void>;
     /**
-     * Calls `release`, for `await using`. Has no effect if the ticket was released or detached. A failed release does not
-     * undo the work, so it only emits a warning, unless the acquire set `throwOnReleaseError`.
+     * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
+     * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Releases the lock in the background, for `using`. Does not report whether the lock was still held. */
+    /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
     [Symbol.dispose](): void;
 }
 
@@ -487,9 +534,23 @@ export type LocksJson = {
 export type Keeping = {
     /**
      * The maximum time, in seconds, to auto-renew the lease while the callback runs.
+     * If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
      */
-    keep: number;
+    keep?: number | undefined;
 };
+
+/**
+ * A `Grant`, or an object that was parsed from its JSON form.
+ */
+export type GrantLike = {
+    readonly key: string;
+    readonly token: bigint | string;
+};
+
+/**
+ * Options for `adopt`. A number is the `lease`.
+ */
+export type AdoptOptions = Pick<AcquireOptions, "lease" | "throwOnReleaseError"> | number;
 
 /** The status of one connection. */
 export interface ConnectionStatus {
@@ -528,6 +589,12 @@ export interface ConnectionStatus {
 }
 
 /**
+ * Maps any name to a valid key, with the same result in every language. A valid key (1 to 128 bytes of UTF-8 without a
+ * space, CR or LF) is returned unchanged. Any other name becomes a readable prefix followed by a hash.
+ */
+export function keyFor(name: string | Uint8Array): string;
+
+/**
  * The base class of all Ticketing errors. No lock was acquired, unless the subclass says that the outcome is unknown.
  */
 export abstract class TicketError extends Error {
@@ -548,6 +615,12 @@ export abstract class TicketError extends Error {
      * The fencing token of the failed renewal or release.
      */
     readonly token: bigint | undefined;
+    /**
+     * Why the lock was lost, if this error reports a loss.
+     */
+    readonly reason: LossReason | undefined;
+    /** Whether the same call may succeed later, without a change to the program or its configuration. */
+    get transient(): boolean;
     /** The errors for the other locks of a multi-lock call. */
     get others(): readonly TicketError[];
     /**
@@ -563,6 +636,7 @@ export type TicketErrorAbout = {
     key?: string | undefined;
     owner?: bigint | undefined;
     token?: bigint | undefined;
+    reason?: LossReason | undefined;
     others?: readonly TicketError[] | undefined;
 };
 

@@ -211,7 +211,7 @@ test('garbage collection releases a dropped ticket and the locks of a dropped cl
       await forgotten.acquire('other', 30, 250);
       // The bridge is the part of a client that the addon could keep alive.
       const bridge = new Bridge({ addresses: [addr] });
-      await bridge.ask((core, number) => core.waitReady(number, 30));
+      await bridge.call((core, number) => core.waitReady(number, 30));
       return [new WeakRef(forgotten), new WeakRef(bridge)];
     };
     const gone = await forget();

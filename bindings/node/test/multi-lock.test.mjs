@@ -55,6 +55,14 @@ test('each lock has its own token, and all are released together', async (t) => 
   await held[Symbol.asyncDispose]();
 });
 
+test('a list may have one key or duplicates', async (t) => {
+  const broker = await start(t);
+  for (const keys of [['a'], ['a', 'a'], ['b', 'a', 'b'], new Array(100).fill('a').concat('b')]) {
+    const held = await broker.withLock(keys, (tickets) => [...tickets.tokens.keys()]);
+    assert.deepEqual(held, [...new Set(keys)].sort());
+  }
+});
+
 test('a lock set can be auto-renewed and detached', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 2);
@@ -170,11 +178,10 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   // No server is listening, so a call that passed validation would fail with a different error.
   const broker = connect(t, '127.0.0.1:1');
   const wrong = [
-    [[], /got 0/],
-    [['a'], /got 1/],
-    [names(MAX_KEYS + 1), /33/],
-    [endless, /33/],
-    [['a', 'b', 'a'], /duplicate key "a"/],
+    [[], /keys: expected 1 to 32 distinct locks, got none/],
+    [names(MAX_KEYS + 1), /keys: expected 1 to 32 distinct locks, got more/],
+    [endless, /invalid keys/],
+    [new Array(5000).fill('a').concat('b'), /invalid keys/],
     [['a', ''], /key 2/],
     [['a', '\ud800'], /surrogate/],
   ];
@@ -186,7 +193,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   }
   const options = [{ lease: 251 }, { wait: -1 }, { minRemaining: 61 }];
   for (const error of await failures(options.map((invalid) => broker.acquireAll(['a', 'b'], invalid)))) assert.ok(error instanceof TicketInvalidInput, String(error));
-  const types = ['ab', 7, null, undefined, {}, ['a', 1], Buffer.from('ab')].map((keys) => broker.acquireAll(keys));
+  const types = ['ab', new String('ab'), 7, null, undefined, {}, ['a', 1], Buffer.from('ab')].map((keys) => broker.acquireAll(keys));
   for (const error of await failures([...types, broker.acquireAll(['a', 'b'], { leese: 5 })])) assert.ok(error instanceof TypeError, String(error));
   assert.match((await failure(types[0])).message, /an iterable of strings, such as \['a', 'b'\], not string/);
 });

@@ -1,0 +1,293 @@
+//! The client, as exposed to JavaScript.
+
+use napi::bindgen_prelude::{
+    BigInt, Either, Either4, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
+};
+use napi_derive::napi;
+use ticketing::bridge::{AcquireArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
+use ticketing::{ConnectionStatus, Domain, Grant, Place};
+
+use crate::failure::Failure;
+use crate::settings::Settings;
+use crate::slots::{Slot, Slots, closed};
+use crate::submissions;
+use crate::waker::Waker;
+
+/// A client with its completion queue.
+///
+/// A method with a `number` starts a call, which [`drain`](Core::drain) later reports under that number. A
+/// `ticket` is the number of the call that acquired it. Durations are in seconds.
+#[napi]
+pub struct Core {
+    slots: Slots,
+    /// `None` after [`free`](Core::free).
+    client: Option<Client>,
+    queue: Queue,
+    waker: Waker,
+}
+
+/// Starts a client, which connects in the background. `deliver` is called when calls have completed.
+#[napi(catch_unwind)]
+pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<Either<Core, Failure>> {
+    let client = match Client::open(settings.into()) {
+        Ok(client) => Some(client),
+        Err(error) => return Ok(Either::B(error.into())),
+    };
+    let waker = Waker::new(&deliver)?;
+    let remote = waker.clone();
+    let queue = Queue::with_callback(move || remote.wake());
+    Ok(Either::A(Core { slots: Slots::default(), client, queue, waker }))
+}
+
+#[napi]
+impl Core {
+    /// Starts the first `count` [records](submissions::Record), whose keys are concatenated in `keys`.
+    #[napi(catch_unwind)]
+    pub fn submit_batch(&mut self, records: Float64ArraySlice<'_>, count: u32, keys: String) {
+        if let (Some(client), Some(records)) = (&self.client, records.as_chunks().0.get(..count as usize)) {
+            submissions::submit(records, &keys, client, &self.queue, &mut self.slots);
+        }
+    }
+
+    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim). The exception
+    /// is a successful release, whose number is returned as its bitwise complement to save that call.
+    #[napi(catch_unwind)]
+    pub fn drain<'env>(&mut self, env: &'env Env) -> napi::Result<Int32ArraySlice<'env>> {
+        let numbers = self.queue.drain(usize::MAX).into_iter().filter_map(|event| {
+            let Event::Completed { tag, call } = event else { return None };
+            let number = u32::try_from(tag).ok()?;
+            if matches!(self.slots.get(number), Slot::Release) {
+                let Err(error) = call.claim() else { return Some(!number.cast_signed()) };
+                self.slots.replace(number, Slot::Failed(error));
+            }
+            Some(number.cast_signed())
+        });
+        Int32ArraySlice::copy_from(env, numbers.collect::<Vec<_>>())
+    }
+
+    /// Takes the result of a completed call: a [ticket](identity), a queue position, a failure, or nothing.
+    #[napi(catch_unwind)]
+    pub fn claim(&mut self, number: u32) -> Either4<BigInt, [u32; 2], Failure, ()> {
+        let result = match self.slots.replace(number, Slot::Empty) {
+            Slot::Call(call) => call.claim(),
+            Slot::Monitor(monitor) => monitor.loss().map_or(Ok(Output::Done), Err),
+            Slot::Failed(error) => Err(error),
+            Slot::Empty | Slot::Release | Slot::Held(_) => Err(closed()),
+        };
+        match result {
+            Ok(Output::Acquired(handle)) => {
+                let identity = identity(&handle);
+                self.slots.replace(number, Slot::Held(handle));
+                Either4::A(identity)
+            }
+            Ok(Output::Position(Place { place, waiters })) => Either4::B([place, waiters]),
+            Err(error) => Either4::C(error.into()),
+            Ok(_) => Either4::D(()),
+        }
+    }
+
+    /// Acquires a set of locks. `args` are those of an acquire [record](submissions::Record).
+    #[napi(catch_unwind)]
+    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, args: (f64, f64, f64, f64)) {
+        let args = AcquireArgs::new(args.0, args.1, args.2, args.3);
+        self.submit(number, |client, _| Ok(client.acquire_all(keys, args)));
+    }
+
+    /// Adopts the grant, or the list of grants, in `json`.
+    #[napi(catch_unwind)]
+    pub fn adopt(&mut self, number: u32, json: String, is_list: bool, lease: f64) {
+        self.submit(number, |client, _| {
+            Ok(if is_list {
+                client.adopt_all(Grant::list_from_json(&json)?, lease)
+            } else {
+                client.adopt(Grant::from_json(&json)?, lease)
+            })
+        });
+    }
+
+    /// Queries the queue position of a pending `acquire`, or else only the number of waiters for `key`.
+    #[napi(catch_unwind)]
+    pub fn position(&mut self, number: u32, key: String, acquire: Option<u32>) {
+        self.submit(number, |client, slots| match acquire.map(|acquire| slots.get(acquire)) {
+            Some(Slot::Call(call)) if !call.is_complete() => Ok(call.position()),
+            _ => Ok(client.position(key)),
+        });
+    }
+
+    /// Releases a lock by key and token.
+    #[napi(catch_unwind)]
+    pub fn release_token(&mut self, number: u32, key: String, token: BigInt) -> napi::Result<()> {
+        let (false, token, true) = token.get_u64() else {
+            return Err(napi::Error::from_reason("token must be an unsigned 64-bit integer"));
+        };
+        self.submit(number, |client, _| Ok(client.release(key, token)));
+        Ok(())
+    }
+
+    /// Resolves an indeterminate acquire to a ticket or to nothing.
+    #[napi(catch_unwind)]
+    pub fn verify(&mut self, number: u32, unresolved: &External<ErrorInfo>, timeout: f64) {
+        self.submit(number, |_, _| Ok(unresolved.verify(timeout)));
+    }
+
+    /// Waits until a session is open.
+    #[napi(catch_unwind)]
+    pub fn wait_ready(&mut self, number: u32, timeout: f64) {
+        self.submit(number, |client, _| Ok(client.wait_ready(timeout)));
+    }
+
+    /// Renews a ticket's lease.
+    #[napi(catch_unwind)]
+    pub fn renew(&mut self, number: u32, ticket: u32, lease: f64) {
+        self.submit(number, |_, slots| Ok(slots.handle(ticket)?.renew(lease)));
+    }
+
+    /// Closes the client gracefully. Call [`free`](Core::free) afterwards.
+    #[napi(catch_unwind)]
+    pub fn close(&mut self, number: u32) {
+        self.submit(number, |client, _| Ok(client.close()));
+    }
+
+    /// Frees the thread, the descriptors and the tickets of a closed client.
+    #[napi(catch_unwind)]
+    pub fn free(&mut self) {
+        self.client.take().inspect(Client::join);
+        self.slots = Slots::default();
+        self.queue.close();
+        self.waker.close();
+    }
+
+    /// Waits for the loss or release of a ticket, and auto-renews it if `up_to` is given. Returns the
+    /// monitor's warning, if any. After a failure, no call was started.
+    #[napi(catch_unwind)]
+    pub fn monitor(
+        &mut self,
+        number: u32,
+        ticket: u32,
+        up_to: Option<f64>,
+    ) -> Either<Option<String>, Failure> {
+        let start = |handle: &Handle| up_to.map_or_else(|| handle.monitor(), |up_to| handle.keep(up_to));
+        match self.slots.handle(ticket).and_then(start) {
+            Ok(monitor) => {
+                monitor.lost().submit_to(&self.queue, number.into());
+                let warning = monitor.warning().map(str::to_owned);
+                self.slots.replace(number, Slot::Monitor(monitor));
+                Either::A(warning)
+            }
+            Err(error) => Either::B(error.into()),
+        }
+    }
+
+    /// Returns the loss that a [`monitor`](Core::monitor) call reports, even if it is still undelivered.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn loss(&self, monitor: u32) -> Option<Failure> {
+        if let Slot::Monitor(monitor) = self.slots.get(monitor) {
+            monitor.loss().map(Into::into)
+        } else {
+            None
+        }
+    }
+
+    /// Starts a block if the ticket still has the lease time that its acquire required. Otherwise the lock is
+    /// released.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn enter(&self, ticket: u32) -> Option<Failure> {
+        let entered =
+            self.slots.handle(ticket).and_then(|handle| handle.check().and_then(|()| handle.enter()));
+        entered.err().map(Into::into)
+    }
+
+    /// Starts a block that runs in any case. An expired ticket is left for the release to report.
+    #[napi(catch_unwind)]
+    pub fn enter_if_held(&self, ticket: u32) {
+        let handle = self.slots.handle(ticket).ok().filter(|handle| handle.remaining() > 0.0);
+        drop(handle.map(Handle::enter));
+    }
+
+    /// A lower bound on a ticket's remaining lease.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn remaining(&self, ticket: u32) -> f64 {
+        self.slots.handle(ticket).map_or(0.0, Handle::remaining)
+    }
+
+    /// Returns the key, fencing token and owner of each lock of a ticket, in key order.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn locks(&self, ticket: u32) -> Vec<(String, u64, u64)> {
+        let locks = self.slots.handle(ticket).map(Handle::locks).unwrap_or_default();
+        locks.iter().map(|lock| (lock.key.to_string(), lock.token, lock.owner)).collect()
+    }
+
+    /// Detaches a ticket, and returns the remaining lease of each lock.
+    #[napi(catch_unwind)]
+    pub fn detach(&mut self, ticket: u32) -> Vec<f64> {
+        let grants = self.slots.handle(ticket).and_then(Handle::detach).unwrap_or_default();
+        self.slots.replace(ticket, Slot::Empty);
+        grants.iter().map(|grant| grant.remaining.as_secs_f64()).collect()
+    }
+
+    /// Releases a ticket in the background.
+    #[napi(catch_unwind)]
+    pub fn discard(&mut self, ticket: u32) {
+        self.slots.replace(ticket, Slot::Empty);
+    }
+
+    /// Returns the status of each connection.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn connections(&self) -> Vec<Connection> {
+        self.client.iter().flat_map(Client::connections).flatten().map(Connection::from).collect()
+    }
+
+    /// Sets whether pending calls keep the process alive.
+    #[napi(catch_unwind)]
+    pub fn keep_alive(&self, env: &Env, alive: bool) -> napi::Result<()> {
+        self.waker.keep_alive(*env, alive)
+    }
+}
+
+impl Core {
+    pub(crate) fn submit(
+        &mut self,
+        number: u32,
+        request: impl FnOnce(&Client, &Slots) -> Result<Request, ErrorInfo>,
+    ) {
+        let request = self.client.as_ref().ok_or_else(closed).and_then(|client| request(client, &self.slots));
+        let call = request.unwrap_or_else(Request::from).submit_to(&self.queue, number.into());
+        self.slots.replace(number, Slot::Call(call));
+    }
+}
+
+/// Packs a ticket's properties into one value, which `lib/handle.js` decodes lazily; an object would cost
+/// several calls into the engine. From the lowest bit: the token and the owner (64 bits each), then, if it is
+/// known, the domain (128 bits) and a 1.
+#[allow(clippy::cast_possible_truncation, reason = "the domain is split into two words")]
+fn identity(handle: &Handle) -> BigInt {
+    let &LockInfo { token, owner, .. } = handle.first();
+    let domain = handle.domain().map(|Domain(bytes)| u128::from_be_bytes(bytes));
+    let [low, high, is_known] = domain.map_or([0; 3], |domain| [domain as u64, (domain >> 64) as u64, 1]);
+    BigInt { sign_bit: false, words: vec![token, owner, low, high, is_known] }
+}
+
+/// The status of one connection. See [`ConnectionStatus`] for the fields.
+#[napi(object, object_from_js = false)]
+pub struct Connection {
+    pub address: String,
+    pub open: bool,
+    pub domain: Option<String>,
+    pub node: Option<u64>,
+    pub leads: Option<bool>,
+    pub extension: bool,
+    pub last_error: Option<String>,
+}
+
+impl From<ConnectionStatus> for Connection {
+    fn from(status: ConnectionStatus) -> Self {
+        let ConnectionStatus { address, open, domain, node, leads, extension, last_error } = status;
+        let domain = domain.map(|domain| domain.to_string());
+        Self { address, open, domain, node, leads, extension, last_error }
+    }
+}

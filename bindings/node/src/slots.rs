@@ -1,0 +1,61 @@
+//! The objects of the bridge, indexed by the call numbers that JavaScript assigns.
+
+use std::mem;
+
+use ticketing::ErrorKind;
+use ticketing::bridge::{Call, ErrorCode, ErrorInfo, Handle, Monitor};
+
+#[derive(Default)]
+pub(crate) enum Slot {
+    #[default]
+    Empty,
+    /// A call whose result has not been claimed.
+    Call(Call),
+    /// A pending release, which is never cancelled.
+    Release,
+    /// A release that failed.
+    Failed(ErrorInfo),
+    /// A ticket, under the number of the call that acquired it.
+    Held(Handle),
+    /// A pending loss notification.
+    Monitor(Monitor),
+}
+
+/// Call numbers are reused, so a vector can hold all of them.
+#[derive(Default)]
+pub(crate) struct Slots(Vec<Slot>);
+
+impl Slots {
+    pub(crate) fn get(&self, number: u32) -> &Slot {
+        self.0.get(number as usize).unwrap_or(&Slot::Empty)
+    }
+
+    pub(crate) fn replace(&mut self, number: u32, slot: Slot) -> Slot {
+        let index = number as usize;
+        if index >= self.0.len() {
+            self.0.resize_with(index + 1, Slot::default);
+        }
+        mem::replace(&mut self.0[index], slot)
+    }
+
+    /// JavaScript uses a ticket's number only while it owns the ticket, so the ticket is missing only after
+    /// a close.
+    pub(crate) fn handle(&self, number: u32) -> Result<&Handle, ErrorInfo> {
+        if let Slot::Held(handle) = self.get(number) { Ok(handle) } else { Err(closed()) }
+    }
+}
+
+impl Drop for Slots {
+    /// A call that is only dropped would keep waiting for its lock.
+    fn drop(&mut self) {
+        for slot in &self.0 {
+            if let Slot::Call(call) = slot {
+                call.cancel();
+            }
+        }
+    }
+}
+
+pub(crate) fn closed() -> ErrorInfo {
+    ErrorInfo::new(ErrorCode::Kind(ErrorKind::Closed), "client is closed")
+}
