@@ -10,7 +10,7 @@ use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
 use crate::handles::{CALLS, CallHandle, TicketHandle};
 use crate::raw::Out;
-use crate::request::{Request, TICKETING_OP_PLACE};
+use crate::request::Request;
 use crate::sized::Structs;
 use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
 
@@ -50,14 +50,7 @@ impl Request {
             return Ok(event);
         }
         check_may_block()?;
-        let request = self.prepare()?;
-        if self.operation != TICKETING_OP_PLACE {
-            return Event::of(request.run()?);
-        }
-        // Only a submission is ordered after the acquire that it queries.
-        let call = request.submit();
-        let _ = call.wait(None);
-        Event::of(call.claim()?)
+        Event::of(self.prepare()?.run()?)
     }
 
     /// The body of a blocking function without outputs.

@@ -127,8 +127,12 @@ impl Request {
     /// Runs an operation that never waits. Returns `None` for any other.
     pub(crate) unsafe fn run_immediate(&self) -> Result<Option<Event>, Failure> {
         let mut event = Event::default();
-        // A ticket that fails the check or cannot be entered no longer owns its locks.
-        let free = |_: &Failure| drop(TICKETS.take(self.ticket.id));
+        // A ticket that fails the check or cannot be entered releases its locks, unless a block is running.
+        let free = |_: &Failure| {
+            if TICKETS.get(self.ticket.id).is_ok_and(|ticket| !ticket.handle.is_owned()) {
+                drop(TICKETS.take(self.ticket.id));
+            }
+        };
         match self.operation {
             TICKETING_OP_OPEN => {
                 event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);

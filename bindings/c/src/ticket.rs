@@ -8,7 +8,8 @@ use crate::request::{Request, TICKETING_OP_CHECK, TICKETING_OP_ENTER, TICKETING_
 /// Checks that the remaining lease still meets the acquire's min_remaining. A ticket passed from a
 /// callback to another thread may have been delayed, so call this just before starting the work.
 ///
-/// TICKETING_INSUFFICIENT_LEASE: too little remains. The lock is released and the handle is freed.
+/// TICKETING_INSUFFICIENT_LEASE: too little remains. The lock is released and the handle is freed,
+/// unless a block is running.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_CHECK) }.run_for_status()
@@ -18,7 +19,8 @@ pub unsafe extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
 /// is freed in another way. Closing the client never releases the lock of a running block. Inside
 /// it, ticketing_is_lost reports a close or an expiring lease, even without ticketing_keep.
 ///
-/// TICKETING_INSUFFICIENT_LEASE, TICKETING_CLOSED: do not start the work. The handle is freed.
+/// TICKETING_INSUFFICIENT_LEASE, TICKETING_CLOSED: do not start the work. The handle is freed,
+/// unless a block is already running.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_enter(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_ENTER) }.run_for_status()

@@ -78,6 +78,22 @@ static void block_reports_an_expiring_lease(void)
     expect_reason("lease_expiring");
 }
 
+static void failed_check_does_not_release_a_running_block(void)
+{
+    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    ticketing_ticket ticket;
+    int status;
+    options.min_remaining = 57;
+    OK(ticketing_acquire(broker, "checked", 7, &options, &ticket));
+    OK(ticketing_ticket_enter(ticket));
+    while ((status = ticketing_ticket_check(ticket)) == TICKETING_OK) {
+        pause_ms(10);
+    }
+    EXPECT(TICKETING_INSUFFICIENT_LEASE, status);
+    expect_held("checked");
+    OK(ticketing_ticket_exit(ticket));
+}
+
 static void minimum_hold(void)
 {
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
@@ -154,6 +170,7 @@ int main(int argc, char **argv)
     broker = open_broker(argc - 1, address);
     close_does_not_release_a_running_block();
     block_reports_an_expiring_lease();
+    failed_check_does_not_release_a_running_block();
     minimum_hold();
     grant_as_json();
     names_and_statuses();
