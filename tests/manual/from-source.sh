@@ -21,7 +21,7 @@ export NPM_CONFIG_USERCONFIG=${NPM_CONFIG_USERCONFIG:-$HOME/.npmrc}
 export HOME=$work CARGO_INSTALL_ROOT=$work/cargo GEM_HOME=$work/gems PATH=$work/cargo/bin:$PATH
 unset "${!TICKETING_@}"
 
-acquires_lock() { "$@" | grep 'turn, token [0-9]'; }
+acquires_lock() { "$@" | grep 'acquired, token [0-9]'; }
 
 # Wait for the server's own log line, because another server may be using the port.
 start() {
@@ -32,7 +32,7 @@ start() {
 step "wheels, for machines without Rust"
 cd "$pages"
 PATH=$work/wheels/bin:$PATH start docs/python.md "pip wheel"
-acquires_lock "$work/wheels/bin/python" -c "$(block docs/python.md python "our turn")"
+acquires_lock "$work/wheels/bin/python" -c "$(block docs/python.md python "acquired, token")"
 stop
 rm "$work/log"
 PATH=$work/tests/bin:$PATH follow docs/testing.md "pip wheel"
@@ -50,12 +50,12 @@ follow docs/sizing.md sizing.py "s/^sudo chrt -r 1 //"
 
 step Python
 PATH=$work/client/bin:$PATH follow README.md "pip install"
-acquires_lock "$work/client/bin/python" -c "$(block README.md python "our turn")"
+acquires_lock "$work/client/bin/python" -c "$(block README.md python "acquired, token")"
 PATH=$work/client/bin:$PATH follow docs/python.md "pip install ./bindings"
 
 step Ruby
 follow docs/languages.md "gem install"
-acquires_lock ruby -e "$(block docs/languages.md ruby "our turn")"
+acquires_lock ruby -e "$(block docs/languages.md ruby "acquired, token")"
 
 step "Kotlin and Swift sources"
 follow docs/languages.md "xtask bindings"
@@ -65,7 +65,7 @@ step C
 follow docs/c.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
 follow docs/c.md PKG_CONFIG_PATH
 cd "$work"
-block docs/c.md c "our turn" >program.c
+block docs/c.md c "acquired, token" >program.c
 follow docs/c.md "cc -static"
 acquires_lock ./program
 printf '%s\n' "cmake_minimum_required(VERSION 3.16)" "project(program C)" "add_executable(program program.c)" >CMakeLists.txt
@@ -77,7 +77,7 @@ acquires_lock build/program
 step Node.js
 echo '{}' >package.json
 follow docs/node.md "npm run pack" "s|PATH/|'$pages'/|"
-block docs/node.md js "our turn" >first.mjs
+block docs/node.md js "acquired, token" >first.mjs
 acquires_lock node first.mjs
 follow docs/testing.md "npm run pack" "s|PATH/|'$pages'/|g"
 node_modules/.bin/ticketing-server --version

@@ -22,7 +22,7 @@ PATH=$KOTLIN_HOME/bin:$PATH
 
 step "compile the example"
 set_up
-block docs/languages.md kotlin "our turn" | adapt >sell.kt
+block docs/languages.md kotlin "acquired, token" | adapt >sell.kt
 # After suspending, the coroutine must not resume on the client's I/O thread, which is named "ticketing".
 sed -i '/println/i check(java.io.File("/proc/thread-self/comm").readText().trim() != "ticketing")' sell.kt
 follow docs/languages.md "kotlinc"

@@ -47,8 +47,8 @@ EOF
 }
 
 step "complete programs"
-block docs/rust.md rust,no_run "tokio::main" | run | grep 'our turn, token [0-9]'
-block docs/rust.md rust,no_run "blocking" | run | grep 'our turn, token [0-9]'
+block docs/rust.md rust,no_run "tokio::main" | run | grep 'acquired, token [0-9]'
+block docs/rust.md rust,no_run "blocking" | run | grep 'acquired, token [0-9]'
 
 step functions
 block docs/rust.md rust,no_run "fn enter" | called_by '

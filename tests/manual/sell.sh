@@ -38,7 +38,7 @@ check_example() {
     local token next
     step "the example acquires the lock"
     "$@" | tee output
-    token=$(grep -x 'our turn, token [0-9]\+' output)
+    token=$(grep -x 'acquired, token [0-9]\+' output)
 
     step "the example released the lock, and the next token is greater"
     next=$("$built/ticketing" --server "$address" acquire seat:12 --wait 0 --lease 250 --token-only)
@@ -46,7 +46,7 @@ check_example() {
 
     step "the example times out while another client holds the lock"
     "$@" | tee output
-    [ "$(tail -n 1 output)" = "sold to somebody else" ]
+    [ "$(tail -n 1 output)" = "sold to another buyer" ]
 
     step passed
 }

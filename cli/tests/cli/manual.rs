@@ -75,7 +75,7 @@ fn server() -> PathBuf {
 fn readme_lock_example_prints_its_token() {
     let server = Server::start(&[]);
     let output = Sandbox::new(&["sleep"]).run(&server, &block("README.md", "ticketing lock"));
-    let token = output.trim().strip_prefix("my turn, token ").unwrap();
+    let token = output.trim().strip_prefix("acquired, token ").unwrap();
     assert!(token.parse::<u64>().unwrap() > 0);
 }
 

@@ -9,7 +9,7 @@ require 'json'
 #
 #   broker = Ticketing::Broker.new('127.0.0.1:5225')
 #   broker.acquire('seat:12', wait: 30, lease: 10) do |ticket|
-#     puts "our turn, token #{ticket.token}"
+#     puts "acquired, token #{ticket.token}"
 #   end
 #   broker.close
 #

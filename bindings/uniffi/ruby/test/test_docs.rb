@@ -22,7 +22,7 @@ class DocsTest < Minitest::Test
         file.flush
         program = child({ 'TICKETING_CLIENT_SECRET' => 'a secret of 16+ bytes' }, RbConfig.ruby, file.path)
         assert_predicate program.status, :success?, "#{source}\n#{program.lines.join}"
-        assert_match(/our turn, token \d+/, program.lines.join) if source.include?('our turn')
+        assert_match(/acquired, token \d+/, program.lines.join) if source.include?('acquired, token')
       end
     end
   end
