@@ -3,18 +3,22 @@
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::{PyDict, PyTuple, PyType};
 use ticketing::bridge::{ErrorCode, ErrorInfo};
 use ticketing::{ErrorKind, LossReason};
 
 use crate::args::Seconds;
 use crate::call::Request;
 
-/// The exception class for each error code. The Python layer fills it.
+/// Sets the exception class for an error code.
 #[pyfunction]
-pub(crate) fn error_classes(py: Python<'_>) -> Bound<'_, PyDict> {
+pub(crate) fn register_error(code: &str, error_class: &Bound<'_, PyType>) -> PyResult<()> {
+    classes(error_class.py()).set_item(code, error_class)
+}
+
+fn classes(py: Python<'_>) -> &Bound<'_, PyDict> {
     static CLASSES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
-    CLASSES.get_or_init(py, || PyDict::new(py).unbind()).bind(py).clone()
+    CLASSES.get_or_init(py, || PyDict::new(py).unbind()).bind(py)
 }
 
 /// The name of each error kind, and whether it is transient.
@@ -34,7 +38,7 @@ pub(crate) fn invalid(message: String) -> PyErr {
 
 /// Sets the attributes directly, because `__init__` is Python code.
 fn instantiate<'py>(py: Python<'py>, error: &ErrorInfo) -> PyResult<Bound<'py, PyAny>> {
-    let class = error_classes(py).get_item(error.code().as_str())?;
+    let class = classes(py).get_item(error.code().as_str())?;
     let class = class.ok_or_else(|| PyRuntimeError::new_err(error.to_string()))?;
     let instance = class.call_method1("__new__", (&class,))?;
     instance.setattr("args", (error.message(),))?;

@@ -31,7 +31,7 @@ mod module {
         args::{defaults, key_for, to_secs},
         call::{Call, Queue, Request},
         client::Client,
-        error::{Unresolved, error_classes, kinds},
+        error::{Unresolved, kinds, register_error},
         fencing::Fence,
         fork_gate::{fork_generation, install_fork_gate, set_python_forking},
         grant::{format_grant, parse_grant},

@@ -169,10 +169,10 @@ class Session:
         reply.send("connections", connections=statuses)
 
     async def call(self, call: Line, reply: Reply) -> None:
-        self.tasks[reply.number] = asyncio.create_task(self.execute(call, reply))
+        task = self.tasks[reply.number] = asyncio.create_task(self.execute(call, reply))
         if self.threads is not None and call["call"] in ACQUIRES and not call.get("block"):
             # Acquires must start in the order in which they were received.
-            while (acquire := self.acquires.get(reply.number)) is None or acquire._call is None:
+            while not task.done() and not ((acquire := self.acquires.get(reply.number)) and acquire._call):
                 await asyncio.sleep(0)
 
     async def execute(self, call: Line, reply: Reply) -> None:

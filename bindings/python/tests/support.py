@@ -32,7 +32,7 @@ RESULTS = BIN.parent / "conformance"
 TABLE = ROOT / "tests" / "conformance" / "scenarios"
 
 #: Timeout in seconds for an expected event. Generous, to tolerate a loaded machine.
-TIMEOUT = PATIENCE = 60.0
+TIMEOUT = 60.0
 
 #: Command prefix that kills the child when this process exits, even on SIGKILL.
 KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
@@ -101,8 +101,6 @@ class Process:
         # The file offset is shared with the child, and `pread` does not move it.
         file = self._output.fileno()
         return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
-
-    said = output
 
     def find(self, pattern: str) -> list[str]:
         """Waits until the output matches `pattern`, and returns all matches."""

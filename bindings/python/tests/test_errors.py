@@ -13,9 +13,9 @@ NAMES = [name for name in ticketing.__all__ if hasattr(getattr(ticketing, name),
 
 
 def test_each_kind_has_a_public_class() -> None:
-    classes = {kind: _ticketing.error_classes()[kind] for kind, _ in _ticketing.kinds()}
-    assert all(cls.kind == kind and issubclass(cls, ticketing.TicketError) for kind, cls in classes.items())
-    assert {*classes.values(), ticketing.TicketForked} == {getattr(ticketing, name) for name in NAMES}
+    classes = [getattr(ticketing, name) for name in NAMES if name != "TicketForked"]
+    assert all(issubclass(cls, ticketing.TicketError) for cls in classes)
+    assert sorted((cls.kind, cls.transient) for cls in classes) == sorted(_ticketing.kinds())
 
 
 def test_errors_report_whether_they_are_transient(broker: ticketing.TicketBroker, key: str) -> None:

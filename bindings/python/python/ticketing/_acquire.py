@@ -39,7 +39,9 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         self._generator: Generator[Any, Any, H] | None = None
 
     def __await__(self) -> Generator[Any, Any, H]:
-        self._mark_started(asyncio.CancelledError)
+        if self._has_started or self._cancelled:
+            self._reject_start(asyncio.CancelledError)
+        self._has_started = True
         self._call, future = submit(self._create, self._args)
         if self._cancelled:
             self._call.cancel()
@@ -81,7 +83,9 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
 
         Raises `concurrent.futures.CancelledError` if the acquire is cancelled.
         """
-        self._mark_started(concurrent.futures.CancelledError)
+        if self._has_started or self._cancelled:
+            self._reject_start(concurrent.futures.CancelledError)
+        self._has_started = True
         self._call, future = submit_sync(self._create, *self._args)
         if self._cancelled:
             self._call.cancel()
@@ -123,13 +127,12 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
                 message = f"{message}; its result does: use `await broker.{method}(…)`, or `broker.{method}_sync(…)`"
             raise AttributeError(message)
 
-    def _mark_started(self, cancelled: type[BaseException]) -> None:
+    def _reject_start(self, cancelled: type[BaseException]) -> None:
         if self._has_started:
             raise RuntimeError("this acquire has already started; call acquire() again for a new one")
         self._has_started = True
-        if self._cancelled:
-            # Do not send the request: the grant could arrive before the cancellation.
-            raise cancelled
+        # Do not send the request: the grant could arrive before the cancellation.
+        raise cancelled
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._args[0]!r}{'' if self._has_started else ' not started'}>"

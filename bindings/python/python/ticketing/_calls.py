@@ -30,7 +30,11 @@ def submit(create: Callable[..., Request], args: tuple[Any, ...] = ()) -> tuple[
         mailboxes[loop] = mailbox
     elif mailbox.pending and not mailbox.is_batching:
         mailbox.start_batch(loop)
-    return mailbox.submit(create(*args), loop.create_future())
+    # `Mailbox.submit`, inlined because this is the hot path.
+    future: asyncio.Future[None] = asyncio.Future(loop=loop)
+    request, tag = create(*args), id(future)
+    mailbox.pending[tag] = future
+    return request.submit(mailbox.queue, tag), future
 
 
 async def run(create: Callable[..., Request], *args: Any) -> Any:
@@ -51,9 +55,10 @@ def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concu
     if hub is None:
         return create(*args).submit(), None
     mailbox = mailboxes.get(hub) or mailboxes.setdefault(hub, Mailbox())
-    submitted = mailbox.submit(create(*args), concurrent.futures.Future[None]())
+    future: concurrent.futures.Future[None] = concurrent.futures.Future()
+    call = mailbox.submit(create(*args), future)
     mailbox.serve_greenlets()
-    return submitted
+    return call, future
 
 
 def wait(call: Call, future: concurrent.futures.Future[None] | None, timeout_secs: float | None = None) -> Any:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import concurrent.futures
 from typing import Any, ClassVar
 
-from ._ticketing import error_classes, kinds
+from ._ticketing import kinds, register_error
 
 
 class TicketError(Exception):
@@ -53,7 +53,7 @@ class TicketError(Exception):
         super().__init_subclass__(**options)
         if "kind" in vars(cls) and cls.__module__.startswith("ticketing."):
             cls.transient = (cls.kind, True) in kinds()
-            error_classes()[cls.kind] = cls
+            register_error(cls.kind, cls)
 
     def __reduce__(self) -> tuple[Any, ...]:
         state = {"others": self.others, "loss_reason": self.loss_reason}
@@ -170,4 +170,5 @@ class Panic(TicketError, RuntimeError):
     kind = "panic"
 
 
-error_classes().update(forked=TicketForked, cancelled=concurrent.futures.CancelledError)
+register_error("forked", TicketForked)
+register_error("cancelled", concurrent.futures.CancelledError)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from ._ticketing import format_grant, parse_grant
 
@@ -66,6 +66,6 @@ def grant_json(grant: Any) -> str:
         case Mapping():
             return json.dumps({**grant})
         case list() | tuple():
-            return f"[{','.join(map(grant_json, grant))}]"
+            return "[" + ",".join(map(grant_json, cast("list[Any]", grant))) + "]"
         case _:
             raise TypeError(f"grant must be a Grant, its JSON text or dict, or a list, not {type(grant).__name__}")

@@ -51,11 +51,13 @@ def is_string_like(value: Any) -> bool:
     """Whether the value has the methods of a string, or iterates over the characters of its `str`."""
     if hasattr(value, "casefold"):
         return True
-    if type(value).__str__ is object.__str__ or hasattr(value, "__next__") or not hasattr(value, "__iter__"):
+    has_own_str = any("__str__" in vars(cls) for cls in type(value).__mro__[:-1])
+    if not has_own_str or not hasattr(value, "__iter__") or hasattr(value, "__next__"):
         return False
     return list(value) == list(str(value))
 
 
 def describe_keys(keys: object) -> str:
     """Describes one or more locks in a message."""
-    return f"the set of locks {str(keys)[1:-1]}" if type(keys) is list else f"lock {keys!r}"
+    text = repr(keys)
+    return f"the set of locks {text[1:-1]}" if isinstance(keys, list) else f"lock {text}"

@@ -155,7 +155,8 @@ class LossCanceller:
         if task is None:
             raise RuntimeError("a lock with `keep` must be acquired in a task, which is cancelled if the lock is lost")
         self._task = task
-        self._initial_cancels = task.cancelling() if sys.version_info >= (3, 11) else 0
+        if sys.version_info >= (3, 11):
+            self._initial_cancels = task.cancelling()
         #: The name and the description of the loss for which the task was cancelled.
         self.loss: tuple[str, str] | None = None
 

@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import select
-from typing import Any, TypeVar
 
 from ._greenlets import start_thread, wait_readable
 from ._ticketing import Call, Queue, Request
-
-F = TypeVar("F", bound="asyncio.Future[Any] | concurrent.futures.Future[Any]")
 
 
 class Mailbox:
@@ -24,11 +21,11 @@ class Mailbox:
         self.has_reader = False
         self.is_batching = False
 
-    def submit(self, request: Request, future: F) -> tuple[Call, F]:
+    def submit(self, request: Request, future: concurrent.futures.Future[None]) -> Call:
         tag = id(future)
         # Register first, because another thread may deliver the completion before `submit` returns.
         self.pending[tag] = future
-        return request.submit(self.queue, tag), future
+        return request.submit(self.queue, tag)
 
     def deliver(self) -> None:
         for tag in self.queue.drain():

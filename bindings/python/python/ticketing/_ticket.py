@@ -34,6 +34,7 @@ class Ticket(TicketBase):
     @property
     def key(self) -> str:
         """The key of the lock."""
+        self._origin = None
         return self._handle.key()
 
     @property

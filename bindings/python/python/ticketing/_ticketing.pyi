@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Unresolved", "defaults", "error_classes", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Unresolved", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -208,11 +208,6 @@ def defaults() -> tuple[int, int]:
     The defaults of `wait` and `lease`.
     """
 
-def error_classes() -> dict:
-    """
-    The exception class for each error code. The Python layer fills it.
-    """
-
 def fork_generation() -> int:
     """
     Returns a number that is greater in a forked child than in its parent.
@@ -236,6 +231,12 @@ def kinds() -> list[tuple[str, bool]]:
     """
 
 def parse_grant(json: str) -> tuple[str, int, int, str | None, float]: ...
+
+def register_error(code: str, error_class: type) -> None:
+    """
+    Sets the exception class for an error code.
+    """
+
 def set_python_forking(is_forking: bool) -> None: ...
 
 def to_secs(name: str, value: int | float | timedelta) -> float:
