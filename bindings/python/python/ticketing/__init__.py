@@ -6,14 +6,14 @@ With asyncio:
 >>> async def main() -> None:
 ...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
 ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
-...             print("acquired with token", ticket.token)
+...             print("acquired, token", ticket.token)
 
 With threads, use `with` and the `_sync` variant of each method:
 
 >>> def main_sync() -> None:
 ...     with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
 ...         with broker.lock("seat:12", wait=30, lease=10) as ticket:
-...             print("acquired with token", ticket.token)
+...             print("acquired, token", ticket.token)
 
 No lock can stop a paused holder from resuming after its lease has expired. Write
 `ticket.token` in the same transaction as your data, and reject lower tokens.

@@ -47,7 +47,7 @@ class TicketBroker:
     >>> async def main() -> None:
     ...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
     ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
-    ...             print("acquired with token", ticket.token)
+    ...             print("acquired, token", ticket.token)
     """
 
     _closed = True  # Until `__init__` succeeds, there is nothing to close.
