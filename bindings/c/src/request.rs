@@ -2,7 +2,6 @@
 
 use std::ffi::{c_char, c_int};
 
-use ticketing::Grant;
 use ticketing::bridge::{self, Client, Output};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
@@ -101,11 +100,7 @@ impl Request {
             TICKETING_OP_ACQUIRE_ALL => client()?.acquire_all(keys()?, AcquireOptions::read(self.options)?),
             TICKETING_OP_ADOPT => {
                 let json = raw::string(self.json, Some(self.json_len), MAX_BYTES, "json")?;
-                if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
-                    client()?.adopt_all(Grant::list_from_json(&json)?, seconds)
-                } else {
-                    client()?.adopt(Grant::from_json(&json)?, seconds)
-                }
+                client()?.adopt_json(&json, seconds)
             }
             TICKETING_OP_RELEASE => TICKETS.take(ticket.id)?.handle.release(),
             TICKETING_OP_RELEASE_TOKEN => client()?.release(key()?, self.token),

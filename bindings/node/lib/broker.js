@@ -321,7 +321,7 @@ class TicketBroker {
       if (isList) return new Tickets(bridge, handle, throwOnReleaseError);
       return new Ticket(bridge, bridge.core.locks(handle.number)[0]?.[0] ?? '', handle, throwOnReleaseError);
     };
-    return await bridge.call((core, number) => core.adopt(number, json, isList, secs), own);
+    return await bridge.call((core, number) => core.adopt(number, json, secs), own);
   }
 
   /**

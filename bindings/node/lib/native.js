@@ -18,7 +18,7 @@
  * @property {() => Int32Array} drain
  * @property {(number: number) => bigint | number[] | Failure | undefined} claim
  * @property {(number: number, keys: readonly string[], args: number[]) => void} acquireAll
- * @property {(number: number, json: string, isList: boolean, lease: number) => void} adopt
+ * @property {(number: number, json: string, lease: number) => void} adopt
  * @property {(number: number, key: string, acquire: number | undefined) => void} position
  * @property {(number: number, key: string, token: bigint) => void} releaseToken
  * @property {(number: number, unresolved: object, timeout: number) => void} verify

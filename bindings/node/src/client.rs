@@ -5,7 +5,7 @@ use napi::bindgen_prelude::{
 };
 use napi_derive::napi;
 use ticketing::bridge::{AcquireArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
-use ticketing::{ConnectionStatus, Domain, Grant, Place};
+use ticketing::{ConnectionStatus, Domain, Place};
 
 use crate::failure::Failure;
 use crate::settings::Settings;
@@ -95,14 +95,8 @@ impl Core {
 
     /// Adopts the grant, or the list of grants, in `json`.
     #[napi(catch_unwind)]
-    pub fn adopt(&mut self, number: u32, json: String, is_list: bool, lease: f64) {
-        self.submit(number, |client, _| {
-            Ok(if is_list {
-                client.adopt_all(Grant::list_from_json(&json)?, lease)
-            } else {
-                client.adopt(Grant::from_json(&json)?, lease)
-            })
-        });
+    pub fn adopt(&mut self, number: u32, json: String, lease: f64) {
+        self.submit(number, |client, _| Ok(client.adopt_json(&json, lease)));
     }
 
     /// Queries the queue position of a pending `acquire`, or else only the number of waiters for `key`.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyInt, PyString};
+use ticketing::ConnectionStatus;
 use ticketing::bridge::{self, Config, TlsConfig};
-use ticketing::{ConnectionStatus, Grant};
 
 use crate::args::{Options, Seconds, acquire_args, text, unsigned};
 use crate::call::Request;
@@ -62,13 +62,7 @@ impl Client {
 
     /// Adopts a JSON object as one lock, and a JSON array as a set.
     fn adopt(&self, grant: &Bound<'_, PyString>, lease: Seconds<'_, '_>) -> PyResult<Request> {
-        let (json, lease) = (text("grant", grant)?, lease.read("lease")?);
-        let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
-            Grant::list_from_json(&json).map(|grants| self.0.adopt_all(grants, lease))
-        } else {
-            Grant::from_json(&json).map(|grant| self.0.adopt(grant, lease))
-        };
-        Ok(request.map_err(exception)?.into())
+        Ok(self.0.adopt_json(&text("grant", grant)?, lease.read("lease")?).into())
     }
 
     fn release(&self, key: &Bound<'_, PyString>, token: &Bound<'_, PyInt>) -> PyResult<Request> {

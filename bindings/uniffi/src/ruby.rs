@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ticketing::ErrorKind;
-use ticketing::bridge::{ErrorInfo, MAX_KEY_LIST, Output};
+use ticketing::bridge::{MAX_KEY_LIST, Output};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
@@ -66,12 +66,7 @@ impl TicketBroker {
 
     /// A JSON array is adopted as a set.
     fn begin_adopt(&self, json: String, lease: f64) -> Result<Pending, TicketError> {
-        let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
-            ticketing::Grant::list_from_json(&json).map(|grants| self.0.adopt_all(grants, lease))
-        } else {
-            ticketing::Grant::from_json(&json).map(|grant| self.0.adopt(grant, lease))
-        };
-        Ok(Pending::submit(request.map_err(ErrorInfo::from)?))
+        Ok(Pending::submit(self.0.adopt_json(&json, lease).validate()?))
     }
 
     fn begin_release(&self, key: String, token: u64) -> Pending {

@@ -83,7 +83,8 @@ struct State {
     is_cancelled: bool,
     outcome: Option<Outcome>,
     task: Option<Begun>,
-    placement: Option<Placement>,
+    /// For a single-key acquire: its key and, while it is pending, its queue position handle.
+    acquire: Option<(String, Option<Placement>)>,
     target: Target,
     wakers: Vec<Waker>,
     /// Notifying a condition variable is a system call even without waiters.
@@ -181,14 +182,14 @@ impl Call {
     }
 
     /// Records the task of the call. Runs on the client thread, before that task is polled.
-    pub(super) fn started(&self, task: Begun, placement: Option<Placement>) {
+    pub(super) fn started(&self, task: Begun, acquire: Option<(String, Placement)>) {
         let Some(mut state) = self.state() else { return };
-        state.placement = placement;
+        state.acquire = acquire.map(|(key, placement)| (key, Some(placement)));
         if state.is_cancelled { task.cancel() } else { state.task = Some(task) }
     }
 
-    pub(super) fn placement(&self) -> Option<Placement> {
-        self.state()?.placement.clone()
+    pub(super) fn acquire(&self) -> Option<(String, Option<Placement>)> {
+        self.state()?.acquire.clone()
     }
 
     pub(super) fn take_target(&self) -> Target {
@@ -204,6 +205,8 @@ impl Call {
         }
         (state.is_complete, state.task) = (true, None);
         let (target, wakers) = (std::mem::take(&mut state.target), std::mem::take(&mut state.wakers));
+        // Dropped here, on the thread that allocated it and uses its reference counts.
+        let _placement = state.acquire.as_mut().and_then(|(_, placement)| placement.take());
         let has_blocked_thread = state.has_blocked_thread;
         drop(state);
         abandon(outcome);

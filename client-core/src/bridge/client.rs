@@ -10,11 +10,10 @@ use super::args::{AcquireArgs, Config, seconds};
 use super::call::Output;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
-use super::request::{Operation, Request, acquired, done};
+use super::request::{Operation, Request, acquired, done, position};
 use crate::embed::{Embedded, Locks};
 use crate::fork::{ForkGuard, fork_generation, without_fork};
-use crate::input::check_key;
-use crate::{AcquireOptions, Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
+use crate::{Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
 
 /// A client with a dedicated thread. Cheap to clone; clones share one client.
 ///
@@ -57,7 +56,7 @@ impl Client {
             let (options, min_hold) = args.check()?;
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
-                broker.acquire_all_with(keys, options).map(move |result| acquired(result, &core, min_hold))
+                broker.acquire_all_with(keys, options).map(move |result| acquired(result, core, min_hold))
             }))
         })
     }
@@ -78,6 +77,16 @@ impl Client {
         })
     }
 
+    /// Adopts the [JSON form](Grant::to_json) of a grant as one lock, or an array of them as a set.
+    pub fn adopt_json(&self, json: &str, lease: f64) -> Request {
+        let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
+            Grant::list_from_json(json).map(|grants| self.adopt_all(grants, lease))
+        } else {
+            Grant::from_json(json).map(|grant| self.adopt(grant, lease))
+        };
+        request.unwrap_or_else(|error| ErrorInfo::from(error).into())
+    }
+
     /// Releases a lock by key and token; see [`TicketBroker::release`].
     pub fn release(&self, key: String, token: u64) -> Request {
         let start = move |_: &Core, broker: &TicketBroker| {
@@ -94,16 +103,7 @@ impl Client {
 
     /// Queries the length of a key's queue. The result is an [`Output::Position`] whose place is 0.
     pub fn position(&self, key: String) -> Request {
-        self.request(|| {
-            Ok(Operation::other(move |_, broker| {
-                // An acquire that never starts, and is therefore not queued.
-                let placement = broker.acquire_with(&key, AcquireOptions::default()).placement();
-                async move {
-                    check_key(&key).map_err(TicketError::from)?;
-                    Ok(Output::Position(placement.place().await?))
-                }
-            }))
-        })
+        self.request(|| Ok(Operation::other(move |_, broker| position(broker, &key, None))))
     }
 
     /// Waits up to `timeout` seconds for a usable connection; see [`TicketBroker::wait_ready`].
@@ -169,7 +169,7 @@ impl Client {
             let lease = seconds("lease", lease)?;
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
-                let own = move |locks| Output::Acquired(Handle::new(&core, locks, Origin::Adopted));
+                let own = move |locks| Output::Acquired(Handle::new(core, locks, Origin::Adopted));
                 adopt(broker.clone(), lease).map(|result| result.map(own).map_err(Into::into))
             }))
         })

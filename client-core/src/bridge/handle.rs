@@ -18,16 +18,18 @@ pub struct Handle(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    info: Arc<[LockInfo]>,
-    is_set: bool,
+    first: LockInfo,
+    /// Every lock of a set. Empty for a single lock, which saves an allocation.
+    set: Box<[LockInfo]>,
     is_adopted: bool,
     domain: Option<Domain>,
-    locks: ForkGuard<Mutex<Option<Locks>>>,
+    /// Boxed, so that the host language's thread only moves a pointer to release them.
+    locks: ForkGuard<Mutex<Option<Box<Locks>>>>,
     core: Core,
 }
 
 /// The identity of a lock. It stays readable after the release.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LockInfo {
     /// The lock key.
@@ -46,7 +48,7 @@ pub(super) enum Origin {
 }
 
 impl Handle {
-    pub(super) fn new(core: &Core, locks: Locks, origin: Origin) -> Self {
+    pub(super) fn new(core: Core, locks: Locks, origin: Origin) -> Self {
         if let Origin::Acquired { min_hold } = origin
             && !min_hold.is_zero()
         {
@@ -58,32 +60,35 @@ impl Handle {
             owner: ticket.owner(),
         };
         Self(Arc::new(Shared {
-            info: locks.tickets().iter().map(info).collect(),
-            is_set: locks.one().is_none(),
+            first: locks.tickets().first().map(info).unwrap_or_default(),
+            set: if locks.one().is_some() {
+                Box::default()
+            } else {
+                locks.tickets().iter().map(info).collect()
+            },
             is_adopted: matches!(origin, Origin::Adopted),
             domain: locks.domain(),
-            locks: ForkGuard::new(Mutex::new(Some(locks))),
-            core: Arc::clone(core),
+            locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
+            core,
         }))
     }
 
     /// The locks, in bytewise key order. There is at least one.
     #[must_use]
     pub fn locks(&self) -> &[LockInfo] {
-        &self.0.info
+        if self.is_set() { &self.0.set } else { std::slice::from_ref(self.first()) }
     }
 
     /// The first of the [`locks`](Self::locks).
     #[must_use]
     pub fn first(&self) -> &LockInfo {
-        // Every way to obtain a handle rejects an empty list.
-        &self.0.info[0]
+        &self.0.first
     }
 
     /// Whether the locks were requested as a list, even if it had only one element.
     #[must_use]
     pub fn is_set(&self) -> bool {
-        self.0.is_set
+        !self.0.set.is_empty()
     }
 
     /// The fencing domain, if the server reported one.
@@ -102,7 +107,7 @@ impl Handle {
     /// [owned](Self::is_owned).
     #[must_use]
     pub fn remaining(&self) -> f64 {
-        let remaining = self.slot().ok().and_then(|locks| locks.as_ref().map(Locks::remaining));
+        let remaining = self.slot().ok().and_then(|locks| locks.as_deref().map(Locks::remaining));
         remaining.unwrap_or_default().as_secs_f64()
     }
 
@@ -160,7 +165,7 @@ impl Handle {
     /// # Errors
     /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
     pub fn detach(&self) -> Result<Vec<Grant>, ErrorInfo> {
-        self.take().map(Locks::detach)
+        self.take().map(|locks| locks.detach())
     }
 
     /// Like [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
@@ -171,7 +176,7 @@ impl Handle {
     /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
     /// may still be running.
     pub fn let_expire(&self) {
-        drop(self.take_if_owned().map(Locks::detach));
+        drop(self.take_if_owned().map(|locks| locks.detach()));
     }
 
     /// Undoes the acquire or adoption, because the work never starts. A minimum hold does not apply.
@@ -188,18 +193,18 @@ impl Handle {
     }
 
     pub(super) fn with<T>(&self, read: impl FnOnce(&Locks) -> T) -> Result<T, ErrorInfo> {
-        self.slot()?.as_ref().map(read).ok_or_else(|| self.not_owned())
+        self.slot()?.as_deref().map(read).ok_or_else(|| self.not_owned())
     }
 
-    pub(super) fn take(&self) -> Result<Locks, ErrorInfo> {
+    pub(super) fn take(&self) -> Result<Box<Locks>, ErrorInfo> {
         self.slot()?.take().ok_or_else(|| self.not_owned())
     }
 
-    fn take_if_owned(&self) -> Option<Locks> {
+    fn take_if_owned(&self) -> Option<Box<Locks>> {
         self.slot().ok()?.take()
     }
 
-    fn slot(&self) -> Result<MutexGuard<'_, Option<Locks>>, ErrorInfo> {
+    fn slot(&self) -> Result<MutexGuard<'_, Option<Box<Locks>>>, ErrorInfo> {
         Ok(self.0.locks.get().ok_or_else(ErrorInfo::forked)?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -218,7 +223,7 @@ impl Handle {
     }
 
     fn monitor_of(&self, kept: Kept) -> Monitor {
-        let (info, core) = (Arc::clone(&self.0.info), Arc::clone(&self.0.core));
+        let (info, core) = (self.locks().into(), Arc::clone(&self.0.core));
         Monitor { kept: Arc::new(ForkGuard::new(kept)), info, core }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, mem, thread};
 
-use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::future::{self, BoxFuture, FutureExt as _};
 
 use super::args::seconds;
 use super::call::{Call, Outcome, Output, Target, claim};
@@ -13,6 +13,7 @@ use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use crate::embed::{Here, Locks, WakePolicy, block_on};
+use crate::input::check_key;
 use crate::{AcquireOptions, Placement, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
@@ -25,8 +26,8 @@ pub struct Request(
 /// The frequent operations are plain data, so that the client thread allocates their futures.
 pub(super) enum Operation {
     Acquire { key: String, options: AcquireOptions, min_hold: Duration },
-    Release(Locks),
-    Exit(Locks),
+    Release(Box<Locks>),
+    Exit(Box<Locks>),
     Close,
     Lost(Monitor),
     Position(Call),
@@ -43,18 +44,18 @@ impl Operation {
         Self::Other(Box::new(|core, broker| start(core, broker).boxed()))
     }
 
-    /// Returns the future, and for an acquire with `is_queryable`, the handle for its queue position.
+    /// Returns the future, and for an acquire with `is_queryable`, its key and queue position handle.
     fn start(
         self,
         core: &Core,
         broker: &TicketBroker,
         is_queryable: bool,
-    ) -> (BoxFuture<'static, Outcome>, Option<Placement>) {
+    ) -> (BoxFuture<'static, Outcome>, Option<(String, Placement)>) {
         let future = match self {
             Self::Acquire { key, options, min_hold } => {
                 let (acquire, core) = (broker.acquire_with(&key, options), Arc::clone(core));
-                let placement = is_queryable.then(|| acquire.placement());
-                return (acquire.map(move |result| acquired(result, &core, min_hold)).boxed(), placement);
+                let placement = is_queryable.then(|| (key, acquire.placement()));
+                return (acquire.map(move |result| acquired(result, core, min_hold)).boxed(), placement);
             }
             Self::Release(locks) => locks.release().map(done).boxed(),
             Self::Exit(locks) => locks.exit().map(done).boxed(),
@@ -69,10 +70,10 @@ impl Operation {
                 Ok(monitor.loss().map_or(Output::Done, Output::Lost))
             }
             .boxed(),
-            Self::Position(call) => {
-                async move { Ok(Output::Position(call.placement().ok_or_else(no_position)?.place().await?)) }
-                    .boxed()
-            }
+            Self::Position(call) => match call.acquire() {
+                Some((key, placement)) => position(broker, &key, placement).boxed(),
+                None => future::err(no_position()).boxed(),
+            },
             Self::Other(start) => start(core, broker),
         };
         (future, None)
@@ -81,15 +82,31 @@ impl Operation {
 
 pub(super) fn acquired(
     result: Result<impl Into<Locks>, TicketError>,
-    core: &Core,
+    core: Core,
     min_hold: Duration,
 ) -> Outcome {
-    let locks = result.map_err(|error| ErrorInfo::of_acquire(error, core, min_hold))?;
+    let locks = result.map_err(|error| ErrorInfo::of_acquire(error, &core, min_hold))?;
     Ok(Output::Acquired(Handle::new(core, locks.into(), Origin::Acquired { min_hold })))
 }
 
 pub(super) fn done(result: Result<(), TicketError>) -> Outcome {
     result.map(|()| Output::Done).map_err(Into::into)
+}
+
+/// Queries the queue of `key`. Without a handle, the place is 0.
+pub(super) fn position(
+    broker: &TicketBroker,
+    key: &str,
+    placement: Option<Placement>,
+) -> impl Future<Output = Outcome> + use<> {
+    // An acquire that never starts is not queued.
+    let placement =
+        placement.unwrap_or_else(|| broker.acquire_with(key, AcquireOptions::default()).placement());
+    let checked = check_key(key).map_err(TicketError::from);
+    async move {
+        checked?;
+        Ok(Output::Position(placement.place().await?))
+    }
 }
 
 fn no_position() -> ErrorInfo {
@@ -231,8 +248,14 @@ impl fmt::Debug for Request {
 /// Requests that are handed to the client thread together, when the batch is dropped.
 ///
 /// This is cheaper than [`Queue::start_batch`], for a binding that already has its requests in a list.
-#[derive(Default)]
 pub struct Batch(Vec<Job>);
+
+impl Default for Batch {
+    fn default() -> Self {
+        // The size of a typical batch.
+        Self(Vec::with_capacity(32))
+    }
+}
 
 impl Batch {
     /// Like [`Request::submit_to`], but the request starts with the rest of the batch.
@@ -278,7 +301,7 @@ impl Job {
     fn new(call: &Call, operation: Operation) -> Self {
         let if_closed = match &operation {
             Operation::Close => IfClosed::Succeed,
-            Operation::Lost(monitor) => IfClosed::Report(monitor.clone()),
+            Operation::Lost(monitor) => IfClosed::Report(Box::new(monitor.clone())),
             Operation::Acquire { .. }
             | Operation::Release(_)
             | Operation::Exit(_)
@@ -311,7 +334,7 @@ struct Completion {
 enum IfClosed {
     Fail,
     Succeed,
-    Report(Monitor),
+    Report(Box<Monitor>),
 }
 
 impl Completion {
@@ -395,7 +418,7 @@ impl ErrorInfo {
                         Ok(Verdict::Held(ticket)) => Ok(ticket),
                         Err(error) => Err(error),
                     };
-                    acquired(result, &core, unresolved.min_hold)
+                    acquired(result, core, unresolved.min_hold)
                 }
             };
             Ok((core, Operation::other(verify)))
