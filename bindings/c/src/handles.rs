@@ -1,7 +1,6 @@
 //! Handles, and the objects that they refer to.
 
 use std::ffi::c_int;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ticketing::bridge::{Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
@@ -70,20 +69,15 @@ pub(crate) struct Ticket {
     pub(crate) handle: Handle,
     /// Set if the ticket is auto-renewed.
     kept: OnceLock<Monitor>,
-    is_entered: AtomicBool,
 }
 
 impl Ticket {
     pub(crate) const fn new(handle: Handle) -> Self {
-        Self { handle, kept: OnceLock::new(), is_entered: AtomicBool::new(false) }
-    }
-
-    pub(crate) fn enter(&self) -> Result<(), ErrorInfo> {
-        self.handle.enter().map(|()| self.is_entered.store(true, Ordering::Release))
+        Self { handle, kept: OnceLock::new() }
     }
 
     pub(crate) fn loss(&self) -> Result<Option<ErrorInfo>, ErrorInfo> {
-        if self.kept.get().is_none() && !self.is_entered.load(Ordering::Acquire) {
+        if self.kept.get().is_none() && !self.handle.has_block() {
             let message = "the ticket is not monitored; call ticketing_keep or ticketing_ticket_enter first";
             return Err(ErrorInfo::invalid(message));
         }

@@ -104,7 +104,15 @@ impl Request {
             }
             TICKETING_OP_RELEASE => TICKETS.take(ticket.id)?.handle.release(),
             TICKETING_OP_RELEASE_TOKEN => client()?.release(key()?, self.token),
-            TICKETING_OP_EXIT => TICKETS.take(ticket.id)?.handle.exit(),
+            TICKETING_OP_EXIT => {
+                let handle = &TICKETS.get(ticket.id)?.handle;
+                let exit = handle.exit();
+                // An enclosing block still needs the ticket.
+                if !handle.is_owned() {
+                    drop(TICKETS.take(ticket.id));
+                }
+                exit
+            }
             TICKETING_OP_RENEW => ticket.with(|ticket| ticket.handle.renew(seconds).validate())?,
             TICKETING_OP_KEEP => ticket.with(|ticket| ticket.keep(seconds))?.lost(),
             TICKETING_OP_WAIT_LOST => ticket.with(|ticket| Ok(ticket.monitor()?.lost()))?,
@@ -133,7 +141,7 @@ impl Request {
                 event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);
             }
             TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.handle.check()).inspect_err(free)?,
-            TICKETING_OP_ENTER => self.ticket.with(Ticket::enter).inspect_err(free)?,
+            TICKETING_OP_ENTER => self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?,
             TICKETING_OP_IS_LOST => {
                 event = Event::of(self.ticket.with(Ticket::loss)?.map_or(Output::Done, Output::Lost))?;
             }

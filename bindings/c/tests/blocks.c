@@ -66,6 +66,10 @@ static void block_reports_an_expiring_lease(void)
 {
     ticketing_ticket ticket = acquire(broker, "expiring", 60, 0);
     OK(ticketing_ticket_enter(ticket));
+    /* A nested block leaves the lock and the handle to the outer one. */
+    OK(ticketing_ticket_enter(ticket));
+    OK(ticketing_ticket_exit(ticket));
+    expect_held("expiring");
     OK(ticketing_ticket_exit(ticket));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_exit(ticket));
 

@@ -52,6 +52,8 @@
  * @import { BrokerOptions, ConnectOptions } from './input.js'
  */
 
+const { types } = require('node:util');
+
 const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Holding } = require('./holding.js');
@@ -274,6 +276,7 @@ class TicketBroker {
   async withLock(key, options, section) {
     const [given, critical] = section === undefined ? [undefined, options] : [options, section];
     if (typeof critical !== 'function') throw input.typeError('fn', 'a function', critical);
+    if (types.isGeneratorFunction(critical)) throw new TypeError('fn is a generator function: its body would run after the release');
     const [acquireOptions, upTo] = splitKeep(given);
     const isMultiLock = typeof key === 'object' && key !== null;
     const acquire = isMultiLock ? this.acquireAll(key, acquireOptions) : this.acquire(key, acquireOptions);

@@ -22,6 +22,8 @@ class Holding {
   #handle;
   #throwOnReleaseError;
   #consumed = false;
+  // Set by `withLock`, whose block encloses any `using` of the same ticket.
+  #hasOuterBlock = false;
   /** @type {import('./monitor.js').Monitor | undefined} */
   #monitor;
 
@@ -76,6 +78,7 @@ class Holding {
       ticket[Symbol.dispose]();
       throw errorOf(failure);
     }
+    ticket.#hasOuterBlock = true;
     let result;
     try {
       ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
@@ -195,12 +198,12 @@ class Holding {
    * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
    */
   async [Symbol.asyncDispose]() {
-    await this.#exitBlock(this.#throwOnReleaseError);
+    if (!this.#hasOuterBlock) await this.#exitBlock(this.#throwOnReleaseError);
   }
 
   /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
   [Symbol.dispose]() {
-    if (this.#consumed) return;
+    if (this.#consumed || this.#hasOuterBlock) return;
     this.#consumed = true;
     this.#bridge.discard(this.#handle);
   }

@@ -196,7 +196,8 @@ impl Core {
     /// Starts a block that runs in any case. An expired ticket is left for the release to report.
     #[napi(catch_unwind)]
     pub fn enter_if_held(&self, ticket: u32) {
-        let handle = self.slots.handle(ticket).ok().filter(|handle| handle.remaining() > 0.0);
+        let handle =
+            self.slots.handle(ticket).ok().filter(|handle| !handle.has_block() && handle.remaining() > 0.0);
         drop(handle.map(Handle::enter));
     }
 

@@ -50,6 +50,24 @@ test('blocking on one ticket does not deliver the next one with too little lease
   for (const error of errors) assert.ok(error instanceof TicketInsufficientLease, String(error));
 });
 
+test('disposing the ticket inside withLock leaves the lock to the callback', async (t) => {
+  const broker = await start(t);
+  for (const dispose of [Symbol.dispose, Symbol.asyncDispose]) {
+    await broker.withLock('k', async (ticket) => {
+      await ticket[dispose]();
+      assert.equal(await broker.tryAcquire('k'), null);
+    });
+    await (await broker.tryAcquire('k')).release();
+  }
+});
+
+test('withLock rejects a generator function, whose body would run after the release', async (t) => {
+  const broker = await start(t);
+  for (const generator of [function* () {}, async function* () {}]) {
+    await assert.rejects(broker.withLock('k', generator), { name: 'TypeError', message: /generator/ });
+  }
+});
+
 test('withLock settles with the outcome of its callback, and a failed release is a warning', async (t) => {
   const broker = await start(t);
   const emitted = warnings(t);

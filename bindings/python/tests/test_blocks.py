@@ -67,6 +67,22 @@ def test_close_notifies_a_block_and_does_not_release_its_lock(
 
 
 @pytest.mark.parametrize("form", FORMS)
+def test_nested_block_leaves_the_lock_to_the_outer_one(broker: ticketing.TicketBroker, key: str, form: Form) -> None:
+    async def nest(ticket: ticketing.Ticket) -> None:
+        async with ticket:
+            pass
+
+    def work(ticket: ticketing.Ticket) -> None:
+        with ticket:
+            pass
+        asyncio.run(nest(ticket))
+        assert not is_free(broker, key) and not ticket.is_lost()
+
+    form(broker, key, 250, work)
+    assert is_free(broker, key)
+
+
+@pytest.mark.parametrize("form", FORMS)
 def test_block_without_keep_sees_its_lease_expiring(broker: ticketing.TicketBroker, key: str, form: Form) -> None:
     tickets: list[ticketing.Ticket] = []
 

@@ -1,5 +1,6 @@
 //! Held locks, shared between threads, and their loss notification.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ struct Shared {
     /// Every lock of a set. Empty for a single lock, which saves an allocation.
     set: Box<[LockInfo]>,
     is_adopted: bool,
+    /// The number of running blocks.
+    blocks: AtomicUsize,
     domain: Option<Domain>,
     /// Boxed, so that the host language's thread only moves a pointer to release them.
     locks: ForkGuard<Mutex<Option<Box<Locks>>>>,
@@ -67,6 +70,7 @@ impl Handle {
                 locks.tickets().iter().map(info).collect()
             },
             is_adopted: matches!(origin, Origin::Adopted),
+            blocks: AtomicUsize::new(0),
             domain: locks.domain(),
             locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
             core,
@@ -136,11 +140,19 @@ impl Handle {
     }
 
     /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
+    /// Blocks can nest or overlap, and only the last exit releases the locks.
     ///
     /// # Errors
     /// As for [`check`](Self::check), but any unexpired lease passes.
     pub fn enter(&self) -> Result<(), ErrorInfo> {
-        self.require(Ticket::start_section)
+        self.0.blocks.fetch_add(1, Ordering::AcqRel);
+        self.require(Ticket::start_section).inspect_err(|_| _ = self.0.blocks.fetch_sub(1, Ordering::AcqRel))
+    }
+
+    /// Whether a block has been entered and has not exited.
+    #[must_use]
+    pub fn has_block(&self) -> bool {
+        self.0.blocks.load(Ordering::Acquire) > 0
     }
 
     /// Returns the loss notification for a block. It works with and without auto-renewal.
@@ -168,7 +180,7 @@ impl Handle {
         self.take().map(|locks| locks.detach())
     }
 
-    /// Like [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
+    /// Like the last [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
     pub fn discard(&self) {
         drop(self.take_if_owned());
     }
@@ -198,6 +210,16 @@ impl Handle {
 
     pub(super) fn take(&self) -> Result<Box<Locks>, ErrorInfo> {
         self.slot()?.take().ok_or_else(|| self.not_owned())
+    }
+
+    /// Ends one block, and returns the locks unless another is still running.
+    pub(super) fn end_block(&self) -> Result<Option<Box<Locks>>, ErrorInfo> {
+        let mut slot = self.slot()?;
+        let blocks = self.0.blocks.fetch_update(Ordering::AcqRel, Ordering::Acquire, |it| it.checked_sub(1));
+        if slot.is_some() && blocks.is_ok_and(|blocks| blocks > 1) {
+            return Ok(None);
+        }
+        slot.take().map(Some).ok_or_else(|| self.not_owned())
     }
 
     fn take_if_owned(&self) -> Option<Box<Locks>> {

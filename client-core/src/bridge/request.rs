@@ -377,9 +377,12 @@ impl Handle {
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
-    /// [`Ticket::exit`](crate::Ticket::exit).
+    /// [`Ticket::exit`](crate::Ticket::exit). Does nothing else while another block is running.
     pub fn exit(&self) -> Request {
-        Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(self.take()?))))
+        match self.end_block().transpose() {
+            Some(locks) => Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(locks?)))),
+            None => Request::done(),
+        }
     }
 }
 

@@ -227,6 +227,18 @@ fn close_is_visible_at_once_and_a_failed_check_does_not_release_a_running_block(
 }
 
 #[test]
+fn only_the_last_of_several_blocks_releases_the_lock() {
+    let (server, client) = start();
+    let ticket = handle(acquire(&client, "k").run());
+    (0..3).for_each(|_| ticket.enter().unwrap());
+    for held in [1, 1, 0] {
+        ticket.exit().run().unwrap();
+        assert_eq!((server.counts().held, ticket.has_block()), (held, held == 1));
+    }
+    assert_eq!(code(ticket.exit().run()), ErrorCode::Kind(ErrorKind::NotHeld));
+}
+
+#[test]
 fn a_position_query_follows_its_acquire() {
     let (_server, client) = start();
     let _held = handle(acquire(&client, "k").run());

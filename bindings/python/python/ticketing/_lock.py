@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import sys
@@ -151,7 +152,9 @@ class LockBase(Generic[H]):
 
             def locked(*args: Any, **kwargs: Any) -> Any:
                 warn_in_loop(name, "make it `async`")
-                with self._start_ticket(run_sync(self._request)) as ticket:
+                with contextlib.ExitStack() as block:
+                    # The ticket's block has already started, so only its exit is registered.
+                    ticket = block.push(self._start_ticket(run_sync(self._request)))
                     result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
                     if inspect.iscoroutine(result):
                         result.close()
