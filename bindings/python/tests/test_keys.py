@@ -54,8 +54,11 @@ def test_collections_and_iterators_are_lists(
 
 
 def test_key_for_accepts_any_name(broker: ticketing.TicketBroker) -> None:
-    names: list[str | bytes] = ["", "two words", "é" * 100, "\ud800", "\udcff", b"\xff"]
+    names: list[str | bytes] = ["", "two words", "é" * 100, "\udcfe", b"\xff"]
     with broker.lock(map(ticketing.key_for, names)) as held:
         assert len(held.tokens) == len(names)
+    assert ticketing.key_for("caf\udce9") == ticketing.key_for(b"caf\xe9")
+    with pytest.raises(ticketing.TicketInvalidInput, match="name is not valid Unicode"):
+        ticketing.key_for("\ud800")
     with pytest.raises(TypeError, match="name must be a string"):
         ticketing.key_for(7)  # type: ignore[arg-type]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Protocol
 
+from ._errors import TicketInvalidInput
 from ._ticketing import key_for as key_for_bytes
 
 
@@ -23,7 +24,11 @@ def key_for(name: str | bytes | StringLike) -> str:
     >>> key_for("seat:12"), key_for("Main Hall")
     ('seat:12', 'Main_Hall#9a944fd26a72d6044726d73b90a44b8a')
     """
-    return key_for_bytes(name if isinstance(name, bytes) else to_key(name, "name").encode(errors="surrogatepass"))
+    try:
+        # A file name from `os.listdir` maps to the same key as its bytes do in other languages.
+        return key_for_bytes(name if isinstance(name, bytes) else to_key(name, "name").encode(errors="surrogateescape"))
+    except UnicodeEncodeError:
+        raise TicketInvalidInput("name is not valid Unicode: it contains a lone surrogate") from None
 
 
 def to_key(key: Any, argument: str = "key") -> str:
