@@ -55,7 +55,7 @@ test('disposing the ticket inside withLock leaves the lock to the callback', asy
   for (const dispose of [Symbol.dispose, Symbol.asyncDispose]) {
     await broker.withLock('k', async (ticket) => {
       await ticket[dispose]();
-      assert.equal(await broker.tryAcquire('k'), null);
+      await assert.rejects(broker.tryAcquire('k'), TicketTimeout);
     });
     await (await broker.tryAcquire('k')).release();
   }
