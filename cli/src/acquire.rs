@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::signals::Signals;
-use crate::{grant, grant_format};
+use crate::{grant, grant_format, interrupt};
 
 /// Acquires a lock, prints the grant and leaves the lock held. Returns the exit code.
 pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -> Result<u8, Failure> {
@@ -25,11 +25,11 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             min_remaining: args.request.min_remaining,
         };
         let acquire = grant::wait_for(&broker, &args.key, options);
-        let result = match grant::interruptible(acquire, slice::from_ref(&args.key), &mut signals).await {
+        let result = match interrupt::wait(acquire, slice::from_ref(&args.key), &mut signals).await {
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
         };
-        grant::close(&broker, &mut signals).await;
+        interrupt::close(&broker, &mut signals).await;
         result
     })
 }

@@ -11,7 +11,6 @@ use ticketing::{AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::held_locks::{HeldLocks, format_keys};
-use crate::system::signals::Signals;
 
 /// Shorter waits show no progress.
 const SHOW_AFTER: Duration = Duration::from_millis(500);
@@ -53,21 +52,6 @@ pub(crate) async fn wait_for_all(
         with_progress(acquire, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
     queue(attempt, options).await
-}
-
-/// Runs `wait` until a termination signal arrives. Dropping the future cancels the request.
-pub(crate) async fn interruptible<T>(
-    wait: impl Future<Output = Result<T, Failure>>,
-    keys: &[String],
-    signals: &mut Signals,
-) -> Result<T, Failure> {
-    tokio::select! {
-        biased;
-        result = wait => result,
-        signal = signals.next_termination() => {
-            Err(Failure::interrupted(signal, &format!("the wait for {}", format_keys(keys))))
-        }
-    }
 }
 
 /// Retries until the lock is granted or the wait times out.
@@ -140,14 +124,6 @@ async fn with_progress<T>(wait: impl Future<Output = T>, message: impl AsyncFn()
         biased;
         result = wait => result,
         never = show(message) => match never {},
-    }
-}
-
-/// Closes the client, which may still have requests to cancel. A termination signal aborts this.
-pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals) {
-    tokio::select! {
-        () = broker.close() => {}
-        _ = signals.next_termination() => {}
     }
 }
 

@@ -6,7 +6,7 @@ use crate::args::{Connection, Lock};
 use crate::command_lease::CommandLease;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::grant;
+use crate::interrupt;
 use crate::lease_plan::LeasePlan;
 use crate::outcome::CommandOutcome;
 use crate::output::{self, Format};
@@ -34,7 +34,7 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
     let mut supervisor = Supervisor::start()?;
 
     let acquire = CommandLease::acquire(&broker, &args.keys, args.request.wait, LeasePlan::new(args));
-    let result = match grant::interruptible(acquire, &args.keys, supervisor.signals()).await {
+    let result = match interrupt::wait(acquire, &args.keys, supervisor.signals()).await {
         Ok(lease) => {
             if let Some(warning) = lease.warning() {
                 output::note(&format!("warning: {warning}"));
@@ -50,7 +50,7 @@ async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
         Err(failure) => Err(failure),
     };
     let mut signals = supervisor.dismiss();
-    grant::close(&broker, &mut signals).await;
+    interrupt::close(&broker, &mut signals).await;
     result
 }
 

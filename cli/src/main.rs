@@ -19,6 +19,7 @@ mod grant;
 mod grant_format;
 mod held_locks;
 mod ignored_env;
+mod interrupt;
 mod key_for;
 mod lease_plan;
 mod lock;

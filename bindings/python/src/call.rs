@@ -2,35 +2,18 @@
 
 use std::io;
 use std::os::fd::RawFd;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
-use ticketing::bridge::{self, ErrorInfo, Event, Output};
+use ticketing::bridge::{self, Event, Output};
 
 use crate::error::exception;
 use crate::handle::Handle;
+use crate::request::Request;
 
 /// How often the main thread runs signal handlers while it is blocked.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// An operation that has not started.
-#[pyclass(frozen, module = "ticketing._ticketing")]
-pub(crate) struct Request(Mutex<Option<bridge::Request>>);
-
-impl From<bridge::Request> for Request {
-    fn from(request: bridge::Request) -> Self {
-        Self(Some(request).into())
-    }
-}
-
-impl Request {
-    fn take(&self) -> bridge::Request {
-        let request = self.0.lock().ok().and_then(|mut request| request.take());
-        request.unwrap_or_else(|| ErrorInfo::invalid("the request has already started").into())
-    }
-}
 
 #[pymethods]
 impl Request {

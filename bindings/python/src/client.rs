@@ -9,8 +9,8 @@ use ticketing::ConnectionStatus;
 use ticketing::bridge::{self, Config, TlsConfig};
 
 use crate::args::{Options, Seconds, acquire_args, text, unsigned};
-use crate::call::Request;
-use crate::error::exception;
+use crate::error::{Unresolved, exception};
+use crate::request::Request;
 
 /// The fields of `ConnectionStatus`.
 type Status = (String, bool, Option<String>, Option<u64>, Option<bool>, bool, Option<String>);
@@ -92,6 +92,13 @@ impl Client {
             (address, open, domain.as_ref().map(ToString::to_string), node, leads, extension, last_error)
         };
         Ok(self.0.connections().map_err(exception)?.into_iter().map(status).collect())
+    }
+}
+
+#[pymethods]
+impl Unresolved {
+    fn verify(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {
+        Ok(self.0.verify(timeout.read("timeout")?).into())
     }
 }
 

@@ -7,9 +7,6 @@ use pyo3::types::{PyDict, PyTuple, PyType};
 use ticketing::bridge::{ErrorCode, ErrorInfo};
 use ticketing::{ErrorKind, LossReason};
 
-use crate::args::Seconds;
-use crate::call::Request;
-
 /// Sets the exception class for an error code.
 #[pyfunction]
 pub(crate) fn register_error(code: &str, error_class: &Bound<'_, PyType>) -> PyResult<()> {
@@ -57,11 +54,4 @@ fn instantiate<'py>(py: Python<'py>, error: &ErrorInfo) -> PyResult<Bound<'py, P
 
 /// An acquire whose outcome is unknown.
 #[pyclass(frozen, module = "ticketing._ticketing")]
-pub(crate) struct Unresolved(ErrorInfo);
-
-#[pymethods]
-impl Unresolved {
-    fn verify(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {
-        Ok(self.0.verify(timeout.read("timeout")?).into())
-    }
-}
+pub(crate) struct Unresolved(pub(crate) ErrorInfo);

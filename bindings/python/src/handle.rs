@@ -5,9 +5,9 @@ use ticketing::LossReason;
 use ticketing::bridge;
 
 use crate::args::Seconds;
-use crate::call::Request;
 use crate::error::exception;
 use crate::grant::{Fields, fields};
+use crate::request::Request;
 
 /// One held lock, or a set. `key`, `token` and `owner` describe the first lock.
 #[pyclass(frozen, module = "ticketing._ticketing")]

@@ -17,6 +17,7 @@ mod grant;
 mod handle;
 mod local_server;
 mod log;
+mod request;
 
 use pyo3::prelude::*;
 
@@ -29,7 +30,7 @@ mod module {
     #[pymodule_export]
     use super::{
         args::{defaults, key_for, to_secs},
-        call::{Call, Queue, Request},
+        call::{Call, Queue},
         client::Client,
         error::{Unresolved, kinds, register_error},
         fencing::Fence,
@@ -38,5 +39,6 @@ mod module {
         handle::{Handle, Monitor},
         local_server::LocalServer,
         log::LogQueue,
+        request::Request,
     };
 }
