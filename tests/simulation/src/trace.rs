@@ -1,4 +1,4 @@
-//! The trace of a run: a digest of all events, and the max_lines recent ones as text.
+//! The trace of a run: a digest of all events, and the most recent ones as text.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -154,7 +154,7 @@ impl Trace {
         self.digest.finish()
     }
 
-    /// The max_lines recent lines.
+    /// The most recent lines.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.lines.iter().map(|(at, line)| format!("{}  {line}", At(*at))).collect()
     }
