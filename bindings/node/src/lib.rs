@@ -27,6 +27,11 @@ use napi_derive::napi;
 use ticketing::ErrorKind;
 use ticketing::bridge::{AcquireArgs, MAX_KEY_LIST};
 
+/// Most allocations are made on the JavaScript thread and freed on the client thread, or the reverse, which is
+/// slow with the C library's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Constants that JavaScript shares with the core.
 #[napi(object, object_from_js = false)]
 pub struct Constants {
