@@ -46,7 +46,7 @@ impl Ticket {
     }
 
     /// A lower bound on the remaining lease time, in seconds. 0 once it has expired, or after `release`,
-    /// `detach` or `give_back`.
+    /// `detach` or `discard`.
     #[must_use]
     pub fn remaining(&self) -> f64 {
         self.0.remaining()
@@ -65,7 +65,7 @@ impl Ticket {
 
     /// Auto-renews the lease in the background, for at most `up_to` seconds from now.
     ///
-    /// Renews each time a third of the lease has elapsed, until `release`, `detach` or `give_back`. The
+    /// Renews each time a third of the lease has elapsed, until `release`, `detach` or `discard`. The
     /// returned handle gives advance notice when the lock is about to be lost.
     ///
     /// Fails with `Unsupported` if the server does not support renewal, with `InvalidInput` if the ticket
@@ -110,8 +110,13 @@ impl Ticket {
     }
 
     /// Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the
-    /// lock expires with its lease. Has no effect after `release`, `detach` or `give_back`.
-    pub fn give_back(&self) {
+    /// lock expires with its lease. Has no effect after `release`, `detach` or `discard`.
+    pub fn discard(&self) {
         self.0.discard();
+    }
+
+    /// The former name of `discard`.
+    pub fn give_back(&self) {
+        self.discard();
     }
 }

@@ -55,7 +55,7 @@ impl Tickets {
     }
 
     /// A lower bound on the shortest remaining lease, in seconds. 0 once it has expired, or after
-    /// `release`, `detach` or `give_back`.
+    /// `release`, `detach` or `discard`.
     #[must_use]
     pub fn remaining(&self) -> f64 {
         self.handle.remaining()
@@ -70,7 +70,7 @@ impl Tickets {
         self.run(self.handle.renew(lease)).await
     }
 
-    /// Auto-renews all leases in the background until `release`, `detach` or `give_back`, for at most
+    /// Auto-renews all leases in the background until `release`, `detach` or `discard`, for at most
     /// `up_to` seconds from now. The returned handle gives advance notice when any of the locks is about
     /// to be lost.
     ///
@@ -114,9 +114,14 @@ impl Tickets {
     }
 
     /// Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose
-    /// release fails expires with its lease. Has no effect after `release`, `detach` or `give_back`.
-    pub fn give_back(&self) {
+    /// release fails expires with its lease. Has no effect after `release`, `detach` or `discard`.
+    pub fn discard(&self) {
         self.handle.discard();
+    }
+
+    /// The former name of `discard`.
+    pub fn give_back(&self) {
+        self.discard();
     }
 }
 

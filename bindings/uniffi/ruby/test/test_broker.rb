@@ -45,7 +45,7 @@ class BrokerTest < Minitest::Test
     error = assert_raises(Ticketing::NotHeld) { ticket.release }
     assert_equal ['k', ticket.token], [error.key, error.token]
     assert_raises(Ticketing::NotHeld) { ticket.detach }
-    assert_nil ticket.give_back
+    assert_nil ticket.discard
 
     grant = broker.acquire('k').detach
     assert_operator grant.remaining, :>, 0
@@ -53,7 +53,16 @@ class BrokerTest < Minitest::Test
     broker.release(grant.key, grant.token)
     assert_raises(Ticketing::NotHeld) { broker.release(grant.key, grant.token) }
 
-    broker.acquire('k').give_back
+    broker.acquire('k').discard
+    broker.acquire('k').release
+  end
+
+  def test_former_method_names_still_work
+    broker = connect
+    ticket = broker.acquire('k')
+    refute_predicate ticket, :over?
+    ticket.give_back
+    assert_predicate ticket, :over?
     broker.acquire('k').release
   end
 
@@ -232,7 +241,7 @@ class BrokerTest < Minitest::Test
   private
 
   def held?(broker, key)
-    broker.try_acquire(key).give_back
+    broker.try_acquire(key).discard
     false
   rescue Ticketing::Timeout
     true

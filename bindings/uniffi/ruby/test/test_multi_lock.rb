@@ -29,12 +29,12 @@ class MultiLockTest < Minitest::Test
       held
     end
     assert keys.all? { |key| free?(broker, key) }
-    assert_predicate result, :over?
+    assert_predicate result, :ended?
     assert_equal 0, result.remaining
     [-> { result.release }, -> { result.renew(9) }, -> { result.keep(9) }, -> { result.detach }].each do |attempt|
       assert_match(/already released or detached/, assert_raises(Ticketing::NotHeld, &attempt).message)
     end
-    assert_nil result.give_back
+    assert_nil result.discard
   end
 
   def test_single_and_duplicate_keys_are_accepted

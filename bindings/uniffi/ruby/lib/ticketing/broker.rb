@@ -213,7 +213,7 @@ module Ticketing
       warn "ticketing: release failed after the block #{outcome}: #{e.message}"
     ensure
       # Has an effect only if the release was interrupted before it started.
-      ticket.give_back
+      ticket.discard
     end
   end
 end

@@ -75,23 +75,25 @@ module Ticketing
     end
 
     # Releases the lock in the background, without blocking.
-    def give_back
-      Native.call { @native.give_back }
+    def discard
+      Native.call { @native.discard }
       nil
     end
+    alias give_back discard # :nodoc:
 
-    # Whether #release, #give_back or +detach+ was called. Lease expiry does not affect this. Always true in a
+    # Whether #release, #discard or +detach+ was called. Lease expiry does not affect this. Always true in a
     # forked child.
-    def over?
+    def ended?
       !@native.is_owned
     end
+    alias over? ended? # :nodoc:
 
     def start_block # :nodoc:
       Native.call { @native.start_block }
     end
 
     def end_block # :nodoc:
-      Native.request { @native.begin_exit } unless over?
+      Native.request { @native.begin_exit } unless ended?
     end
 
     # Undoes the acquire or adoption, because the work never starts.
@@ -106,7 +108,7 @@ module Ticketing
         next unless Thread.main.alive? && native.remaining.positive?
 
         name, block = describe(native.tokens.map { |lock| lock.key.inspect }.join(', '))
-        native.give_back
+        native.discard
         warn "ticketing: #{name} released mid-lease because the ticket was garbage-collected. " \
              "Use `#{block}`, or keep a reference and call `release`. To hold a lock until its lease " \
              'expires, call `detach`'
