@@ -178,7 +178,7 @@ impl Acquire {
             if route.phase > Phase::Open {
                 return Err(Cause::Closed);
             }
-            route.pick(shared.next_turn(&route)).cloned()
+            route.pick(shared.next_batch(&route)).cloned()
         };
         match handle {
             Some(handle) => self.submit(handle),
@@ -225,7 +225,7 @@ impl Acquire {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
             let choose = move |route: &Route| {
-                let handle = route.pick(chooser.next_turn(route));
+                let handle = route.pick(chooser.next_batch(route));
                 handle.filter(|_| any || route.leads).cloned()
             };
             shared.session(until, Phase::Open, choose).await

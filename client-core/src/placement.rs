@@ -108,7 +108,7 @@ impl Placement {
     }
 
     async fn any_session(&self, until: u64) -> Result<Arc<SessionHandle>, Cause> {
-        let choose = |route: &Route| route.pick(self.shared.next_turn(route)).cloned();
+        let choose = |route: &Route| route.pick(self.shared.next_batch(route)).cloned();
         let handle = Arc::clone(&self.shared).session(until, Phase::Open, choose).await;
         handle.map_err(Cause::from)
     }

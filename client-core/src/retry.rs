@@ -163,7 +163,7 @@ impl Retry {
             let is_unused =
                 |handle: &Arc<SessionHandle>| !stalled.iter().any(|used| Arc::ptr_eq(used, handle));
             let choose = |route: &Route| {
-                let handle = route.pick_where(shared.next_turn(route), is_unused);
+                let handle = route.pick_where(shared.next_batch(route), is_unused);
                 handle.filter(|_| stalled.is_empty() || route.leads).cloned()
             };
             Arc::clone(&shared).session(until, last_phase, choose).await

@@ -66,7 +66,7 @@ impl IndeterminateAcquire {
         let until = shared.now().saturating_add(nanos(timeout));
         while shared.now() < until {
             let choose = |route: &Route| {
-                let handle = route.pick_where(shared.next_turn(route), |handle| {
+                let handle = route.pick_where(shared.next_batch(route), |handle| {
                     !self.pending_on.as_ref().is_some_and(|pending_on| Arc::ptr_eq(pending_on, handle))
                 });
                 handle.filter(|_| route.leads).cloned()

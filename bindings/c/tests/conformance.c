@@ -214,7 +214,7 @@ static char *loss_reason(const call *of, int status)
 static void reply_loss(call *of, const char *reason)
 {
     if (reason == NULL) {
-        reply(of, "given_back");
+        reply(of, "ended");
     } else {
         reply_text(of, "lost", "reason", reason);
     }

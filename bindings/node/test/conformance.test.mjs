@@ -135,7 +135,7 @@ class Session {
     const kept = this.kept.get(id);
     const { signal } = kept ?? this.tickets.get(id);
     if (!signal.aborted) await (kept?.lost() ?? Promise.race([once(signal, 'abort'), this.ended.get(id)]));
-    return signal.aborted ? { kind: 'lost', reason: signal.reason.reason } : { kind: 'given_back' };
+    return signal.aborted ? { kind: 'lost', reason: signal.reason.reason } : { kind: 'ended' };
   }
 
   storeTicket(call, ticket) {

@@ -122,8 +122,8 @@ test('a bundle runs with the package bundled or external', { skip }, async (t) =
   await cp(path.join(directory, addon), path.join(elsewhere, path.basename(addon)));
   assert.equal(run(process.execPath, [app, addr]), 'bigint\n');
 
-  await build({ ...common, format: 'esm', external: ['ticketing'], entryPoints: ['esm.mjs'], outfile: 'beside/app.mjs' });
-  assert.equal(run(process.execPath, ['beside/app.mjs', addr]), 'true true\n');
+  await build({ ...common, format: 'esm', external: ['ticketing'], entryPoints: ['esm.mjs'], outfile: 'external/app.mjs' });
+  assert.equal(run(process.execPath, ['external/app.mjs', addr]), 'true true\n');
 });
 
 test('every package has the workspace version, and every prebuilt platform has a package', () => {

@@ -228,7 +228,7 @@ class Session:
             reply.send("done")
         elif kind == "lost":
             source = self.kept.get(call["of"]) or self.tickets[call["of"]]
-            reply.send("lost" if await self.invoke(source, "lost") else "given_back", reason=source.loss_reason)
+            reply.send("lost" if await self.invoke(source, "lost") else "ended", reason=source.loss_reason)
         elif kind == "connections":
             self.connections(call, reply)
         elif kind == "drop":

@@ -85,14 +85,14 @@ impl Shared {
         self.next_owner.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn next_turn(&self, route: &Route) -> usize {
+    pub(crate) fn next_batch(&self, route: &Route) -> usize {
         self.rotation.next(route.leads)
     }
 
     /// Picks an eligible session, round-robin.
     pub(crate) fn pick(&self) -> Option<Arc<SessionHandle>> {
         let route = self.directory.route();
-        route.pick(self.next_turn(&route)).cloned()
+        route.pick(self.next_batch(&route)).cloned()
     }
 
     /// Waits until `choose` returns a session.

@@ -202,6 +202,6 @@ pub(crate) trait Reply {
     /// Called before the outcome if a sent release or renewal has had no response for a second.
     fn stalled(&mut self) {}
 
-    /// Called if the session closes while it expects the response to a request that nobody awaits.
+    /// Called if the session closes while it expects the response to an abandoned request.
     fn orphaned(&mut self, _request: &Request) {}
 }

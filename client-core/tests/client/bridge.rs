@@ -1,4 +1,4 @@
-//! The bridge: every call completes exactly once, and a result that nobody claims is cleaned up.
+//! The bridge: every call completes exactly once, and an unclaimed result is cleaned up.
 
 use std::sync::mpsc;
 use std::thread;
@@ -87,7 +87,7 @@ fn a_result_is_claimed_once_and_a_lock_is_released_once() {
 }
 
 #[test]
-fn a_grant_that_nobody_claims_is_released_despite_its_minimum_hold() {
+fn an_unclaimed_grant_is_released_despite_its_minimum_hold() {
     let (server, client) = start();
     let args = AcquireArgs::new(30.0, 250.0, 0.0, 250.0);
     let abandon: [fn(Call, &Queue); 3] = [
@@ -116,7 +116,7 @@ fn a_claim_rechecks_the_lease() {
 }
 
 #[test]
-fn an_adoption_that_nobody_claims_leaves_the_lock_held() {
+fn an_unclaimed_adoption_leaves_the_lock_held() {
     let (server, client) = start();
     let grant = handle(acquire(&client, "k").run()).detach().unwrap().remove(0);
     completed(client.adopt(grant, 60.0).submit()).cancel();
@@ -161,7 +161,7 @@ fn a_cancelled_release_continues() {
 }
 
 #[tokio::test]
-async fn an_indeterminate_acquire_that_nobody_claims_is_verified() {
+async fn an_unclaimed_indeterminate_acquire_is_verified() {
     let server = Scripted::bind().await;
     let client = open(&server.address);
     let call = acquire(&client, "k").submit();

@@ -204,7 +204,7 @@ impl<'a> Client<'a> {
                     Trust::KnownFile => json!({ "ca_file": ca()?.0 }),
                     Trust::KnownPem => json!({ "ca_pem": ca()?.1 }),
                     Trust::System => json!({}),
-                    Trust::Anybody => json!({ "verify": false }),
+                    Trust::Any => json!({ "verify": false }),
                 });
                 fields.extend(
                     tls.server_name.iter().map(|name| ("server_name".to_owned(), name.clone().into())),

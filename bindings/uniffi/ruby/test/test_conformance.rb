@@ -55,7 +55,7 @@ class ConformanceTest < Minitest::Test
       when 'release_token'
         -> { broker.release(key(call), Integer(call['token'])) && nil || { kind: 'released' } }
       when 'drop'
-        @tickets[call['of']]&.give_back
+        @tickets[call['of']]&.discard
         -> { { kind: 'done' } }
       when 'detach'
         json = JSON.generate(@tickets.fetch(call['of']).detach)
@@ -71,7 +71,7 @@ class ConformanceTest < Minitest::Test
         -> { { kind: 'done' } }
       when 'lost'
         kept = @tickets.fetch(call['of']).monitor
-        -> { kept.lost ? { kind: 'lost', reason: kept.reason } : { kind: 'given_back' } }
+        -> { kept.lost ? { kind: 'lost', reason: kept.reason } : { kind: 'ended' } }
       when 'verify'
         error = @errors.fetch(call['of'])
         lambda do

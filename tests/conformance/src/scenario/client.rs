@@ -162,7 +162,7 @@ pub(crate) enum Trust {
     /// The system's root certificates.
     System,
     /// Any certificate: verification is disabled.
-    Anybody,
+    Any,
 }
 
 #[derive(Debug, Deserialize)]
@@ -227,7 +227,7 @@ pub(crate) enum Kind {
     Remaining,
     Renewed,
     Lost,
-    GivenBack,
+    Ended,
     NotAcquired,
     Cancelled,
     Done,

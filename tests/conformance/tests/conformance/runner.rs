@@ -322,7 +322,7 @@ impl Reply {
     /// Reports whether a monitored lock was lost or released.
     pub(crate) fn loss(&self, is_lost: bool, reason: Option<LossReason>) {
         let fields = json!({ "reason": reason.map(LossReason::as_str) });
-        self.send(if is_lost { "lost" } else { "given_back" }, fields);
+        self.send(if is_lost { "lost" } else { "ended" }, fields);
     }
 
     pub(crate) fn connections(&self, connections: Vec<ConnectionStatus>) {
