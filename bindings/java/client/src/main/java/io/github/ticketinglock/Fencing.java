@@ -1,0 +1,134 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Locale;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Rejects JDBC writes from a holder whose lease has expired. Supports PostgreSQL, MySQL, MariaDB and SQLite.
+ *
+ * <p>Call {@code guard} first in a transaction, then write and commit. The comparison with the highest token seen, the
+ * update of that token and the write are then atomic. Clients in all languages can share one fence table.
+ */
+public final class Fencing {
+    private Fencing() {}
+
+    /**
+     * Returns the statement that creates the fence table {@code ticketing_fence}, for a migration.
+     *
+     * @param database {@code postgresql}, {@code mysql}, {@code mariadb} or {@code sqlite}
+     * @throws TicketException {@code INVALID_INPUT} for another database
+     */
+    public static String schema(String database) {
+        return Native.call("fence_schema", requireNonNull(database, "database"), null)
+                .text();
+    }
+
+    /** Like {@link #schema(String)}, for a table whose name is 1 to 63 of {@code a-z}, {@code 0-9} and {@code _}. */
+    public static String schema(String database, String table) {
+        return Native.call("fence_schema", requireNonNull(database, "database"), requireNonNull(table, "table"))
+                .text();
+    }
+
+    /**
+     * Checks every lock against its fence, in key order. The rows stay locked until the transaction ends.
+     *
+     * @throws FencingException if the write must not proceed; the transaction is rolled back
+     * @throws SQLException an error of the driver, such as a deadlock; the caller must roll back
+     * @throws TicketException {@code INVALID_INPUT} for an unsupported database or a lock without a fencing domain
+     */
+    public static void guard(Connection connection, LockHandle locks) throws SQLException {
+        guard(connection, requireNonNull(locks, "locks").grants());
+    }
+
+    /** Like {@link #guard(Connection, LockHandle)}, for at least one grant. */
+    public static void guard(Connection connection, Collection<Grant> grants) throws SQLException {
+        check(connection, grants, null);
+    }
+
+    /** Like {@link #guard(Connection, Collection)}, with {@linkplain #schema(String, String) another table}. */
+    public static void guard(Connection connection, Collection<Grant> grants, String table) throws SQLException {
+        check(connection, grants, requireNonNull(table, "table"));
+    }
+
+    private static void check(Connection connection, Collection<Grant> grants, @Nullable String table)
+            throws SQLException {
+        List<Grant> claims = TicketBroker.copy(grants, "grants");
+        boolean inTransaction = !requireNonNull(connection, "connection").getAutoCommit();
+        String database = connection.getMetaData().getDatabaseProductName().toLowerCase(Locale.ROOT);
+        // The first row of each statement, or null if it failed.
+        List<@Nullable List<@Nullable String>> responses = new ArrayList<>();
+        List<SQLException> failures = new ArrayList<>();
+        while (true) {
+            Reply step = Native.call("fence_step", database, table, claims, inTransaction, responses);
+            switch (step.text()) {
+                case "accept" -> {
+                    return;
+                }
+                case "execute" -> {
+                    try {
+                        responses.add(execute(connection, step));
+                    } catch (SQLException failure) {
+                        // The core may find a more helpful cause, such as a missing table.
+                        failures.add(failure);
+                        responses.add(null);
+                    }
+                }
+                case "reject" -> {
+                    FencingException rejection = new FencingException(step);
+                    if (inTransaction) {
+                        rollBack(connection, rejection);
+                    }
+                    throw rejection;
+                }
+                default -> throw failures.get(0);
+            }
+        }
+    }
+
+    /** Returns the columns of the first row, or an empty list if there is none. */
+    private static List<@Nullable String> execute(Connection connection, Reply step) throws SQLException {
+        try (PreparedStatement statement = connection.prepareStatement(step.text())) {
+            boolean returnsRow = step.flag();
+            for (int index = 1; !step.isEmpty(); index++) {
+                String value = step.text();
+                boolean isBinary = step.flag();
+                if (isBinary) {
+                    statement.setBytes(index, value.getBytes(StandardCharsets.UTF_8));
+                } else {
+                    statement.setString(index, value);
+                }
+            }
+            if (!returnsRow) {
+                statement.executeUpdate();
+                return List.of();
+            }
+            try (ResultSet rows = statement.executeQuery()) {
+                List<@Nullable String> row = new ArrayList<>();
+                int columns = rows.next() ? rows.getMetaData().getColumnCount() : 0;
+                for (int column = 1; column <= columns; column++) {
+                    row.add(rows.getString(column));
+                }
+                return row;
+            }
+        }
+    }
+
+    /** A container-managed connection forbids the rollback. Its container rolls back when it sees the rejection. */
+    private static void rollBack(Connection connection, FencingException rejection) {
+        try {
+            connection.rollback();
+        } catch (SQLException failure) {
+            rejection.addSuppressed(failure);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The fencing statements and decision rule of the core, for `Fencing.java`.
+
+use ticketing::Grant;
+use ticketing::bridge::ErrorInfo;
+use ticketing::bridge::fencing::{Dialect, Fence, InvalidInput, Placeholder, Response, Step, TABLE};
+
+use crate::codec::{Args, Reply, Result};
+
+/// Appends the statement that creates the fence table.
+pub(crate) fn schema(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
+    let (dialect, table) = location(args)?;
+    Ok(reply.put(dialect.schema(&table).map_err(|error| invalid(&error))?.as_str()))
+}
+
+/// Appends the next statement or the verdict. Each request repeats the earlier responses, so that Java has no
+/// native object to free.
+pub(crate) fn step(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
+    let (dialect, table) = location(args)?;
+    let grants: Vec<Grant> = args.get("grants")?;
+    let in_transaction = Some(args.get("in_transaction")?);
+    let fence = Fence::new(dialect, Placeholder::Question, &table, (&grants).into(), in_transaction);
+    let mut fence = fence.map_err(|error| invalid(&error))?;
+    for row in args.get::<Vec<Option<_>>>("responses")? {
+        fence.record(row.map_or(Response::Failed, Response::Row));
+    }
+    Ok(match fence.step() {
+        Step::Execute(statement) => {
+            let reply = reply.put("execute").put(statement.sql.as_str()).put(statement.returns_row);
+            statement
+                .parameters
+                .iter()
+                .fold(reply, |reply, it| reply.put(it.value.as_str()).put(it.is_binary))
+        }
+        Step::Reject(rejection) => {
+            let reply =
+                reply.put("reject").put(rejection.to_string().as_str()).put(rejection.reason.as_str());
+            let seen_domain = rejection.reason.domains().map(|(_, seen)| seen);
+            let reply = reply.put(rejection.key.as_str()).put(rejection.token);
+            reply.put(rejection.reason.seen()).put(seen_domain.as_deref())
+        }
+        Step::Accept => reply.put("accept"),
+        Step::Fail => reply.put("fail"),
+    })
+}
+
+/// Reads the database and the table name.
+fn location(args: &mut Args<'_>) -> Result<(Dialect, String)> {
+    let dialect = args.get::<String>("database")?.parse().map_err(|error| invalid(&error))?;
+    Ok((dialect, args.get::<Option<_>>("table")?.unwrap_or_else(|| TABLE.to_owned())))
+}
+
+fn invalid(error: &InvalidInput) -> ErrorInfo {
+    ErrorInfo::invalid(error.to_string())
+}
