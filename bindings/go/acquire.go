@@ -1,0 +1,142 @@
+package ticketing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Acquire waits in the key's FIFO queue and returns the lock. Release it with [Ticket.Release].
+// A key is 1 to 128 bytes of UTF-8 without a space, CR or LF; see [KeyFor]. Locks are not reentrant.
+//
+// ctx governs only the wait. If it is done first, the client leaves the queue, releases a grant that still arrives,
+// and returns ctx.Err(). If the [Wait] elapses first, the error is [ErrTimeout]. After any error except
+// [ErrIndeterminate], the lock is not held.
+func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
+	return asTicket(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquire, Key: key}, options))
+}
+
+// TryAcquire is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
+func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
+	return b.Acquire(ctx, key, append(slices.Clip(options), Wait(0))...)
+}
+
+// AcquireAll is like [Broker.Acquire] for 1 to 32 distinct keys. It acquires all of them or none, in an order that
+// cannot deadlock, and ignores duplicates. The [Wait] applies to the whole call.
+func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...AcquireOption) (*Tickets, error) {
+	return asTickets(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
+}
+
+// Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits.
+//
+// The context passed to work is derived from ctx, and is also cancelled when the work must stop; see
+// [Ticket.Context]. The client never releases the lock while work runs. After a loss, it lets the lease expire,
+// because goroutines that work started may still be stopping.
+//
+// Do returns the error of the acquire or of work. If work fails after a loss, the error also matches [ErrLost].
+// A failed release is only logged, unless [ReportReleaseErrors] is set.
+func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
+	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key}, work, options)
+}
+
+// DoAll is like [Broker.Do] for the locks of [Broker.AcquireAll].
+func (b *Broker) DoAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
+	return do(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys}, work, options)
+}
+
+func do[T Ticket | Tickets](
+	ctx context.Context, b *Broker, request *native.Request, work func(context.Context, *T) error, options []AcquireOption,
+) (err error) {
+	if work == nil {
+		return invalid("work is nil")
+	}
+	h, err := b.acquire(ctx, ctx, request, options)
+	if err != nil {
+		return err
+	}
+	if err := h.Enter(); err != nil {
+		return err
+	}
+	defer func() {
+		if failed := h.Exit(); failed != nil && h.reportRelease {
+			err = errors.Join(err, failed)
+		} else if failed != nil {
+			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
+		}
+	}()
+	err = work(h.Context(), &T{h})
+	if cause := context.Cause(h.ctx); err != nil && errors.Is(cause, ErrLost) && !errors.Is(err, ErrLost) {
+		return fmt.Errorf("%w: %w", err, cause)
+	}
+	return err
+}
+
+// acquisition holds what is needed to turn a grant into a ticket.
+type acquisition struct {
+	broker        *Broker
+	parent        context.Context // of the ticket's context
+	options       native.Options
+	keep          time.Duration
+	reportRelease bool
+}
+
+// newAcquisition applies the options, and stores those that the library reads in request.
+func (b *Broker) newAcquisition(parent context.Context, request *native.Request, options []AcquireOption) (*acquisition, error) {
+	a := &acquisition{broker: b, parent: parent, options: native.DefaultOptions}
+	for i, option := range options {
+		if option == nil {
+			return nil, invalid("option %d is nil", i)
+		}
+		option(a)
+	}
+	// The library would reject this only after the lock is acquired.
+	if a.keep < 0 {
+		return nil, invalid("invalid keep %v: must not be negative", a.keep)
+	}
+	request.Options = a.options
+	return a, nil
+}
+
+func (b *Broker) acquire(ctx, parent context.Context, request *native.Request, options []AcquireOption) (*holding, error) {
+	a, err := b.newAcquisition(parent, request, options)
+	if err != nil {
+		return nil, err
+	}
+	return a.run(ctx, request)
+}
+
+func (a *acquisition) run(ctx context.Context, request *native.Request) (*holding, error) {
+	c, err := a.broker.start(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return a.finish(ctx, c, request.Key)
+}
+
+// finish waits for the grant. key is empty unless the call is a single-key acquire.
+func (a *acquisition) finish(ctx context.Context, c call, key string) (*holding, error) {
+	result, err := c.wait(ctx)
+	if e, ok := err.(*Error); ok && e.Kind == ErrIndeterminate {
+		e.acquisition = *a
+	}
+	if err != nil {
+		return nil, err
+	}
+	h := newHolding(a, result, key)
+	// The lease kept running until this goroutine was scheduled.
+	if err := h.require(native.OpCheck); err != nil {
+		return nil, err
+	}
+	if a.keep > 0 {
+		if err := h.Keep(a.keep); err != nil {
+			h.end()
+			h.handle.Abandon()
+			return nil, err
+		}
+	}
+	return h, nil
+}

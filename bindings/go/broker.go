@@ -1,0 +1,99 @@
+// Package ticketing is the client for Ticketing, a distributed lock service with FIFO queues, leases and
+// fencing tokens.
+//
+// Create one [Broker] per process with [Connect], and run critical sections with [Broker.Do]. All methods are safe
+// for concurrent use. Every error is an [*Error], the error of a context, or one that the caller's function returned.
+//
+// The package links the Rust client statically through cgo. For installation, see
+// https://github.com/ticketing-lock/ticketing/blob/main/docs/go.md.
+package ticketing
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Broker is a client. It shares its connections among goroutines, reconnects, and follows leader changes.
+// Create one with [Connect].
+type Broker struct {
+	handle native.Broker
+	queue  *native.Queue
+	close  sync.Once
+}
+
+// Connect creates a client for a comma-separated list of "host:port" addresses. List every node of a cluster.
+// It returns immediately and connects in the background; see [Broker.WaitReady]. Call [Broker.Close] when done.
+//
+// It fails with [ErrInvalidInput], with [ErrTLS] for unusable certificates, or with [ErrClientCapacity].
+func Connect(addresses string, options ...Option) (*Broker, error) {
+	config, err := newConfig(addresses, options)
+	if err != nil {
+		return nil, err
+	}
+	queue, err := native.OpenQueue(nil)
+	if err == nil {
+		if err = logs.retain(); err != nil {
+			queue.Close()
+		}
+	}
+	if err != nil {
+		return nil, &Error{Kind: ErrClientCapacity, Transient: true, message: "cannot create a client: " + err.Error()}
+	}
+	handle, failure := native.Open(config)
+	b := &Broker{handle: handle, queue: queue}
+	if failure != nil {
+		b.Close()
+		return nil, newError(failure)
+	}
+	return b, nil
+}
+
+// Close fails the pending calls, releases the locks of all tickets, and waits up to 5 s for confirmation.
+//
+// It never releases the lock of a running block; see [Broker.Do] and [Ticket.Enter]. It cancels that context and
+// waits up to 5 s for the block to end; after that, the lease is left to expire. Close is idempotent and returns nil.
+func (b *Broker) Close() error {
+	b.close.Do(func() {
+		b.handle.Free()
+		b.queue.Close()
+		logs.release()
+	})
+	return nil
+}
+
+// WaitReady waits up to timeout for a usable connection. It fails with [ErrNotConnected], or as soon as every
+// connection has failed with [ErrAuth], [ErrTLS] or [ErrWrongDomain].
+func (b *Broker) WaitReady(ctx context.Context, timeout time.Duration) error {
+	_, err := b.run(ctx, &native.Request{Op: native.OpWaitReady, Duration: timeout})
+	return err
+}
+
+// Release releases a lock by key and fencing token, whichever client acquired it. See [Ticket.Release].
+func (b *Broker) Release(key string, token uint64) error {
+	_, err := b.run(context.Background(), &native.Request{Op: native.OpReleaseToken, Key: key, Token: token})
+	return err
+}
+
+// ConnectionStatus describes one connection.
+type ConnectionStatus struct {
+	Address   string `json:"address"`
+	Open      bool   `json:"open"`        // whether a session is open
+	Domain    string `json:"domain"`      // the server's fencing domain; empty if unknown
+	Node      uint64 `json:"node,string"` // the server's node ID; 0 if unknown
+	Leader    *bool  `json:"leads"`       // whether the server is the leader; nil if unknown
+	Extension bool   `json:"extension"`   // whether protocol extension 1 is in use
+	LastError string `json:"last_error"`  // why no session is open
+}
+
+// Connections returns the status of each connection, in address order. It returns nil after [Broker.Close].
+func (b *Broker) Connections() []ConnectionStatus {
+	var connections []ConnectionStatus
+	if json.Unmarshal(b.handle.Connections(), &connections) != nil {
+		return nil
+	}
+	return connections
+}

@@ -1,0 +1,198 @@
+package ticketing_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"testing"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+func connect() (context.Context, *ticketing.Broker) {
+	broker, err := ticketing.Connect(os.Getenv("TICKETING_SERVERS"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	return context.Background(), broker
+}
+
+func ExampleConnect() {
+	broker, err := ticketing.Connect(
+		os.Getenv("TICKETING_SERVERS"), // "locks-1:5225,locks-2:5225,locks-3:5225"
+		ticketing.WithSecret(os.Getenv("TICKETING_CLIENT_SECRET")),
+		ticketing.WithTLS(ticketing.TLSConfig{}), // or {CAFile: "/etc/ticketing/ca.pem"}
+	)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	// Output:
+}
+
+func ExampleBroker_Do() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	err := broker.Do(ctx, "report", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		// Pass ctx to everything that must stop if the lock is lost.
+		fmt.Println("writing", ticket.Key())
+		return ctx.Err()
+	}, ticketing.Lease(30*time.Second), ticketing.Keep(6*time.Hour))
+	if errors.Is(err, ticketing.ErrLost) {
+		log.Print("the report is incomplete: ", err)
+	} else if err != nil {
+		log.Fatal(err)
+	}
+	// Output: writing report
+}
+
+func ExampleTicket_Context() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	ticket, err := broker.Acquire(ctx, "import", ticketing.Lease(3*time.Second))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer ticket.Release()
+
+	<-ticket.Context().Done()
+	var loss *ticketing.Error
+	if errors.As(context.Cause(ticket.Context()), &loss) {
+		fmt.Println(loss.LossReason)
+	}
+	// Output: lease_expiring
+}
+
+func ExampleHoldAtLeast() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	job := func(context.Context, *ticketing.Ticket) error {
+		fmt.Println("running")
+		return nil
+	}
+	for range 2 { // two hosts
+		err := broker.Do(ctx, "hourly", job, ticketing.Wait(0), ticketing.HoldAtLeast(time.Minute))
+		if errors.Is(err, ticketing.ErrTimeout) {
+			fmt.Println("skipped")
+		} else if err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// running
+	// skipped
+}
+
+func ExampleBroker_AcquireAll() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	tickets, err := broker.AcquireAll(ctx, []string{"account:7", "account:12"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer tickets.Release()
+	for _, grant := range tickets.Grants() {
+		fmt.Println("fence", grant.Key) // with grant.Token
+	}
+	// Output:
+	// fence account:12
+	// fence account:7
+}
+
+func ExampleBroker_Enqueue() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	waiter, err := broker.Enqueue(ctx, "seat:12")
+	if err != nil {
+		log.Fatal(err)
+	}
+	select {
+	case <-waiter.Done():
+	case <-time.After(time.Second):
+		if position, err := waiter.Position(ctx); err == nil {
+			log.Printf("waiting: %d of %d", position.Place, position.Waiters)
+		}
+	}
+	ticket, err := waiter.Wait()
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer ticket.Release()
+	fmt.Println(ticket.Key())
+	// Output: seat:12
+}
+
+func ExampleBroker_Adopt() {
+	ctx, broker := connect()
+	defer broker.Close()
+	ticket, err := broker.Acquire(ctx, "order:7")
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	grant, err := ticket.Detach()
+	if err != nil {
+		log.Fatal(err)
+	}
+	message, _ := json.Marshal(grant)
+
+	// In another process:
+	var received ticketing.Grant
+	if err := json.Unmarshal(message, &received); err != nil {
+		log.Fatal(err)
+	}
+	adopted, err := broker.Adopt(ctx, received, time.Minute)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer adopted.Release()
+	fmt.Println(adopted.Token() == ticket.Token())
+	// Output: true
+}
+
+func ExampleError_Verify() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	ticket, err := broker.Acquire(ctx, "payroll")
+	var e *ticketing.Error
+	if errors.As(err, &e) && e.Kind == ticketing.ErrIndeterminate {
+		ticket, err = e.Verify(ctx, 10*time.Second) // the ticket, or a final ErrNotAcquired
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer ticket.Release()
+	fmt.Println(ticket.Key())
+	// Output: payroll
+}
+
+func ExampleKeyFor() {
+	fmt.Println(ticketing.KeyFor("seat:12"))
+	fmt.Println(ticketing.KeyFor("Main Hall"))
+	// Output:
+	// seat:12
+	// Main_Hall#9a944fd26a72d6044726d73b90a44b8a
+}
+
+func TestSkipsLockedInvoice(t *testing.T) {
+	broker := ticketingtest.Start(t).Connect(t)
+	held, err := broker.Acquire(t.Context(), "invoice:7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Release()
+	if _, err := broker.TryAcquire(t.Context(), "invoice:7"); !errors.Is(err, ticketing.ErrTimeout) {
+		t.Fatalf("got %v, want a timeout", err)
+	}
+}

@@ -1,0 +1,130 @@
+package ticketing
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Grant is a held lock as plain data. Its JSON form is the same in every language.
+type Grant struct {
+	Key       string
+	Token     uint64        // the fencing token
+	Owner     uint64        // the owner ID of the acquire
+	Domain    string        // the fencing domain as 32 hexadecimal digits; empty if the server reported none
+	Remaining time.Duration // a lower bound on the remaining lease time when the value was created
+}
+
+// MarshalJSON writes the token and the owner as decimal strings, and the remaining time in seconds.
+func (g Grant) MarshalJSON() ([]byte, error) {
+	// The encoder would replace invalid bytes, which names another lock.
+	if !utf8.ValidString(g.Key) {
+		return nil, invalid("invalid grant: `key` is not valid UTF-8")
+	}
+	var domain *string
+	if g.Domain != "" {
+		domain = &g.Domain
+	}
+	return json.Marshal(struct {
+		Key       string  `json:"key"`
+		Token     uint64  `json:"token,string"`
+		Owner     uint64  `json:"owner,string"`
+		Domain    *string `json:"domain"`
+		Remaining float64 `json:"remaining"`
+	}{g.Key, g.Token, g.Owner, domain, g.Remaining.Seconds()})
+}
+
+// UnmarshalJSON requires only "key" and "token", and ignores unknown fields. It fails with [ErrInvalidInput].
+func (g *Grant) UnmarshalJSON(data []byte) error {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(data, &fields) != nil {
+		return invalid("invalid grant: expected a JSON object with `key` and `token`")
+	}
+	if fields == nil {
+		return nil // By convention, null leaves a value unchanged.
+	}
+	var parsed Grant
+	var seconds float64
+	for _, field := range []struct {
+		name, expected string
+		target         any
+		required       bool
+	}{
+		{"key", "a string", &parsed.Key, true},
+		{"token", "a decimal string of 64 bits", (*decimal)(&parsed.Token), true},
+		{"owner", "a decimal string of 64 bits", (*decimal)(&parsed.Owner), false},
+		{"domain", "a string", &parsed.Domain, false},
+		{"remaining", "a number of seconds", &seconds, false},
+	} {
+		value := fields[field.name]
+		if value == nil || string(value) == "null" {
+			if field.required {
+				return invalid("invalid grant: `%s` is missing", field.name)
+			}
+		} else if json.Unmarshal(value, field.target) != nil {
+			return invalid("invalid grant: `%s` must be %s", field.name, field.expected)
+		}
+	}
+	parsed.Remaining = time.Duration(seconds * float64(time.Second))
+	*g = parsed
+	return nil
+}
+
+// decimal is an integer that JSON holds as a string or as a number.
+type decimal uint64
+
+func (d *decimal) UnmarshalJSON(data []byte) error {
+	var number json.Number
+	if err := json.Unmarshal(data, &number); err != nil {
+		return err
+	}
+	value, err := strconv.ParseUint(string(number), 10, 64)
+	*d = decimal(value)
+	return err
+}
+
+// Adopt takes over a detached lock, whichever client or language acquired it. The server confirms the grant by
+// renewing it for lease (1 s to 250 s) from now. Hand a grant to only one process.
+//
+// After an error, the lock is still detached. [ErrNotHeld] means that its lease has expired or that it was released,
+// and [ErrWrongDomain] that it comes from another fencing domain.
+func (b *Broker) Adopt(ctx context.Context, grant Grant, lease time.Duration) (*Ticket, error) {
+	return asTicket(b.adopt(ctx, []Grant{grant}, lease))
+}
+
+// AdoptAll is like [Broker.Adopt] for 1 to 32 grants. It adopts all of them or none.
+func (b *Broker) AdoptAll(ctx context.Context, grants []Grant, lease time.Duration) (*Tickets, error) {
+	return asTickets(b.adopt(ctx, grants, lease))
+}
+
+func (b *Broker) adopt(ctx context.Context, grants []Grant, lease time.Duration) (*holding, error) {
+	// A nil slice would be encoded as null.
+	data, err := json.Marshal(append([]Grant{}, grants...))
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	a := &acquisition{broker: b, parent: context.Background()}
+	return a.run(ctx, &native.Request{Op: native.OpAdopt, JSON: string(data), Duration: lease})
+}
+
+// KeyFor maps any name to a valid key, the same in every language and version. A valid key is unchanged, and any other
+// name becomes a readable prefix and a hash. A name longer than 16 MiB is returned as it is, so acquiring it fails.
+func KeyFor(name string) string {
+	if key, ok := native.KeyFor(name); ok {
+		return key
+	}
+	return name
+}
+
+func convertGrants(grants []native.Grant) []Grant {
+	converted := make([]Grant, len(grants))
+	for i, grant := range grants {
+		converted[i] = Grant(grant)
+	}
+	return converted
+}

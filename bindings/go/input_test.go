@@ -1,0 +1,120 @@
+package ticketing_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+func TestInvalidConfiguration(t *testing.T) {
+	address := ticketingtest.Start(t).Address
+	descriptors := countDescriptors()
+	for _, addresses := range []string{"", address + "\x00", "\xff", "127.0.0.1:port"} {
+		expect(t, errorOf(ticketing.Connect(addresses)), ticketing.ErrInvalidInput, "address")
+	}
+	for words, option := range map[string]ticketing.Option{
+		"option 0 is nil": nil,
+		"domain":          ticketing.WithExpectDomain("0f"),
+		"max pending":     ticketing.WithMaxPending(-1),
+		"client name":     ticketing.WithClientName("a\x00b"),
+		"CAFile":          ticketing.WithTLS(ticketing.TLSConfig{CAFile: "ca.pem\x00"}),
+	} {
+		expect(t, errorOf(ticketing.Connect(address, option)), ticketing.ErrInvalidInput, words)
+	}
+	// Empty data must not select the system trust store.
+	for _, config := range []ticketing.TLSConfig{{CAFile: t.TempDir() + "/missing.pem"}, {CAPEM: []byte{}}} {
+		expect(t, errorOf(ticketing.Connect(address, ticketing.WithTLS(config))), ticketing.ErrTLS)
+	}
+	if countDescriptors() > descriptors {
+		t.Error("a failed Connect left descriptors open")
+	}
+}
+
+func TestInvalidArguments(t *testing.T) {
+	t.Parallel()
+	ctx, broker := t.Context(), ticketingtest.Start(t).Connect(t)
+	ticket := must(broker.Acquire(ctx, "held", longLease))
+	var nilContext context.Context
+	for i, test := range []struct {
+		err   error
+		words string
+	}{
+		{errorOf(broker.Acquire(nilContext, "key")), "ctx is nil"},
+		{errorOf(broker.Enqueue(nilContext, "key")), "ctx is nil"},
+		{broker.Do(ctx, "key", nil), "work is nil"},
+		{errorOf(broker.Acquire(ctx, "key", longWait, nil)), "option 1 is nil"},
+		{errorOf(broker.Acquire(ctx, "")), "key"},
+		{errorOf(broker.Acquire(ctx, "\xed\xa0\x80")), "UTF-8"},
+		{errorOf(broker.AcquireAll(ctx, nil)), "keys"},
+		{errorOf(broker.AcquireAll(ctx, []string{"key", "\xff"})), "keys[1]"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Wait(-1))), "wait"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(math.MaxInt64))), "lease"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Keep(-1))), "keep"},
+		{errorOf(broker.Adopt(ctx, ticketing.Grant{}, time.Minute)), "key"},
+		{errorOf(broker.Adopt(ctx, ticketing.Grant{Key: "\xff", Token: 1}, time.Minute)), "UTF-8"},
+		{errorOf(broker.AdoptAll(ctx, nil, time.Minute)), "grant"},
+		{errorOf(broker.Acquire(ctx, ticketing.KeyFor(strings.Repeat("k", 17<<20)))), "too long"},
+		{broker.WaitReady(ctx, -1), "timeout"},
+		{ticket.Renew(ctx, -1), "lease"},
+		{ticket.Keep(-1), "up_to"},
+	} {
+		if !errors.Is(test.err, ticketing.ErrInvalidInput) || !strings.Contains(test.err.Error(), test.words) {
+			t.Errorf("case %d: got %v, want invalid input with %q", i, test.err, test.words)
+		}
+	}
+	expect(t, ticket.Release(), nil)
+	expect(t, must(broker.TryAcquire(ctx, "key")).Release(), nil)
+}
+
+func TestUseAfterRelease(t *testing.T) {
+	t.Parallel()
+	ticket := must(ticketingtest.Start(t).Connect(t).Acquire(t.Context(), "key"))
+	expect(t, ticket.Release(), nil)
+	for _, err := range []error{
+		ticket.Release(), ticket.Renew(t.Context(), time.Minute), ticket.Keep(time.Hour), errorOf(ticket.Detach()),
+	} {
+		expect(t, err, ticketing.ErrNotHeld, "already released")
+	}
+	if grant := ticket.Grant(); grant.Key != "key" || grant.Token == 0 || grant.Remaining != 0 {
+		t.Errorf("a released ticket has the grant %+v", grant)
+	}
+}
+
+func TestUseAfterClose(t *testing.T) {
+	t.Parallel()
+	ctx, broker := t.Context(), ticketingtest.Start(t).Connect(t)
+	ticket := must(broker.Acquire(ctx, "key"))
+	broker.Close()
+	expectLoss(t, context.Cause(ticket.Context()), ticketing.LossClosed)
+	for _, err := range []error{
+		errorOf(broker.Enqueue(ctx, "key")),
+		errorOf(broker.AcquireAll(ctx, []string{"key"})),
+		errorOf(broker.Adopt(ctx, ticket.Grant(), time.Minute)),
+		ticket.Renew(ctx, time.Minute),
+		ticket.Keep(time.Hour),
+		ticket.Release(),
+	} {
+		expect(t, err, ticketing.ErrClosed)
+	}
+	if connections := broker.Connections(); connections != nil {
+		t.Errorf("a closed client has the connections %v", connections)
+	}
+}
+
+func TestSecretIsNotPrinted(t *testing.T) {
+	t.Parallel()
+	const secret = "a secret of 16+ bytes"
+	option := ticketing.WithSecret(secret)
+	broker := must(ticketing.Connect(ticketingtest.Start(t).Address, option))
+	broker.Close()
+	if text := fmt.Sprintf("%#v %+v", option, broker); strings.Contains(text, secret) {
+		t.Error(text)
+	}
+}

@@ -1,0 +1,91 @@
+package conformance
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+// outcome is a line to the scripted server.
+type outcome map[string]any
+
+func result(kind string, err error) outcome {
+	if err != nil {
+		return failure(err)
+	}
+	return outcome{"kind": kind}
+}
+
+func failure(err error) outcome {
+	var e *ticketing.Error
+	switch {
+	case errors.Is(err, context.Canceled):
+		return outcome{"kind": "cancelled"}
+	case errors.Is(err, ticketing.ErrNotAcquired):
+		return outcome{"kind": "not_acquired"}
+	case !errors.As(err, &e):
+		panic(err)
+	}
+	var others []string
+	for _, other := range e.Others {
+		others = append(others, fmt.Sprint(other.Token))
+	}
+	return outcome{
+		"kind":      string(e.Kind),
+		"message":   err.Error(),
+		"transient": e.Transient,
+		"owner":     nullable(e.Owner),
+		"token":     nullable(e.Token),
+		"reason":    nullable(e.LossReason),
+		"others":    others,
+	}
+}
+
+func detach(locks held) outcome {
+	var grants any
+	var err error
+	switch locks := locks.(type) {
+	case *ticketing.Ticket:
+		grants, err = locks.Detach()
+	case *ticketing.Tickets:
+		grants, err = locks.Detach()
+	}
+	if err != nil {
+		return failure(err)
+	}
+	text, err := json.Marshal(grants)
+	if err != nil {
+		return failure(err)
+	}
+	return outcome{"kind": "done", "json": string(text)}
+}
+
+func connections(broker *ticketing.Broker) outcome {
+	list := []outcome{}
+	for _, c := range broker.Connections() {
+		list = append(list, outcome{
+			"address":    c.Address,
+			"open":       c.Open,
+			"extension":  c.Extension,
+			"leads":      c.Leader,
+			"node":       nullable(c.Node),
+			"last_error": nullable(c.LastError),
+		})
+	}
+	return outcome{"kind": "connections", "connections": list}
+}
+
+// nullable returns the value as a string, or nil for the zero value.
+func nullable[T comparable](value T) any {
+	var zero T
+	if value == zero {
+		return nil
+	}
+	return fmt.Sprint(value)
+}
+
+func milliseconds(d time.Duration) float64 { return d.Seconds() * 1000 }

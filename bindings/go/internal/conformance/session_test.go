@@ -1,0 +1,330 @@
+package conformance
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+// call is a line from the scripted server. See tests/conformance/README.md.
+type call struct {
+	ID, Of                         int
+	Call, Broker, Name, Key, Grant string
+	Token, Secret                  string
+	Addresses, Keys                []string
+	Block                          bool
+	Wait, Lease, Timeout           duration
+	MinRemaining                   duration `json:"min_remaining"`
+	HoldAtLeast                    duration `json:"hold_at_least"`
+	UpTo                           duration `json:"up_to"`
+	KeyHex                         string   `json:"key_hex"`
+	ExpectDomain                   *string  `json:"expect_domain"`
+	MaxPending                     *int     `json:"max_pending"`
+	OnlyConfigured                 bool     `json:"only_configured"`
+	ClientName                     *string  `json:"client_name"`
+	TLS                            *struct {
+		CAFile     string  `json:"ca_file"`
+		CAPEM      *string `json:"ca_pem"`
+		ServerName string  `json:"server_name"`
+		Verify     *bool
+	}
+}
+
+type duration struct {
+	time.Duration
+	inexpressible bool
+}
+
+func (d *duration) UnmarshalText(text []byte) error {
+	seconds, err := strconv.ParseFloat(string(text), 64)
+	nanoseconds := math.Round(seconds * 1e9)
+	*d = duration{time.Duration(nanoseconds), !(math.Abs(nanoseconds) < math.MaxInt64)}
+	return err
+}
+
+// held is a *Ticket or a *Tickets.
+type held interface {
+	Context() context.Context
+	Keep(time.Duration) error
+	Release() error
+	Remaining() time.Duration
+	Renew(context.Context, time.Duration) error
+}
+
+// state is what one call leaves for later calls. Its fields are set before the outcome that they belong to is sent.
+type state struct {
+	sync.Mutex
+	cancel func()
+	waiter *ticketing.Waiter
+	held   held
+	err    *ticketing.Error
+	exit   func() error
+}
+
+// session holds the objects of one case. Only the goroutine that reads the calls uses its maps.
+type session struct {
+	ctx     context.Context
+	cancel  func()
+	brokers map[string]*ticketing.Broker
+	states  map[int]*state
+}
+
+func newSession() *session {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &session{ctx, cancel, map[string]*ticketing.Broker{}, map[int]*state{}}
+}
+
+func (s *session) close() {
+	s.cancel()
+	for _, broker := range s.brokers {
+		broker.Close()
+	}
+}
+
+// waitingContext reports when a call first waits on it, which is after the call was submitted.
+type waitingContext struct {
+	context.Context
+	waiting func()
+}
+
+func (c waitingContext) Done() <-chan struct{} {
+	c.waiting()
+	return c.Context.Done()
+}
+
+// start runs a call in its own goroutine. It returns once the call is submitted, so that calls start in order.
+func (s *session) start(c call, reply func(outcome)) {
+	for _, d := range []duration{c.Wait, c.Lease, c.Timeout, c.MinRemaining, c.HoldAtLeast, c.UpTo} {
+		if d.inexpressible {
+			reply(outcome{"kind": "inexpressible"})
+			return
+		}
+	}
+	if c.Secret != "" && c.Token != "" {
+		// This SDK has only one name for the secret.
+		reply(outcome{"kind": "inexpressible"})
+		return
+	}
+	if c.Call == "broker" {
+		reply(result("done", s.connect(c)))
+		return
+	}
+	if bytes, _ := hex.DecodeString(c.KeyHex); c.KeyHex != "" {
+		c.Key = string(bytes)
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	s.states[c.ID] = &state{cancel: cancel}
+	started := make(chan struct{})
+	t := task{c, waitingContext{ctx, sync.OnceFunc(func() { close(started) })}, s.ctx, s.brokers[c.Broker], s.states[c.ID]}
+	var of state
+	if earlier := s.states[c.Of]; earlier != nil {
+		earlier.Lock()
+		of.cancel, of.waiter, of.held, of.err, of.exit = earlier.cancel, earlier.waiter, earlier.held, earlier.err, earlier.exit
+		earlier.Unlock()
+	}
+	go func() {
+		defer t.ctx.waiting()
+		reply(t.run(&of))
+	}()
+	<-started
+}
+
+func (s *session) connect(c call) error {
+	options := []ticketing.Option{ticketing.WithSecret(cmp.Or(c.Secret, c.Token))}
+	if c.TLS != nil {
+		config := ticketing.TLSConfig{CAFile: c.TLS.CAFile, ServerName: c.TLS.ServerName}
+		config.InsecureSkipVerify = c.TLS.Verify != nil && !*c.TLS.Verify
+		if c.TLS.CAPEM != nil {
+			config.CAPEM = []byte(*c.TLS.CAPEM)
+		}
+		options = append(options, ticketing.WithTLS(config))
+	}
+	if c.ExpectDomain != nil {
+		options = append(options, ticketing.WithExpectDomain(*c.ExpectDomain))
+	}
+	if c.MaxPending != nil {
+		options = append(options, ticketing.WithMaxPending(*c.MaxPending))
+	}
+	if c.OnlyConfigured {
+		options = append(options, ticketing.WithOnlyConfigured())
+	}
+	if c.ClientName != nil {
+		options = append(options, ticketing.WithClientName(*c.ClientName))
+	}
+	broker, err := ticketing.Connect(strings.Join(c.Addresses, ","), options...)
+	if err == nil {
+		s.brokers[c.Broker] = broker
+	}
+	return err
+}
+
+// task is a running call.
+type task struct {
+	call
+	ctx     waitingContext
+	session context.Context
+	broker  *ticketing.Broker
+	state   *state
+}
+
+func (t task) run(of *state) outcome {
+	switch t.Call {
+	case "release", "release_token", "exit", "lost", "close":
+		// These block without a context.
+		t.ctx.waiting()
+	}
+	switch t.Call {
+	case "wait_ready":
+		return result("ready", t.broker.WaitReady(t.ctx, t.Timeout.Duration))
+	case "acquire", "try_acquire", "acquire_all":
+		return t.store(t.acquire())
+	case "adopt":
+		return t.store(t.adopt())
+	case "verify":
+		return t.store(of.err.Verify(t.ctx, t.Timeout.Duration))
+	case "cancel":
+		of.cancel()
+		return outcome{"kind": "done"}
+	case "place":
+		position, err := of.waiter.Position(t.ctx)
+		if err != nil {
+			return failure(err)
+		}
+		return outcome{"kind": "place", "place": position.Place, "waiters": position.Waiters}
+	case "release":
+		return result("released", of.held.Release())
+	case "release_token":
+		token, _ := strconv.ParseUint(t.Token, 10, 64)
+		return result("released", t.broker.Release(t.Key, token))
+	case "exit":
+		return result("released", of.exit())
+	case "drop":
+		// Go has no implicit release, so this is a release whose result is not awaited.
+		if of.held != nil {
+			go of.held.Release()
+		}
+		return outcome{"kind": "done"}
+	case "detach":
+		return detach(of.held)
+	case "remaining":
+		return outcome{"kind": "remaining", "remaining_ms": milliseconds(of.held.Remaining())}
+	case "renew":
+		return result("renewed", of.held.Renew(t.ctx, t.Lease.Duration))
+	case "keep":
+		return result("done", of.held.Keep(t.UpTo.Duration))
+	case "lost":
+		<-of.held.Context().Done()
+		var loss *ticketing.Error
+		if errors.As(context.Cause(of.held.Context()), &loss) {
+			return outcome{"kind": "lost", "reason": loss.LossReason}
+		}
+		return outcome{"kind": "ended"}
+	case "connections":
+		return connections(t.broker)
+	case "close":
+		return result("done", t.broker.Close())
+	case "key_for":
+		return outcome{"kind": "key", "key": ticketing.KeyFor(t.Name)}
+	}
+	panic("unknown call: " + t.Call)
+}
+
+func (t task) acquire() (held, error) {
+	options := []ticketing.AcquireOption{
+		ticketing.Wait(t.Wait.Duration),
+		ticketing.Lease(t.Lease.Duration),
+		ticketing.MinRemaining(t.MinRemaining.Duration),
+		ticketing.HoldAtLeast(t.HoldAtLeast.Duration),
+		ticketing.ReportReleaseErrors(),
+	}
+	switch {
+	case t.Block:
+		return t.enter(options)
+	case t.Call == "acquire_all":
+		return t.broker.AcquireAll(t.ctx, t.Keys, options...)
+	case t.Call == "try_acquire":
+		return t.broker.TryAcquire(t.ctx, t.Key, options[1:]...)
+	}
+	// With the plain context, the next call starts only after the waiter is stored.
+	waiter, err := t.broker.Enqueue(t.ctx.Context, t.Key, options...)
+	if err != nil {
+		return nil, err
+	}
+	t.state.waiter = waiter
+	t.ctx.waiting()
+	return waiter.Wait()
+}
+
+// enter starts a block that runs until its exit or the end of the session.
+func (t task) enter(options []ticketing.AcquireOption) (held, error) {
+	entered, ended := make(chan held), make(chan error, 1)
+	running, stop := context.WithCancel(t.session)
+	work := func(locks held) error {
+		entered <- locks
+		<-running.Done()
+		return nil
+	}
+	t.state.exit = func() error { stop(); return <-ended }
+	go func() {
+		if t.Call == "acquire_all" {
+			ended <- t.broker.DoAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
+		} else {
+			ended <- t.broker.Do(t.ctx, t.Key, func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }, options...)
+		}
+	}()
+	select {
+	case locks := <-entered:
+		return locks, nil
+	case err := <-ended:
+		return nil, err
+	}
+}
+
+func (t task) adopt() (held, error) {
+	if data := []byte(t.Grant); json.Valid(data) && data[0] == '[' {
+		var grants []ticketing.Grant
+		if err := json.Unmarshal(data, &grants); err != nil {
+			return nil, err
+		}
+		return t.broker.AdoptAll(t.ctx, grants, t.Lease.Duration)
+	}
+	var grant ticketing.Grant
+	if err := grant.UnmarshalJSON([]byte(t.Grant)); err != nil {
+		return nil, err
+	}
+	return t.broker.Adopt(t.ctx, grant, t.Lease.Duration)
+}
+
+// store saves the locks or the error for later calls, and returns the outcome.
+func (t task) store(locks held, err error) outcome {
+	t.state.Lock()
+	defer t.state.Unlock()
+	if err != nil {
+		errors.As(err, &t.state.err)
+		return failure(err)
+	}
+	t.state.held = locks
+	o := outcome{"remaining_ms": milliseconds(locks.Remaining())}
+	switch locks := locks.(type) {
+	case *ticketing.Ticket:
+		o["kind"], o["domain"] = "ticket", nullable(locks.Domain())
+		o["token"], o["owner"] = fmt.Sprint(locks.Token()), fmt.Sprint(locks.Owner())
+	case *ticketing.Tickets:
+		var tokens [][2]string
+		for _, grant := range locks.Grants() {
+			tokens = append(tokens, [2]string{grant.Key, fmt.Sprint(locks.Token(grant.Key))})
+		}
+		o["kind"], o["domain"], o["tokens"] = "tickets", nullable(locks.Domain()), tokens
+	}
+	return o
+}

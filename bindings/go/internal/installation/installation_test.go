@@ -1,0 +1,161 @@
+// Package installation follows docs/go.md in new modules outside the repository.
+package installation
+
+import (
+	"debug/elf"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+const repository = "../../../.."
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// blocks returns the code blocks of the page that are in this language.
+func blocks(language string) []string {
+	page := string(must(os.ReadFile(repository + "/docs/go.md")))
+	var found []string
+	for _, match := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```").FindAllStringSubmatch(page, -1) {
+		found = append(found, match[1])
+	}
+	return found
+}
+
+// The examples are run by the tests of the main package.
+func TestSnippetsComeFromTheExamples(t *testing.T) {
+	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	examples := words(string(must(os.ReadFile("../../example_test.go"))))
+	for _, snippet := range blocks("go")[1:] {
+		if !strings.Contains(examples, words(snippet)) {
+			t.Errorf("example_test.go does not contain:\n%s", snippet)
+		}
+	}
+}
+
+// project is a new module with the quick start program, an empty home directory and an unbuilt clone.
+type project struct {
+	*testing.T
+	directory, clone string
+	environment      []string
+}
+
+func newProject(t *testing.T) *project {
+	t.Parallel()
+	if os.Getenv("TICKETING_SERVER_BIN") == "" {
+		t.Fatal("set TICKETING_SERVER_BIN to the ticketing-server in Cargo's output directory")
+	}
+	p := &project{T: t, directory: t.TempDir(), clone: t.TempDir()}
+	p.environment = []string{
+		"PATH=" + os.Getenv("PATH"),
+		"HOME=" + t.TempDir(),
+		// Compiling the standard library or the Rust client again would take minutes.
+		"GOCACHE=" + strings.TrimSpace(string(must(exec.Command("go", "env", "GOCACHE").Output()))),
+		"CGO_CFLAGS=" + os.Getenv("CGO_CFLAGS"),
+		"MAKEFLAGS=LIBS=" + filepath.Dir(os.Getenv("TICKETING_SERVER_BIN")),
+		"GOFLAGS=-modcacherw",
+		"GOTOOLCHAIN=local",
+		// The repository URL leads to the clone, and no other source is available.
+		"GOPROXY=off",
+		"GOPRIVATE=github.com/ticketing-lock",
+		"GIT_ALLOW_PROTOCOL=file",
+		"GIT_CONFIG_COUNT=1",
+		"GIT_CONFIG_KEY_0=url.file://" + p.clone + ".insteadOf",
+		"GIT_CONFIG_VALUE_0=https://github.com/ticketing-lock/ticketing",
+		"REPOSITORY=" + must(filepath.Abs(repository)),
+	}
+	p.run(`
+		go telemetry off
+		go mod init example.com/program
+		cd CLONE
+		tar -c -C "$REPOSITORY" --exclude libticketing.a LICENSE bindings/c bindings/go | tar -x
+		make -C bindings/go clean
+		git init --quiet
+		git add .
+		git -c user.name=test -c user.email=test@example.com commit --quiet --message test`)
+	program := strings.ReplaceAll(blocks("go")[0], "127.0.0.1:5225", ticketingtest.Start(t).Address)
+	if err := os.WriteFile(filepath.Join(p.directory, "main.go"), []byte(program), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func (p *project) try(script string) (string, error) {
+	shell := exec.CommandContext(p.Context(), "sh", "-ec", strings.ReplaceAll(script, "CLONE", p.clone))
+	shell.Dir, shell.Env = p.directory, p.environment
+	output, err := shell.CombinedOutput()
+	return string(output), err
+}
+
+func (p *project) run(script string) string {
+	p.Helper()
+	output, err := p.try(script)
+	if err != nil {
+		p.Fatalf("%s\n%v:\n%s", script, err, output)
+	}
+	return output
+}
+
+// expectLock runs a script that builds ./program, and then runs that. It returns the libraries that the program loads.
+func (p *project) expectLock(script string) []string {
+	p.Helper()
+	if output := p.run(script + "\nenv -i ./program"); !strings.Contains(output, "acquired, token") {
+		p.Fatalf("%s\nunexpected output:\n%s", script, output)
+	}
+	program := must(elf.Open(filepath.Join(p.directory, "program")))
+	defer program.Close()
+	return must(program.ImportedLibraries())
+}
+
+func (p *project) expectError(script, message string) {
+	p.Helper()
+	if output, err := p.try(script); err == nil || !strings.Contains(output, message) || strings.Contains(output, "undefined") {
+		p.Errorf("%s\nwant only an error with %q, got %v:\n%s", script, message, err, output)
+	}
+}
+
+func TestInstallation(t *testing.T) {
+	commands := blocks("sh")
+	if len(commands) != 4 {
+		t.Fatalf("the page has %d shell blocks, and this test runs 4", len(commands))
+	}
+	fromClone, fromTarball, fromGit, static := commands[0], commands[1], commands[2], commands[3]
+
+	t.Run("clone and vendor", func(t *testing.T) {
+		p := newProject(t)
+		p.run(fromClone)
+		// A vendored ignore file could keep the library out of the user's repository.
+		libraries := p.expectLock(`go mod vendor; rm -r CLONE/bindings; test -z "$(find vendor -name .gitignore)"; go build`)
+		if slices.ContainsFunc(libraries, func(name string) bool { return strings.Contains(name, "ticketing") }) {
+			t.Errorf("the program loads %v", libraries)
+		}
+		if libraries := p.expectLock(static); len(libraries) > 0 {
+			t.Errorf("the static program loads %v", libraries)
+		}
+		p.expectError("CGO_ENABLED=0 go build", "requires cgo: install a C compiler and set CGO_ENABLED=1")
+	})
+	t.Run("tarball", func(t *testing.T) {
+		newProject(t).expectLock(fromTarball + "rm -r CLONE/bindings; test -f ticketing-go/LICENSE; go build")
+	})
+	t.Run("git", func(t *testing.T) {
+		newProject(t).expectLock(fromGit + "go build")
+	})
+	t.Run("missing library", func(t *testing.T) {
+		if _, err := os.Stat("/usr/local/include/ticketing.h"); err == nil {
+			t.Skip("the C library is installed")
+		}
+		_, withoutMake, _ := strings.Cut(fromClone, "\n")
+		newProject(t).expectError(withoutMake+"go build", "the Ticketing library is missing: run")
+	})
+}

@@ -1,0 +1,274 @@
+// Package native wraps the C ABI of the Rust client, and links its static library.
+//
+// A goroutine can change threads between two calls, so nothing here reads the ABI's thread-local error.
+package native
+
+/*
+#cgo LDFLAGS: -L${SRCDIR} -l:libticketing.a -lutil -lrt -lpthread -lm -ldl
+#cgo CFLAGS: -include require_library.h
+
+#include <ticketing.h>
+
+static ticketing_acquire_options default_options(void) {
+	ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
+	return options;
+}
+*/
+import "C"
+
+import (
+	"encoding/hex"
+	"runtime"
+	"time"
+	"unsafe"
+)
+
+// Handles are IDs that are never reused. Using one after it was freed is an error, not undefined behaviour.
+type (
+	Broker  uint64
+	Ticket  uint64
+	Call    uint64
+	Details uint64
+)
+
+// Op is the operation of a request. ticketing.h lists the fields that each one reads.
+type Op int
+
+const (
+	OpAcquire      Op = C.TICKETING_OP_ACQUIRE
+	OpAcquireAll   Op = C.TICKETING_OP_ACQUIRE_ALL
+	OpAdopt        Op = C.TICKETING_OP_ADOPT
+	OpRelease      Op = C.TICKETING_OP_RELEASE
+	OpReleaseToken Op = C.TICKETING_OP_RELEASE_TOKEN
+	OpExit         Op = C.TICKETING_OP_EXIT
+	OpRenew        Op = C.TICKETING_OP_RENEW
+	OpKeep         Op = C.TICKETING_OP_KEEP
+	OpWaitLost     Op = C.TICKETING_OP_WAIT_LOST
+	OpVerify       Op = C.TICKETING_OP_VERIFY
+	OpPlace        Op = C.TICKETING_OP_PLACE
+	OpWaitReady    Op = C.TICKETING_OP_WAIT_READY
+	OpCheck        Op = C.TICKETING_OP_CHECK
+	OpEnter        Op = C.TICKETING_OP_ENTER
+)
+
+// Options are the durations of an acquire, in seconds.
+type Options struct{ Wait, Lease, MinRemaining, HoldAtLeast float64 }
+
+// DefaultOptions holds the library's defaults.
+var DefaultOptions = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease)}
+
+// Request mirrors ticketing_request.
+type Request struct {
+	Op       Op
+	Broker   Broker
+	Ticket   Ticket
+	Call     Call
+	Details  Details
+	Key      string
+	Keys     []string
+	Options  Options
+	JSON     string
+	Token    uint64
+	Duration time.Duration
+}
+
+// Result is the outcome of a request. The receiver owns its handles.
+type Result struct {
+	Failure        *Failure
+	Ticket         Ticket
+	First          Grant // without Key and Remaining
+	LockCount      int
+	Place, Waiters int
+}
+
+// Grant mirrors ticketing_grant.
+type Grant struct {
+	Key          string
+	Token, Owner uint64
+	Domain       string
+	Remaining    time.Duration
+}
+
+// Failure mirrors ticketing_error.
+type Failure struct {
+	Status                     string // as named by ticketing_status_name
+	Message, Key, LossReason   string
+	Owner, Token               uint64
+	Transient, MayHaveReleased bool
+	Others                     []*Failure
+	Details                    Details // only for an indeterminate acquire
+}
+
+// threads limits the goroutines that are in the library. If the holder of one of its mutexes is descheduled, Go would
+// otherwise start a thread for each goroutine that blocks on that mutex.
+var threads = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// enter and leave bracket a short call into the library: defer leave(enter()).
+func enter() struct{} { threads <- struct{}{}; return struct{}{} }
+func leave(struct{})  { <-threads }
+
+// Execute runs a request that does not block.
+func (r *Request) Execute() Result {
+	defer leave(enter())
+	var pinner runtime.Pinner
+	defer pinner.Unpin()
+	event := execute(r.encode(&pinner))
+	return decode(&event)
+}
+
+func execute(request *C.ticketing_request) C.ticketing_event {
+	event := C.ticketing_event{size: C.sizeof_ticketing_event}
+	C.ticketing_execute(request, &event)
+	return event
+}
+
+// encode returns a request that is valid until pinner is unpinned.
+func (r *Request) encode(pinner *runtime.Pinner) *C.ticketing_request {
+	request := &C.ticketing_request{
+		size:      C.sizeof_ticketing_request,
+		operation: C.int(r.Op),
+		broker:    r.Broker.c(),
+		ticket:    r.Ticket.c(),
+		call:      C.ticketing_call{id: C.uint64_t(r.Call)},
+		details:   C.ticketing_details{id: C.uint64_t(r.Details)},
+		token:     C.uint64_t(r.Token),
+		seconds:   C.double(r.Duration.Seconds()),
+	}
+	switch r.Op {
+	case OpAcquire, OpReleaseToken:
+		request.key, request.key_len = pinString(pinner, r.Key)
+	case OpAdopt:
+		request.json, request.json_len = pinString(pinner, r.JSON)
+	case OpAcquireAll:
+		// The spare element gives an empty list an address.
+		keys, lengths := make([]*C.char, len(r.Keys)+1), make([]C.size_t, len(r.Keys)+1)
+		for i, key := range r.Keys {
+			keys[i], lengths[i] = pinString(pinner, key)
+		}
+		request.keys, request.key_lens = pin(pinner, &keys[0]), pin(pinner, &lengths[0])
+		request.key_count = C.size_t(len(r.Keys))
+	}
+	if r.Op == OpAcquire || r.Op == OpAcquireAll {
+		request.options = pin(pinner, &C.ticketing_acquire_options{
+			size:          C.sizeof_ticketing_acquire_options,
+			wait:          C.double(r.Options.Wait),
+			lease:         C.double(r.Options.Lease),
+			min_remaining: C.double(r.Options.MinRemaining),
+			hold_at_least: C.double(r.Options.HoldAtLeast),
+		})
+	}
+	return request
+}
+
+func pin[T any](pinner *runtime.Pinner, pointer *T) *T {
+	pinner.Pin(pointer)
+	return pointer
+}
+
+// pinString returns the bytes of s without copying them. The pointer is never nil.
+func pinString(pinner *runtime.Pinner, s string) (*C.char, C.size_t) {
+	if s == "" {
+		return pin(pinner, new(C.char)), 0
+	}
+	return (*C.char)(unsafe.Pointer(pin(pinner, unsafe.StringData(s)))), C.size_t(len(s))
+}
+
+func decode(event *C.ticketing_event) Result {
+	if event.details.id != 0 {
+		return Result{Failure: takeFailure(event.details)}
+	}
+	return Result{
+		Ticket:    Ticket(event.ticket.id),
+		First:     decodeGrant(event.token, event.owner, event.has_domain, &event.domain),
+		LockCount: int(event.lock_count),
+		Place:     int(event.place),
+		Waiters:   int(event.waiters),
+	}
+}
+
+func decodeGrant(token, owner C.uint64_t, hasDomain C.int, domain *[16]C.uint8_t) Grant {
+	grant := Grant{Token: uint64(token), Owner: uint64(owner)}
+	if hasDomain != 0 {
+		grant.Domain = hex.EncodeToString((*[16]byte)(unsafe.Pointer(domain))[:])
+	}
+	return grant
+}
+
+// takeFailure copies an error, and frees its handle unless a verify needs it.
+func takeFailure(details C.ticketing_details) *Failure {
+	read := func(index C.size_t) (*Failure, C.size_t) {
+		e := C.ticketing_error{size: C.sizeof_ticketing_error}
+		C.ticketing_details_get(details, index, &e)
+		return &Failure{
+			Status:          C.GoString(C.ticketing_status_name(e.status)),
+			Message:         C.GoString(e.message),
+			Key:             C.GoString(e.key),
+			LossReason:      C.GoString(e.loss_reason),
+			Owner:           uint64(e.owner),
+			Token:           uint64(e.token),
+			Transient:       e.transient != 0,
+			MayHaveReleased: e.may_have_released != 0,
+		}, e.others
+	}
+	failure, others := read(0)
+	for index := range others {
+		other, _ := read(index + 1)
+		failure.Others = append(failure.Others, other)
+	}
+	if failure.Status == "indeterminate" {
+		failure.Details = Details(details.id)
+	} else {
+		C.ticketing_details_free(details)
+	}
+	return failure
+}
+
+// Free frees the details of an indeterminate acquire.
+func (d Details) Free() { C.ticketing_details_free(C.ticketing_details{id: C.uint64_t(d)}) }
+
+// Cancel cancels the call, unless it has completed. Its result is delivered either way.
+func (c Call) Cancel() {
+	defer leave(enter())
+	C.ticketing_cancel(C.ticketing_call{id: C.uint64_t(c)})
+}
+
+func (t Ticket) c() C.ticketing_ticket { return C.ticketing_ticket{id: C.uint64_t(t)} }
+
+// Abandon undoes an acquire or adoption whose work never starts.
+func (t Ticket) Abandon() {
+	defer leave(enter())
+	C.ticketing_ticket_abandon(t.c())
+}
+
+// Grants returns the ticket's count locks, and optionally detaches them. It returns nil if the ticket was freed.
+func (t Ticket) Grants(count int, detach bool) []Grant {
+	defer leave(enter())
+	buffer := make([]C.ticketing_grant, count)
+	buffer[0].size = C.sizeof_ticketing_grant
+	var status C.int
+	if detach {
+		status = C.ticketing_ticket_detach_all(t.c(), &buffer[0], C.size_t(count), new(C.size_t))
+	} else {
+		status = C.ticketing_ticket_info_all(t.c(), &buffer[0], C.size_t(count), new(C.size_t))
+	}
+	if status != C.TICKETING_OK {
+		return nil
+	}
+	grants := make([]Grant, count)
+	for i := range buffer {
+		from := &buffer[i]
+		grants[i] = decodeGrant(from.token, from.owner, from.has_domain, &from.domain)
+		grants[i].Key = C.GoStringN(&from.key[0], C.int(from.key_len))
+		grants[i].Remaining = time.Duration(float64(from.remaining) * float64(time.Second))
+	}
+	return grants
+}
+
+// KeyFor maps a name to a valid key. It fails only if the name exceeds the ABI's length limit.
+func KeyFor(name string) (key string, ok bool) {
+	var buffer [129]C.char
+	var length C.size_t
+	bytes := (*C.char)(unsafe.Pointer(unsafe.StringData(name)))
+	status := C.ticketing_key_for(bytes, C.size_t(len(name)), &buffer[0], C.size_t(len(buffer)), &length)
+	return C.GoStringN(&buffer[0], C.int(length)), status == C.TICKETING_OK
+}

@@ -1,0 +1,6 @@
+//go:build !cgo
+
+package native
+
+// This type error is the only message that a build without cgo prints.
+var _ int = "the Ticketing client requires cgo: install a C compiler and set CGO_ENABLED=1"

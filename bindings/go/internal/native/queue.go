@@ -1,0 +1,148 @@
+package native
+
+// #include <ticketing.h>
+import "C"
+
+import (
+	"log/slog"
+	"os"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// batchSize is the maximum number of events per call into the library.
+const batchSize = 64
+
+var logLevels = map[C.int]slog.Level{
+	C.TICKETING_LOG_ERROR: slog.LevelError,
+	C.TICKETING_LOG_WARN:  slog.LevelWarn,
+	C.TICKETING_LOG_INFO:  slog.LevelInfo,
+	C.TICKETING_LOG_DEBUG: slog.LevelDebug,
+}
+
+// Queue is a completion queue and its reader goroutine. The reader waits in Go's network poller, so a pending
+// call occupies no thread, and the library never calls into Go.
+type Queue struct {
+	handle  C.ticketing_queue
+	file    *os.File
+	log     func(slog.Level, string)
+	reader  sync.WaitGroup
+	pending sync.WaitGroup
+
+	mu        sync.Mutex
+	callbacks map[C.uint64_t]func(Result) // by tag; the library limits the number of pending calls
+	lastTag   C.uint64_t
+	closed    bool
+}
+
+// OpenQueue creates a queue. Unless log is nil, it receives the log records of every client in the process.
+func OpenQueue(log func(slog.Level, string)) (*Queue, error) {
+	var handle C.ticketing_queue
+	if C.ticketing_queue_open(&handle) != C.TICKETING_OK {
+		return nil, syscall.EMFILE
+	}
+	var descriptor C.int
+	C.ticketing_queue_fd(handle, &descriptor)
+	// An os.File closes its descriptor, so it needs its own.
+	duplicate, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(descriptor), syscall.F_DUPFD_CLOEXEC, 0)
+	if errno != 0 {
+		C.ticketing_queue_free(handle)
+		return nil, errno
+	}
+	q := &Queue{handle: handle, file: os.NewFile(duplicate, "ticketing queue"), log: log}
+	q.callbacks = make(map[C.uint64_t]func(Result))
+	// A deadline can be set only if the poller has accepted the descriptor.
+	if err := q.file.SetReadDeadline(time.Time{}); err != nil {
+		q.Close()
+		return nil, err
+	}
+	if log != nil {
+		C.ticketing_queue_subscribe_logs(handle, C.TICKETING_LOG_DEBUG)
+	}
+	q.reader.Go(q.read)
+	return q, nil
+}
+
+// Submit starts a request. Unless it fails, done is called exactly once, on the reader, and must not block.
+func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
+	tag, ok := q.register(done)
+	if !ok {
+		// The client is closed, so the request cannot block. Running it frees its ticket and yields the exact error.
+		result := r.Execute()
+		if result.Failure == nil {
+			done(result)
+		}
+		return 0, result.Failure
+	}
+	defer leave(enter())
+	var pinner runtime.Pinner
+	defer pinner.Unpin()
+	request := r.encode(&pinner)
+	request.tag = tag
+	var out struct {
+		call    C.ticketing_call
+		details C.ticketing_details
+	}
+	if C.ticketing_submit(q.handle, request, &out.call, &out.details) != C.TICKETING_OK {
+		q.unregister(tag)
+		return 0, takeFailure(out.details)
+	}
+	return Call(out.call.id), nil
+}
+
+// Close delivers the remaining events and frees the queue. Free the queue's client first.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	q.closed = true
+	q.mu.Unlock()
+	q.pending.Wait()
+	q.file.Close()
+	q.reader.Wait()
+	C.ticketing_queue_free(q.handle)
+}
+
+func (q *Queue) register(done func(Result)) (tag C.uint64_t, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return 0, false
+	}
+	q.lastTag++
+	q.callbacks[q.lastTag] = done
+	q.pending.Add(1)
+	return q.lastTag, true
+}
+
+func (q *Queue) unregister(tag C.uint64_t) func(Result) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	done := q.callbacks[tag]
+	delete(q.callbacks, tag)
+	q.pending.Done()
+	return done
+}
+
+// read delivers events until the file is closed.
+func (q *Queue) read() {
+	events := [batchSize]C.ticketing_event{{size: C.sizeof_ticketing_event}}
+	var count C.size_t
+	// The poller is edge-triggered, so this must empty the queue.
+	drain := func(uintptr) (stop bool) {
+		for C.ticketing_queue_take(q.handle, 0, &events[0], batchSize, &count) == C.TICKETING_OK && count > 0 {
+			for i := range count {
+				if event := &events[i]; event.log_level != 0 {
+					q.log(logLevels[event.log_level], takeFailure(event.details).Message)
+				} else {
+					q.unregister(event.tag)(decode(event))
+				}
+			}
+		}
+		return false
+	}
+	if conn, err := q.file.SyscallConn(); err == nil {
+		_ = conn.Read(drain) // Its only outcome is that the file was closed.
+	}
+	drain(0) // The log records of the shutdown.
+}

@@ -1,0 +1,133 @@
+package ticketing
+
+import (
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Option configures a client. See [Connect].
+type Option func(*config) error
+
+type config native.Config
+
+// WithSecret sets the client secret that the servers share. It is never sent. An empty secret means none.
+func WithSecret(secret string) Option {
+	return func(c *config) error { c.Secret = secret; return nil }
+}
+
+// TLSConfig configures certificate verification. The zero value uses the operating system's trust store.
+type TLSConfig struct {
+	CAFile     string // a PEM file of certificates to trust instead of the trust store
+	CAPEM      []byte // the same as PEM data; may be combined with CAFile
+	ServerName string // the name that the certificate must match; by default, the host of each address
+
+	// InsecureSkipVerify disables verification. Anyone on the network path can then grant locks.
+	InsecureSkipVerify bool
+}
+
+// WithTLS enables TLS.
+func WithTLS(tls TLSConfig) Option {
+	return func(c *config) error {
+		c.TLS, c.SkipVerify = true, tls.InsecureSkipVerify
+		c.CAFile, c.CAPEM, c.ServerName = tls.CAFile, tls.CAPEM, tls.ServerName
+		return rejectNUL("CAFile or ServerName", tls.CAFile+tls.ServerName)
+	}
+}
+
+// WithExpectDomain restricts the client to the servers of one fencing domain, given as 32 hexadecimal digits.
+func WithExpectDomain(domain string) Option {
+	return func(c *config) error {
+		bytes, err := hex.DecodeString(domain)
+		if err != nil || len(bytes) != 16 {
+			return invalid("invalid expected domain %q: expected 32 hexadecimal digits", domain)
+		}
+		c.ExpectDomain = (*[16]byte)(bytes)
+		return nil
+	}
+}
+
+// WithMaxPending limits the pending acquires and, separately, the pending releases. The default is 16,384.
+// Further calls fail with [ErrClientCapacity].
+func WithMaxPending(limit int) Option {
+	return func(c *config) error {
+		if limit < 1 {
+			return invalid("invalid max pending %d: must be at least 1", limit)
+		}
+		c.MaxPending = limit
+		return nil
+	}
+}
+
+// WithOnlyConfigured stops the client from following a redirect to a leader that is not in its address list.
+func WithOnlyConfigured() Option {
+	return func(c *config) error { c.OnlyConfigured = true; return nil }
+}
+
+// WithClientName sets the name that operators see on the client's locks, truncated to 48 bytes. The default is the
+// program and host, such as "payroll@db3". An empty name sends none.
+func WithClientName(name string) Option {
+	return func(c *config) error { c.ClientName = &name; return rejectNUL("client name", name) }
+}
+
+func newConfig(addresses string, options []Option) (*native.Config, error) {
+	c := &config{Addresses: addresses}
+	for i, option := range options {
+		if option == nil {
+			return nil, invalid("option %d is nil", i)
+		}
+		if err := option(c); err != nil {
+			return nil, err
+		}
+	}
+	return (*native.Config)(c), rejectNUL("addresses", addresses)
+}
+
+// rejectNUL guards a value that is passed as a C string, which would be silently truncated.
+func rejectNUL(name, value string) error {
+	if strings.ContainsRune(value, 0) {
+		return invalid("invalid %s: contains a NUL byte", name)
+	}
+	return nil
+}
+
+// AcquireOption configures an acquire. A duration that is out of range is [ErrInvalidInput], and is never clamped.
+type AcquireOption func(*acquisition)
+
+// Wait sets the maximum time in the queue: 0 (try once) to 255 s, rounded up to whole seconds. The default is 30 s.
+// The deadline of the context can shorten the wait, but does not extend it.
+func Wait(d time.Duration) AcquireOption {
+	return func(a *acquisition) { a.options.Wait = d.Seconds() }
+}
+
+// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s.
+func Lease(d time.Duration) AcquireOption {
+	return func(a *acquisition) { a.options.Lease = d.Seconds() }
+}
+
+// MinRemaining releases a grant that arrives with less than d of its lease left, and fails with
+// [ErrInsufficientLease]. By default, any unexpired lease is accepted.
+func MinRemaining(d time.Duration) AcquireOption {
+	return func(a *acquisition) { a.options.MinRemaining = d.Seconds() }
+}
+
+// HoldAtLeast keeps the lock held until d (at most 250 s) after the grant, and raises a shorter lease to d.
+// An earlier release returns immediately and takes effect then. If the client is closed or the process exits first,
+// the lock is held until its lease expires.
+func HoldAtLeast(d time.Duration) AcquireOption {
+	return func(a *acquisition) { a.options.HoldAtLeast = d.Seconds() }
+}
+
+// Keep auto-renews the lease for up to upTo; see [Ticket.Keep]. If that fails, the lock is released and the acquire
+// returns the error. The default, 0, disables auto-renewal.
+func Keep(upTo time.Duration) AcquireOption {
+	return func(a *acquisition) { a.keep = upTo }
+}
+
+// ReportReleaseErrors makes [Broker.Do] and [Broker.DoAll] return a failed release instead of logging it.
+// Such an error does not undo the work.
+func ReportReleaseErrors() AcquireOption {
+	return func(a *acquisition) { a.reportRelease = true }
+}

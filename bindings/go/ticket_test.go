@@ -1,0 +1,205 @@
+package ticketing_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"runtime"
+	"testing"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func expectLoss(t *testing.T, err error, reason ticketing.LossReason) {
+	t.Helper()
+	var e *ticketing.Error
+	if !errors.Is(err, ticketing.ErrLost) || !errors.As(err, &e) || e.LossReason != reason {
+		t.Fatalf("got %v, want a loss with the reason %s", err, reason)
+	}
+}
+
+func TestErrorsMatchOnlyTheirKind(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	defer must(broker.Acquire(t.Context(), "key", longLease)).Release()
+	err := errorOf(broker.TryAcquire(t.Context(), "key", longWait))
+	expect(t, err, ticketing.ErrTimeout)
+	for _, other := range []error{ticketing.ErrBusy, ticketing.ErrLost, context.DeadlineExceeded} {
+		if errors.Is(err, other) {
+			t.Errorf("%v matches %v", err, other)
+		}
+	}
+	var e *ticketing.Error
+	if !errors.As(err, &e) || e.Key != "key" || e.Owner == 0 || !e.Transient {
+		t.Fatalf("got %#v", err)
+	}
+	expect(t, errorOf(e.Verify(t.Context(), time.Second)), ticketing.ErrInvalidInput, "indeterminate")
+}
+
+func TestContextOfAcquireGovernsOnlyTheWait(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	ticket := must(broker.Acquire(ctx, "key", longLease))
+	waiter := must(broker.Enqueue(ctx, "key", longWait))
+	cancel()
+	expect(t, errorOf(waiter.Wait()), context.Canceled)
+	if position := must(waiter.Position(t.Context())); position != (ticketing.Position{}) {
+		t.Errorf("a completed acquire has the position %v", position)
+	}
+	expect(t, errorOf(broker.Acquire(ctx, "free")), context.Canceled)
+	expect(t, ticket.Context().Err(), nil)
+
+	expect(t, ticket.Release(), nil)
+	expect(t, context.Cause(ticket.Context()), context.Canceled)
+}
+
+func TestExpiredLeaseIsNeverHandedToTheCaller(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	waiter := must(broker.Enqueue(t.Context(), "uncollected", ticketing.Lease(3*time.Second)))
+	<-waiter.Done()
+	ticket := must(broker.Acquire(t.Context(), "key", ticketing.Lease(3*time.Second)))
+	eventually(t, "the lease expires", func() bool { return ticket.Remaining() == 0 })
+	expectLoss(t, context.Cause(ticket.Context()), ticketing.LossLeaseExpiring)
+	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
+}
+
+func TestDoReleasesHoweverWorkExits(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	for name, exit := range map[string]func(*ticketing.Ticket) error{
+		"error":   func(*ticketing.Ticket) error { return io.EOF },
+		"panic":   func(*ticketing.Ticket) error { panic(io.EOF) },
+		"Goexit":  func(*ticketing.Ticket) error { runtime.Goexit(); return nil },
+		"release": func(ticket *ticketing.Ticket) error { ticket.Release(); return io.EOF },
+	} {
+		outcome := make(chan any, 2)
+		go func() {
+			defer func() { outcome <- recover() }()
+			work := func(_ context.Context, ticket *ticketing.Ticket) error { return exit(ticket) }
+			outcome <- broker.Do(t.Context(), name, work, longLease, ticketing.ReportReleaseErrors())
+		}()
+		if got := <-outcome; got != io.EOF && name != "Goexit" {
+			t.Errorf("%s: got %v, want the value from work", name, got)
+		}
+		expect(t, must(broker.TryAcquire(t.Context(), name)).Release(), nil)
+	}
+}
+
+func TestOnlyTheLastExitEndsTheTicket(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	ticket := must(broker.Acquire(t.Context(), "key", longLease))
+	expect(t, errors.Join(ticket.Enter(), ticket.Enter(), ticket.Exit(), ticket.Context().Err()), nil)
+	expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+	expect(t, ticket.Exit(), nil)
+	expect(t, ticket.Context().Err(), context.Canceled)
+	expect(t, ticket.Enter(), ticketing.ErrNotHeld)
+	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+}
+
+func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	expect(t, broker.Do(ctx, "key", func(ctx context.Context, _ *ticketing.Ticket) error {
+		cancel(io.EOF)
+		expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+		return context.Cause(ctx)
+	}, longLease), io.EOF)
+	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+}
+
+func TestDoAddsTheLossToTheErrorOfWork(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	err := broker.Do(t.Context(), "key", func(ctx context.Context, _ *ticketing.Ticket) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}, ticketing.Lease(3*time.Second), ticketing.Keep(4*time.Second))
+	expect(t, err, context.Canceled)
+	expect(t, err, ticketing.ErrLost)
+	expect(t, err, ticketing.ErrNotHeld)
+}
+
+func TestDoLogsAFailedReleaseByDefault(t *testing.T) {
+	logs := captureLogs(t)
+	broker := ticketingtest.Start(t).Connect(t)
+	work := func(_ context.Context, ticket *ticketing.Ticket) error { return broker.Release("key", ticket.Token()) }
+	expect(t, broker.Do(t.Context(), "key", work, ticketing.ReportReleaseErrors()), ticketing.ErrNotHeld)
+	const record = `level=WARN msg="release at the end of a block failed" key=key`
+	if logs.contains(record) {
+		t.Error("a reported error was also logged")
+	}
+	expect(t, broker.Do(t.Context(), "key", work), nil)
+	if !logs.contains(record) {
+		t.Error("the failed release was not logged")
+	}
+}
+
+func TestGarbageCollectorNeverReleasesALock(t *testing.T) {
+	logs := captureLogs(t)
+	broker := ticketingtest.Start(t).Connect(t)
+	done := must(broker.Acquire(t.Context(), "monitored", longLease)).Context().Done()
+	token := must(broker.Acquire(t.Context(), "leaked", longLease)).Token()
+	eventually(t, "the leak is logged", func() bool { runtime.GC(); return logs.contains("key=leaked") })
+	expect(t, broker.Release("leaked", token), nil)
+
+	// A ticket whose context is in use is not collected, so it still reports its loss.
+	broker.Close()
+	select {
+	case <-done:
+	default:
+		t.Error("the context was not cancelled")
+	}
+}
+
+func TestLibraryRecordsGoToSlog(t *testing.T) {
+	logs := captureLogs(t)
+	broker := ticketingtest.Start(t, "--max-hold", "300").Connect(t)
+	must(broker.Acquire(t.Context(), "key", ticketing.Keep(time.Hour)))
+	broker.Close()
+	if !logs.contains(`level=WARN msg="keep time of`) {
+		t.Error("Close returned before the warning was logged")
+	}
+}
+
+func TestBlockedLogHandlerDelaysNoCall(t *testing.T) {
+	broker := ticketingtest.Start(t, "--max-hold", "300").Connect(t)
+	reader, writer := io.Pipe()
+	defer reader.Close()
+	ticketing.SetLogger(slog.New(slog.NewTextHandler(writer, nil)))
+	defer ticketing.SetLogger(nil)
+	ticket := must(broker.Acquire(t.Context(), "key", ticketing.Keep(time.Hour)))
+	// The handler blocks until its whole record is read.
+	must(reader.Read(make([]byte, 1)))
+	expect(t, ticket.Release(), nil)
+}
+
+func TestGrantSurvivesJSON(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	keys := []string{"a\x00b", "é\"<"}
+	tickets := must(broker.AcquireAll(t.Context(), keys, longLease))
+	sent := must(tickets.Detach())
+	var received []ticketing.Grant
+	expect(t, json.Unmarshal(must(json.Marshal(sent)), &received), nil)
+	adopted := must(broker.AdoptAll(t.Context(), received, 250*time.Second))
+	for i, grant := range adopted.Grants() {
+		if grant.Key != keys[i] || grant.Token != tickets.Token(keys[i]) || grant.Owner != sent[i].Owner {
+			t.Errorf("adopted %+v, want %+v", grant, sent[i])
+		}
+		if received[i].Domain != tickets.Domain() || (received[i].Remaining-sent[i].Remaining).Abs() > time.Microsecond {
+			t.Errorf("received %+v, want %+v", received[i], sent[i])
+		}
+	}
+	expect(t, adopted.Release(), nil)
+}

@@ -1,0 +1,69 @@
+package ticketing
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Waiter is a pending acquire. See [Broker.Enqueue].
+type Waiter struct {
+	broker *Broker
+	call   native.Call
+	done   chan struct{}
+	claim  func() (*Ticket, error)
+}
+
+// Position is the state of a key's queue, as seen by one waiter.
+type Position struct {
+	Place   int // 1 is the head of the queue; 0 means that the acquire is unsent or complete
+	Waiters int // the length of the queue; 0 once the acquire is complete
+}
+
+// Enqueue starts [Broker.Acquire] without waiting for it, for a caller that shows its queue position or selects on
+// several events. Unless it fails, always call [Waiter.Wait], even after cancelling ctx: the lock may be held by then.
+func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOption) (*Waiter, error) {
+	request := &native.Request{Op: native.OpAcquire, Key: key}
+	a, err := b.newAcquisition(context.Background(), request, options)
+	if err != nil {
+		return nil, err
+	}
+	c, err := b.start(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	w := &Waiter{broker: b, call: c.handle, done: make(chan struct{})}
+	go func() {
+		defer close(w.done)
+		h, err := a.finish(ctx, c, key)
+		w.claim = sync.OnceValues(func() (*Ticket, error) {
+			if err == nil {
+				// The lease kept running until this call.
+				err = h.require(native.OpCheck)
+			}
+			return asTicket(h, err)
+		})
+	}()
+	return w, nil
+}
+
+// Done returns a channel that is closed when [Waiter.Wait] no longer blocks.
+func (w *Waiter) Done() <-chan struct{} { return w.done }
+
+// Wait returns the outcome of the acquire, as [Broker.Acquire] does. Every call returns the same values.
+func (w *Waiter) Wait() (*Ticket, error) {
+	<-w.done
+	return w.claim()
+}
+
+// Position queries the server for up to 5 s. It fails with [ErrUnsupported] if the server does not report positions.
+func (w *Waiter) Position(ctx context.Context) (Position, error) {
+	result, err := w.broker.run(ctx, &native.Request{Op: native.OpPlace, Call: w.call})
+	if errors.Is(err, ErrNotHeld) {
+		// The call has completed, which freed its handle.
+		return Position{}, nil
+	}
+	return Position{Place: result.Place, Waiters: result.Waiters}, err
+}
