@@ -1,0 +1,102 @@
+package io.github.ticketinglock.coroutines
+
+import io.github.ticketinglock.AcquireOptions
+import io.github.ticketinglock.LockHandle
+import io.github.ticketinglock.Ticket
+import io.github.ticketinglock.TicketBroker
+import io.github.ticketinglock.TicketException
+import io.github.ticketinglock.Tickets
+import java.util.Optional
+import java.util.concurrent.CompletableFuture
+import kotlin.jvm.optionals.getOrNull
+import kotlinx.coroutines.CancellationException
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.coroutineScope
+import kotlinx.coroutines.currentCoroutineContext
+import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.future.await
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.withContext
+
+// No function here returns a ticket: an enclosing `withTimeout` or `withContext` could discard it, and leak the lock.
+
+private val logger = System.getLogger("io.github.ticketinglock")
+
+/**
+ * Waits in the queue of [key], runs [block], and releases the lock once the block and its children have completed. The
+ * lock is not reentrant.
+ *
+ * Cancellation while waiting leaves the queue. If the lock is lost, the block is cancelled and the lease is left to
+ * expire. A failed release does not undo the work, so it is only logged.
+ *
+ * @throws TicketException if the acquire failed, or with a [reason][TicketException.lossReason] if the lock was lost
+ */
+public suspend fun <T> TicketBroker.withLock(
+    key: String,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Ticket) -> T,
+): T = acquireAsync(key, options).withLock(block)
+
+/** Like the single-key form, for 1 to 32 locks. The loss of any of them cancels the block. */
+public suspend fun <T> TicketBroker.withLock(
+    keys: Collection<String>,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Tickets) -> T,
+): T = acquireAllAsync(keys, options).withLock(block)
+
+/** Like [withLock], but never queues, and returns null if the lock is held. */
+public suspend fun <T> TicketBroker.tryWithLock(
+    key: String,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Ticket) -> T,
+): T? = tryAcquireAsync(key, options).withLockOrNull(block)
+
+/**
+ * Like [TicketBroker.withLock], for a pending call such as [TicketBroker.adoptAsync]. Takes ownership of its result.
+ */
+public suspend fun <H : LockHandle, T> CompletableFuture<H>.withLock(block: suspend CoroutineScope.(H) -> T): T =
+    hold(awaitOrAbandon { it }, block)
+
+/** Like [withLock], for a call such as [TicketException.verifyAsync]. Returns null if the lock was not acquired. */
+public suspend fun <T> CompletableFuture<Optional<Ticket>>.withLockOrNull(
+    block: suspend CoroutineScope.(Ticket) -> T
+): T? = awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) }
+
+private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> LockHandle?): R =
+    try {
+        // `await` ignores cancellation if the future is already complete.
+        await().also { currentCoroutineContext().ensureActive() }
+    } catch (cancellation: CancellationException) {
+        // `await` has cancelled the future, unless the grant came first.
+        thenAccept { locksOf(it)?.abandon() }
+        throw cancellation
+    }
+
+private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T {
+    try {
+        locks.enter()
+    } catch (error: TicketException) {
+        locks.abandon()
+        throw error
+    }
+    try {
+        return coroutineScope {
+            // Unconfined, because the block may occupy every thread of the caller's dispatcher.
+            val watcher = launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) { throw locks.onLoss().await() }
+            try {
+                coroutineScope { block(locks) }
+            } finally {
+                watcher.cancel()
+            }
+        }
+    } finally {
+        try {
+            withContext(NonCancellable) { locks.closeAsync().await() }
+        } catch (error: TicketException) {
+            logger.log(System.Logger.Level.WARNING, "release failed at the end of a block: ${error.message}")
+        }
+    }
+}

@@ -1,0 +1,202 @@
+package io.github.ticketinglock.coroutines
+
+import io.github.ticketinglock.TicketBroker
+import io.github.ticketinglock.TicketException
+import io.github.ticketinglock.TicketException.Kind
+import io.github.ticketinglock.TicketException.LossReason
+import io.github.ticketinglock.junit.TestServer
+import io.github.ticketinglock.junit.TicketingExtension
+import java.util.concurrent.atomic.AtomicInteger
+import kotlin.random.Random
+import kotlin.time.Duration.Companion.hours
+import kotlin.time.Duration.Companion.seconds
+import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.awaitCancellation
+import kotlinx.coroutines.cancel
+import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.coroutineScope
+import kotlinx.coroutines.delay
+import kotlinx.coroutines.isActive
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.withContext
+import kotlinx.coroutines.withTimeoutOrNull
+import kotlinx.coroutines.yield
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertFalse
+import org.junit.jupiter.api.Assertions.assertNull
+import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.Timeout
+import org.junit.jupiter.api.assertThrows
+import org.junit.jupiter.api.extension.ExtendWith
+
+/** The lease outlasts the timeout of a test, so a leaked lock fails the test. */
+private val LONG = acquireOptions(wait = 250.seconds, lease = 250.seconds)
+
+@ExtendWith(TicketingExtension::class)
+@Timeout(120)
+class LocksTest {
+    private fun TicketBroker.isFree(key: String) = tryAcquire(key, LONG).map { it.release() }.isPresent
+
+    private suspend fun until(condition: () -> Boolean) {
+        while (!condition()) delay(10)
+    }
+
+    @Test
+    fun `releases the lock when the block returns or throws`(broker: TicketBroker) = runBlocking {
+        assertEquals("a", broker.withLock("a", LONG) { it.key() })
+        assertTrue(broker.isFree("a"))
+        assertThrows<ArithmeticException> { broker.withLock("a", LONG) { throw ArithmeticException() } }
+        assertTrue(broker.isFree("a"))
+    }
+
+    @Test
+    fun `cancellation leaves the queue`(broker: TicketBroker) = runBlocking {
+        broker.withLock("a", LONG) {
+            val waiter = launch { broker.withLock(listOf("a", "b"), LONG) { error("must not run") } }
+            until { broker.waiters("a") == 1L }
+            waiter.cancelAndJoin()
+            until { broker.waiters("a") == 0L }
+        }
+    }
+
+    @Test
+    fun `a grant that overtakes the cancellation is released without its minimum hold`(broker: TicketBroker) =
+        runBlocking {
+            val holder = broker.acquire("a", LONG)
+            val pending = broker.acquireAsync("a", acquireOptions(wait = 250.seconds, holdAtLeast = 250.seconds))
+            val waiter = launch(start = CoroutineStart.UNDISPATCHED) { pending.withLock { error("must not run") } }
+            // These calls block the only thread, so the waiter cannot resume before it is cancelled.
+            holder.release()
+            pending.join()
+            waiter.cancelAndJoin()
+            until { broker.isFree("a") }
+        }
+
+    @Test
+    fun `a cancelled coroutine does not start the block of a completed call`(broker: TicketBroker) = runBlocking {
+        val granted = broker.tryAcquireAsync("a", LONG).apply { join() }
+        launch {
+            cancel()
+            granted.withLockOrNull { error("must not run") }
+        }
+            .join()
+        until { broker.isFree("a") }
+    }
+
+    @Test
+    fun `random cancellations leak no lock and keep mutual exclusion`(broker: TicketBroker) = runBlocking {
+        val random = Random(30)
+        val holders = List(10) { AtomicInteger() }
+        repeat(20) {
+            coroutineScope {
+                repeat(100) {
+                    val (key, millis) = random.nextInt(holders.size) to random.nextLong(1, 30)
+                    launch(Dispatchers.Default) {
+                        withTimeoutOrNull(millis) {
+                            broker.withLock("k$key", LONG) {
+                                assertEquals(1, holders[key].incrementAndGet())
+                                try {
+                                    yield()
+                                } finally {
+                                    holders[key].decrementAndGet()
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        until { holders.indices.all { broker.isFree("k$it") } }
+    }
+
+    @Test
+    fun `a cancelled block keeps the lock until its children have completed`(broker: TicketBroker) = runBlocking {
+        val (started, finish) = List(2) { CompletableDeferred<Unit>() }
+        val holder = launch {
+            broker.withLock("a", LONG) {
+                launch {
+                    withContext(NonCancellable) {
+                        started.complete(Unit)
+                        finish.await()
+                    }
+                }
+            }
+        }
+        started.await()
+        holder.cancel()
+        delay(200)
+        val wasFree = broker.isFree("a")
+        finish.complete(Unit)
+        holder.join()
+        assertFalse(wasFree)
+        assertTrue(broker.isFree("a"))
+    }
+
+    @Test
+    fun `a loss cancels a block that occupies its dispatcher`(broker: TicketBroker) = runBlocking {
+        val loss =
+            assertThrows<TicketException> {
+                broker.withLock("a", acquireOptions(lease = 10.seconds, keep = 1.hours)) { ticket ->
+                    broker.release("a", ticket.token())
+                    while (isActive) Thread.sleep(10)
+                }
+            }
+        assertEquals(LossReason.NOT_HELD, loss.lossReason())
+    }
+
+    @Test
+    fun `closing the client cancels the block and does not release its lock`(server: TestServer, other: TicketBroker) =
+        runBlocking {
+            val broker = TicketBroker.connect(server.address())
+            val loss =
+                assertThrows<TicketException> {
+                    broker.withLock("a", LONG) {
+                        val closed = broker.closeAsync()
+                        try {
+                            awaitCancellation()
+                        } finally {
+                            closed.join()
+                            assertFalse(other.isFree("a"))
+                        }
+                    }
+                }
+            assertEquals(Kind.CLOSED, loss.kind())
+            assertEquals(emptyList<Throwable>(), loss.suppressedExceptions)
+        }
+
+    @Test
+    fun `a block continues after it detaches its ticket`(broker: TicketBroker) = runBlocking {
+        val grant = broker.withLock("a", LONG) { it.detach().also { delay(100) } }
+        assertNull(broker.tryWithLock("a") { "ran" })
+        assertEquals(grant.token(), broker.adoptAsync(grant, java.time.Duration.ofSeconds(250)).withLock { it.token() })
+        assertEquals("ran", broker.tryWithLock("a") { "ran" })
+    }
+
+    @Test
+    fun `a failed release keeps the result of the block`(broker: TicketBroker) = runBlocking {
+        assertEquals("done", broker.withLock("a", LONG) { broker.release("a", it.token()).let { "done" } })
+    }
+
+    @Test
+    fun `an invalid option is reported by its name`(broker: TicketBroker) = runBlocking {
+        val negative = (-1).seconds
+        val invalid =
+            mapOf(
+                "wait" to acquireOptions(wait = negative),
+                "lease" to acquireOptions(lease = negative),
+                "keep" to acquireOptions(keep = negative),
+                "min_remaining" to acquireOptions(minRemaining = negative),
+                "hold_at_least" to acquireOptions(holdAtLeast = negative),
+            )
+        for ((name, options) in invalid) {
+            val error = assertThrows<TicketException> { broker.withLock("a", options) {} }
+            assertEquals(Kind.INVALID_INPUT, error.kind())
+            assertTrue(name in error.message!!, error.message)
+        }
+    }
+}

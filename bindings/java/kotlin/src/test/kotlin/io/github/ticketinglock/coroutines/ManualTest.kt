@@ -1,0 +1,62 @@
+package io.github.ticketinglock.coroutines
+
+import io.github.ticketinglock.Grant
+import io.github.ticketinglock.TicketBroker
+import io.github.ticketinglock.TicketException
+import io.github.ticketinglock.junit.TestServer
+import io.github.ticketinglock.junit.TicketingExtension
+import java.io.File
+import kotlin.time.Duration.Companion.hours
+import kotlin.time.Duration.Companion.seconds
+import kotlin.time.toJavaDuration
+import kotlinx.coroutines.delay
+import kotlinx.coroutines.runBlocking
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertFalse
+import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.Timeout
+import org.junit.jupiter.api.extension.ExtendWith
+
+private suspend fun sell(servers: String) {
+    TicketBroker.connect(servers).use { broker ->
+        broker.withLock("seat:12", acquireOptions(wait = 30.seconds, lease = 10.seconds)) { ticket ->
+            println("acquired, token ${ticket.token()}")
+        }
+    }
+}
+
+private suspend fun report(broker: TicketBroker, write: suspend () -> Unit): Boolean =
+    try {
+        broker.withLock("report", acquireOptions(lease = 30.seconds, keep = 6.hours)) { write() }
+        true
+    } catch (error: TicketException) {
+        if (error.lossReason() == null) throw error // the acquire failed
+        false
+    }
+
+private suspend fun resume(broker: TicketBroker, json: String): Long =
+    broker.adoptAsync(Grant.fromJson(json), 30.seconds.toJavaDuration()).withLock { it.token() }
+
+/** Runs the examples of docs/kotlin.md. */
+@ExtendWith(TicketingExtension::class)
+@Timeout(120)
+class ManualTest {
+    @Test
+    fun `the examples run`(server: TestServer, broker: TicketBroker) = runBlocking {
+        sell(server.address())
+        val grant = broker.acquire("a").detach()
+        assertEquals(grant.token(), resume(broker, grant.toJson()))
+        assertTrue(report(broker) {})
+        assertFalse(report(broker) { broker.closeAsync().also { delay(1.hours) } })
+    }
+
+    @Test
+    fun `this file contains every example`() {
+        val source = File("src/test/kotlin/io/github/ticketinglock/coroutines/ManualTest.kt").readText()
+        val page = File(System.getProperty("ticketing.root"), "docs/kotlin.md").readText()
+        val examples = page.split("```kotlin\n").drop(1).map { it.substringBefore("```") }
+        assertFalse(examples.isEmpty())
+        examples.forEach { assertTrue(it in source, it) }
+    }
+}
