@@ -1,0 +1,131 @@
+package io.github.ticketinglock.spring;
+
+import static java.util.Objects.requireNonNull;
+
+import io.github.ticketinglock.AcquireOptions;
+import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+
+/**
+ * A ShedLock provider. A lock is auto-renewed for {@code lockAtMostFor}, and expires a few seconds after that. The lock
+ * of a crashed process expires with its lease.
+ */
+public final class TicketingLockProvider implements ExtensibleLockProvider {
+    private static final Logger LOGGER = System.getLogger(TicketingLockProvider.class.getName());
+    private static final Duration MIN_LEASE = Duration.ofSeconds(1);
+    private static final Duration MAX_LEASE = Duration.ofSeconds(250);
+
+    private final TicketBroker broker;
+    private final String keyPrefix;
+    private final Duration lease;
+
+    /**
+     * Creates a provider. It does not close the client.
+     *
+     * @param keyPrefix prepended to each lock name before {@link TicketBroker#keyFor}; may be empty
+     * @param lease the lease TTL, 1 to 250 s; raised to {@code lockAtLeastFor} and lowered to {@code lockAtMostFor}
+     */
+    public TicketingLockProvider(TicketBroker broker, String keyPrefix, Duration lease) {
+        this.broker = requireNonNull(broker, "broker");
+        this.keyPrefix = requireNonNull(keyPrefix, "keyPrefix");
+        this.lease = requireNonNull(lease, "lease");
+    }
+
+    /**
+     * Tries to acquire the lock, and returns empty only if it is held.
+     *
+     * @throws LockException for any other failure, such as an unreachable cluster
+     */
+    @Override
+    public Optional<SimpleLock> lock(LockConfiguration job) {
+        AcquireOptions options = AcquireOptions.defaults().withLease(leaseFor(job));
+        try {
+            String key = TicketBroker.keyFor(keyPrefix + job.getName());
+            return broker.tryAcquire(key, options).map(ticket -> hold(ticket, job));
+        } catch (TicketException error) {
+            throw new LockException(error.getMessage(), error);
+        }
+    }
+
+    /** The lease covers as much of the minimum as it can, because only the lease outlives this process. */
+    private Duration leaseFor(LockConfiguration job) {
+        Duration covering = max(lease, min(job.getLockAtLeastFor(), MAX_LEASE));
+        return min(covering, max(job.getLockAtMostFor(), MIN_LEASE));
+    }
+
+    private SimpleLock hold(Ticket ticket, LockConfiguration job) {
+        try {
+            ticket.keep(job.getLockAtMostFor());
+        } catch (TicketException error) {
+            ticket.close();
+            throw error;
+        }
+        return new JobLock(ticket, job);
+    }
+
+    private static Duration min(Duration a, Duration b) {
+        return a.compareTo(b) < 0 ? a : b;
+    }
+
+    private static Duration max(Duration a, Duration b) {
+        return a.compareTo(b) > 0 ? a : b;
+    }
+
+    private final class JobLock extends AbstractSimpleLock {
+        private final Ticket ticket;
+        private final CompletableFuture<TicketException> loss;
+        private final CompletableFuture<?> warning;
+
+        JobLock(Ticket ticket, LockConfiguration job) {
+            super(job);
+            this.ticket = ticket;
+            loss = ticket.onLoss();
+            // ShedLock cannot stop a job.
+            warning =
+                    loss.thenAccept(error -> LOGGER.log(Level.WARNING, "job is still running: " + error.getMessage()));
+        }
+
+        /** Does not use the core's minimum hold, which is limited to 250 s and cannot change in an extension. */
+        @Override
+        protected void doUnlock() {
+            warning.cancel(false);
+            Duration delay = Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
+            if (delay.isNegative() || delay.isZero()) {
+                ticket.close();
+                return;
+            }
+            // Closing the client is a loss. Detaching lets it finish at once, and leaves the lease to expire.
+            loss.<Runnable>thenApply(error -> ticket::detach)
+                    .completeOnTimeout(ticket::closeAsync, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS)
+                    .thenAccept(Runnable::run);
+        }
+
+        /** The renewal limit of a ticket is final, so this moves the lock to a new ticket. */
+        @Override
+        protected Optional<SimpleLock> doExtend(LockConfiguration job) {
+            try {
+                ticket.checkHeld();
+                return Optional.of(hold(broker.adopt(ticket.detach(), leaseFor(job)), job));
+            } catch (TicketException error) {
+                if (error.kind() != TicketException.Kind.NOT_HELD) {
+                    throw new LockException(error.getMessage(), error);
+                }
+                ticket.close();
+                return Optional.empty();
+            }
+        }
+    }
+}

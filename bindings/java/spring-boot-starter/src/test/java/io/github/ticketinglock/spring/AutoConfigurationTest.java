@@ -1,0 +1,127 @@
+package io.github.ticketinglock.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.integration.support.locks.DefaultLockRegistry;
+import org.springframework.integration.support.locks.LockRegistry;
+
+@ExtendWith(TicketingExtension.class)
+@Timeout(120)
+class AutoConfigurationTest {
+    private static final ApplicationContextRunner RUNNER =
+            new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(TicketingAutoConfiguration.class));
+
+    private static ApplicationContextRunner runner(TestServer server, String... properties) {
+        return RUNNER.withPropertyValues("ticketing.servers[0]=" + server.address())
+                .withPropertyValues(properties);
+    }
+
+    @Test
+    void bothAdaptersUseThePrefixAndTheLease(TestServer server, TicketBroker other) {
+        runner(server, "ticketing.key-prefix=shop:", "ticketing.lease=200").run(context -> {
+            LockConfiguration job = new LockConfiguration(Instant.now(), "a job", Duration.ofHours(1), Duration.ZERO);
+            SimpleLock lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
+            assertThat(other.getLock(TicketBroker.keyFor("shop:a job")).tryLock())
+                    .isFalse();
+            lock.unlock();
+
+            TicketingLockRegistry registry = context.getBean(TicketingLockRegistry.class);
+            registry.executeLocked("b", () -> {
+                assertThat(other.getLock("shop:b").tryLock()).isFalse();
+                assertThat(registry.obtain("b").ticket().remaining()).isGreaterThan(Duration.ofSeconds(60));
+            });
+        });
+    }
+
+    @Test
+    void theClientClosesWithTheContext(TestServer server) {
+        TicketBroker[] broker = new TicketBroker[1];
+        runner(server).run(context -> broker[0] = context.getBean(TicketBroker.class));
+        assertThatThrownBy(() -> broker[0].acquire("a")).hasMessageContaining("closed");
+    }
+
+    @Test
+    void eachFrameworkIsOptional(TestServer server) {
+        runner(server)
+                .withClassLoader(new FilteredClassLoader("net.javacrumbs"))
+                .run(context ->
+                        assertThat(context).hasSingleBean(LockRegistry.class).doesNotHaveBean(LockProvider.class));
+        runner(server)
+                .withClassLoader(new FilteredClassLoader("org.springframework.integration"))
+                .run(context ->
+                        assertThat(context).hasSingleBean(LockProvider.class).doesNotHaveBean(LockRegistry.class));
+    }
+
+    @Test
+    void applicationBeansTakePrecedence(TicketBroker broker) {
+        RUNNER.withBean(TicketBroker.class, () -> broker)
+                .withBean(LockProvider.class, () -> job -> Optional.empty())
+                .withBean(DefaultLockRegistry.class, DefaultLockRegistry::new)
+                .run(context -> assertThat(context)
+                        .hasSingleBean(TicketBroker.class)
+                        .hasSingleBean(LockProvider.class)
+                        .hasSingleBean(LockRegistry.class));
+    }
+
+    @Test
+    void missingServersFailTheStartup() {
+        RUNNER.run(context -> assertThat(context).getFailure().hasMessageContaining("ticketing.servers is not set"));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "lease=251s, ticketing.lease",
+        "lease=500ms, ticketing.lease",
+        "keep=-1s, ticketing.keep",
+        "expect-domain=xyz, xyz",
+        "tls-ca=missing.pem, missing.pem"
+    })
+    void anInvalidPropertyFailsTheStartup(String property, String message, TestServer server) {
+        runner(server, "ticketing." + property)
+                .run(context -> assertThat(context).getFailure().rootCause().hasMessageContaining(message));
+    }
+
+    @Test
+    void theSecretAuthenticatesAndIsNotPrinted(@TempDir Path directory) throws IOException {
+        String secret = "a-secret-that-is-long-enough-for-the-server";
+        Path file = Files.writeString(directory.resolve("secret"), secret);
+        try (TestServer server = TestServer.start("--client-secret-file", file.toString())) {
+            runner(server, "ticketing.client-secret=" + secret).run(context -> {
+                context.getBean(TicketBroker.class).acquire("a").release();
+                assertThat(context.getBean(TicketingProperties.class).toString())
+                        .doesNotContain(secret);
+            });
+        }
+    }
+
+    @Test
+    void tlsRejectsAPlainServer(TestServer server) {
+        runner(server, "ticketing.tls=true")
+                .run(context -> assertThatThrownBy(
+                                () -> context.getBean(TicketBroker.class).waitReady(Duration.ofSeconds(2)))
+                        .isInstanceOf(TicketException.class));
+    }
+}

@@ -1,0 +1,142 @@
+package io.github.ticketinglock.spring;
+
+import static java.time.Duration.ZERO;
+import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.github.ticketinglock.AcquireOptions;
+import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockExtender;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.LockingTaskExecutor.Task;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+@ExtendWith(TicketingExtension.class)
+@Timeout(120)
+class LockProviderTest {
+    /** Outlasts the timeout of a test, so a lock that is not released fails the test. */
+    private static final Duration LONG = ofSeconds(250);
+
+    private TicketBroker broker;
+    private TicketBroker other;
+    private LockProvider provider;
+
+    @BeforeEach
+    void connect(TestServer server, TicketBroker observer) {
+        broker = TicketBroker.connect(server.address());
+        other = observer;
+        provider = new TicketingLockProvider(broker, "", LONG);
+    }
+
+    @AfterEach
+    void disconnect() {
+        broker.close();
+    }
+
+    @Test
+    void aHeldLockIsSkippedAndAnUnlockedOneIsFreeAtOnce() {
+        for (int round = 0; round < 10; round++) {
+            SimpleLock lock = provider.lock(job(ofMinutes(5), ZERO)).orElseThrow();
+            assertThat(provider.lock(job(ofMinutes(5), ZERO))).isEmpty();
+            lock.unlock();
+        }
+    }
+
+    @Test
+    void aLockExpiresAfterLockAtMostForAndCannotBeExtended() throws InterruptedException {
+        for (Duration limit : new Duration[] {ZERO, ofMillis(2), ofMillis(50), ofSeconds(2)}) {
+            LockConfiguration job = job(limit, ZERO);
+            SimpleLock lock = provider.lock(job).orElseThrow();
+            assertThat(whenFree()).isAfterOrEqualTo(job.getLockAtMostUntil());
+            assertThat(lock.extend(LONG, ZERO)).isEmpty();
+        }
+    }
+
+    @Test
+    void aLockIsRenewedBeyondItsLease() throws InterruptedException {
+        LockConfiguration job = job(ofSeconds(8), ZERO);
+        new TicketingLockProvider(broker, "", ofSeconds(5)).lock(job).orElseThrow();
+        assertThat(whenFree()).isAfterOrEqualTo(job.getLockAtMostUntil());
+    }
+
+    @Test
+    void unlockTakesEffectAfterLockAtLeastFor() throws InterruptedException {
+        LockConfiguration job = job(ofMinutes(5), ofSeconds(2));
+        provider.lock(job).orElseThrow().unlock();
+        assertThat(whenFree()).isAfterOrEqualTo(job.getLockAtLeastUntil());
+    }
+
+    @Test
+    void aMinimumBeyondTheMaximumLeaseOutlivesTheClient() throws InterruptedException {
+        LockProvider shortLease = new TicketingLockProvider(broker, "", ofSeconds(1));
+        shortLease.lock(job(ofMinutes(14), ofMinutes(14))).orElseThrow().unlock();
+        broker.close();
+        assertThat(other.getLock("job").tryLock(2, TimeUnit.SECONDS)).isFalse();
+    }
+
+    @Test
+    void closingTheClientDoesNotReleaseARunningJob() {
+        SimpleLock lock = provider.lock(job(LONG, ZERO)).orElseThrow();
+        broker.close();
+        assertThat(other.getLock("job").tryLock()).isFalse();
+        lock.unlock();
+    }
+
+    @Test
+    void anExtensionReplacesBothLimits() throws Throwable {
+        LockConfiguration job = job(ofSeconds(5), ZERO);
+        CompletableFuture<Instant> extendedAt = new CompletableFuture<>();
+        Task task = () -> {
+            extendedAt.complete(ClockProvider.now());
+            LockExtender.extendActiveLock(ofMinutes(5), ofSeconds(8));
+        };
+        new DefaultLockingTaskExecutor(provider).executeWithLock(task, job);
+        assertThat(whenFree()).isAfterOrEqualTo(extendedAt.get().plusSeconds(8));
+    }
+
+    @Test
+    void anOutageIsAnErrorAndNotASkippedJob(TestServer server) {
+        server.close();
+        assertThatThrownBy(() -> provider.lock(job(LONG, ZERO))).isInstanceOf(LockException.class);
+    }
+
+    @Test
+    void aServerWithoutRenewalFailsALongJobAndKeepsNoLock() {
+        try (TestServer server = TestServer.start("--max-hold", "0");
+                TicketBroker client = TicketBroker.connect(server.address())) {
+            LockProvider limited = new TicketingLockProvider(client, "", LONG);
+            assertThatThrownBy(() -> limited.lock(job(ofMinutes(5), ZERO))).isInstanceOf(LockException.class);
+            limited.lock(job(LONG, ZERO)).orElseThrow().unlock();
+        }
+    }
+
+    private static LockConfiguration job(Duration atMost, Duration atLeast) {
+        return new LockConfiguration(ClockProvider.now(), "job", atMost, atLeast);
+    }
+
+    private Instant whenFree() throws InterruptedException {
+        Ticket ticket = other.acquire("job", AcquireOptions.defaults().withWait(LONG));
+        Instant granted = Instant.now();
+        ticket.release();
+        return granted;
+    }
+}
