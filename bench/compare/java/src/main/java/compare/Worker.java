@@ -1,0 +1,118 @@
+package compare;
+
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.IntStream;
+
+/**
+ * Threads acquire and release locks through one client: first one lock each, then shared locks.
+ *
+ * <pre>java -jar worker.jar ticketing 127.0.0.1:5225 --tasks=64 --keys=4 --secs=1</pre>
+ *
+ * <p>Prints one line of JSON, which {@code results.py} reads.
+ */
+final class Worker {
+    /** Unmeasured rounds of both workloads, during which the JIT compiler optimizes the client. */
+    private static final int WARM_UP_ROUNDS = 3;
+
+    private Worker() {}
+
+    /** One lock and its observations. */
+    private static final class Key {
+        private final String name;
+        private final AtomicLong arrivals = new AtomicLong();
+        private final AtomicInteger holders = new AtomicInteger();
+        private final AtomicLong violations = new AtomicLong();
+
+        /** In grant order: the arrival number, and the wait in microseconds. */
+        private final List<List<Long>> served = Collections.synchronizedList(new ArrayList<>());
+
+        Key(int number) {
+            name = "compare-" + System.nanoTime() + "-" + number;
+        }
+
+        void visit(Client client) throws InterruptedException {
+            long arrival = arrivals.getAndIncrement();
+            long start = System.nanoTime();
+            Runnable release = client.acquire().apply(name);
+            served.add(List.of(arrival, (System.nanoTime() - start) / 1000));
+            if (holders.incrementAndGet() > 1) {
+                violations.incrementAndGet();
+            }
+            // Yield, so that another task would enter if the lock allowed it.
+            Thread.yield();
+            holders.decrementAndGet();
+            release.run();
+        }
+    }
+
+    public static void main(String[] args) throws IOException, InterruptedException, ExecutionException {
+        Map<String, String> options = new HashMap<>();
+        for (String option : List.of(args).subList(2, args.length)) {
+            String[] pair = option.split("=", 2);
+            options.put(pair[0], pair[1]);
+        }
+        int tasks = Integer.parseInt(options.get("--tasks"));
+        int keys = Integer.parseInt(options.get("--keys"));
+        double secs = Double.parseDouble(options.get("--secs"));
+
+        Client client = Client.open(args[0], args[1]);
+        try {
+            for (int round = 0; round < WARM_UP_ROUNDS; round++) {
+                measure(client, tasks, tasks, secs);
+                measure(client, tasks, keys, secs);
+            }
+            System.out.printf(
+                    "{\"versions\": \"%s\", \"alone\": %s, \"contended\": %s}%n",
+                    client.versions(), measure(client, tasks, tasks, secs), measure(client, tasks, keys, secs));
+        } finally {
+            client.close().run();
+        }
+    }
+
+    /** Distributes the tasks over the keys and cycles for {@code secs} seconds. Returns JSON. */
+    private static String measure(Client client, int tasks, int keys, double secs)
+            throws InterruptedException, ExecutionException {
+        List<Key> visited = IntStream.range(0, keys).mapToObj(Key::new).toList();
+        long end = System.nanoTime() + (long) (secs * 1e9);
+        List<Callable<Long>> work = IntStream.range(0, tasks)
+                .<Callable<Long>>mapToObj(task -> () -> cycle(client, visited.get(task % keys), end))
+                .toList();
+        long cycles = 0;
+        ExecutorService threads = Executors.newFixedThreadPool(tasks);
+        try {
+            for (Future<Long> task : threads.invokeAll(work)) {
+                cycles += task.get();
+            }
+        } finally {
+            threads.shutdown();
+        }
+        // The text form of a list of numbers is JSON.
+        return "{\"cycles_per_sec\": %s, \"served\": %s, \"violations\": %s}"
+                .formatted(
+                        cycles / secs,
+                        visited.stream().map(key -> key.served).toList(),
+                        visited.stream().mapToLong(key -> key.violations.get()).sum());
+    }
+
+    /** Returns the number of cycles that complete before {@code end}. There is at least one attempt. */
+    private static long cycle(Client client, Key key, long end) throws InterruptedException {
+        for (long cycles = 0; ; cycles++) {
+            key.visit(client);
+            if (System.nanoTime() - end >= 0) {
+                return cycles;
+            }
+        }
+    }
+}
