@@ -24,6 +24,7 @@ mod renewal;
 mod ticket;
 
 mod error;
+mod fencing;
 mod grant;
 
 mod dispatch;

@@ -102,6 +102,13 @@ fn completion_queue_works() {
 }
 
 #[test]
+fn fence_requests_work() {
+    for check in Check::BUILT_IN {
+        Program::new("fence.c").check(check).run(&[]);
+    }
+}
+
+#[test]
 fn blocks_and_grants_work() {
     for check in Check::BUILT_IN {
         let server = Server::start(&[]);
