@@ -1,0 +1,48 @@
+package ticketinggocron_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	ticketinggocron "github.com/ticketing-lock/ticketing/bindings/go/gocron"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+func schedule(broker *ticketing.Broker, report func(context.Context) error) (gocron.Scheduler, error) {
+	locker := ticketinggocron.NewLocker(broker, "billing:", 30*time.Second)
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	if err != nil {
+		return nil, err
+	}
+	_, err = scheduler.NewJob(
+		gocron.CronJob("0 * * * *", false),
+		gocron.NewTask(func() error { return report(locker.Ticket("report").Context()) }),
+		gocron.WithName("report"),
+		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
+			if !errors.Is(err, ticketing.ErrTimeout) {
+				slog.Error("job skipped", "job", job, "error", err)
+			}
+		})),
+	)
+	return scheduler, err
+}
+
+func TestDocumentedExample(t *testing.T) {
+	ran := make(chan error, 2)
+	scheduler, err := schedule(ticketingtest.Start(t).Connect(t), func(ctx context.Context) error {
+		ran <- ctx.Err()
+		return nil
+	})
+	must(t, err)
+	scheduler.Start()
+	defer scheduler.Shutdown()
+	must(t, scheduler.Jobs()[0].RunNow())
+	must(t, receive(t, ran))
+}

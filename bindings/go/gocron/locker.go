@@ -1,0 +1,83 @@
+// Package ticketinggocron makes a gocron job run on only one of the hosts that schedule it.
+package ticketinggocron
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+// Locker is a [gocron.Locker]. Create one with [NewLocker], and pass it to [gocron.WithDistributedLocker].
+type Locker struct {
+	broker  *ticketing.Broker
+	prefix  string
+	options []ticketing.AcquireOption
+	// The ticket of each job that is running in this process, by name. It is nil during the acquire.
+	running sync.Map
+}
+
+var _ gocron.Locker = (*Locker)(nil)
+
+// NewLocker returns a locker that uses the key [ticketing.KeyFor](prefix + job name).
+//
+// A lock stays held for at least minHold (0 to 250 s), so that a host with a late clock does not repeat a short job.
+// Choose more than the clock skew between the hosts, and less than the interval of the job.
+//
+// The lease is 15 s, and is auto-renewed for up to a day. [ticketing.Lease] and [ticketing.Keep] override that.
+// Invalid arguments are reported by [Locker.Lock].
+func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, options ...ticketing.AcquireOption) *Locker {
+	defaults := []ticketing.AcquireOption{
+		ticketing.Lease(15 * time.Second),
+		ticketing.Keep(24 * time.Hour),
+		ticketing.HoldAtLeast(minHold),
+	}
+	return &Locker{broker: broker, prefix: prefix, options: append(defaults, options...)}
+}
+
+// Lock tries once to acquire the lock of a job. It fails with [ticketing.ErrTimeout] if the job is running, here or on
+// another host, or is within its minimum hold. gocron skips the run after any error, and reports the error only to a
+// [gocron.AfterLockError] listener.
+func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
+	if l.broker == nil {
+		return nil, fmt.Errorf("%w: the locker has no client", ticketing.ErrInvalidInput)
+	}
+	// A run can outlive its lock. It must not see the ticket of its successor, whose token would pass a fence.
+	if _, isRunning := l.running.LoadOrStore(job, nil); isRunning {
+		return nil, fmt.Errorf("%w: job %q is still running in this process", ticketing.ErrTimeout, job)
+	}
+	ticket, err := l.broker.TryAcquire(ctx, ticketing.KeyFor(l.prefix+job), l.options...)
+	if err == nil {
+		err = ticket.Enter()
+	}
+	if err != nil {
+		l.running.Delete(job)
+		return nil, err
+	}
+	l.running.Store(job, ticket)
+	return &lock{l, job, ticket}, nil
+}
+
+// Ticket returns the lock of a job that is running in this process, or nil. gocron cannot interrupt a job whose lock
+// is lost, so call this from the job, and use the ticket's context and fencing token. Do not release the ticket.
+func (l *Locker) Ticket(job string) *ticketing.Ticket {
+	value, _ := l.running.Load(job)
+	ticket, _ := value.(*ticketing.Ticket)
+	return ticket
+}
+
+type lock struct {
+	locker *Locker
+	job    string
+	ticket *ticketing.Ticket
+}
+
+// Unlock releases the lock, even if ctx is done.
+func (l *lock) Unlock(context.Context) error {
+	defer l.locker.running.CompareAndDelete(l.job, l.ticket)
+	return l.ticket.Exit()
+}
