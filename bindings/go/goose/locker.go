@@ -1,0 +1,96 @@
+// Package ticketinggoose serializes goose migrations across hosts, for any database.
+package ticketinggoose
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/pressly/goose/v3/lock"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+// Locker is a [lock.Locker]. Create one with [NewLocker], and pass it to goose.WithLocker.
+type Locker struct {
+	broker  *ticketing.Broker
+	key     string
+	options []ticketing.AcquireOption
+	// Occupied from Lock until Unlock. Unlock does not identify its caller, so there must be only one, even after a loss.
+	slot   chan struct{}
+	ticket atomic.Pointer[ticketing.Ticket]
+}
+
+var _ lock.Locker = (*Locker)(nil)
+
+// NewLocker returns a locker that uses the key [ticketing.KeyFor](name). Use one name per database.
+//
+// The wait is 255 s. The lease is 15 s, and is auto-renewed for up to a day. [ticketing.Wait], [ticketing.Lease] and
+// [ticketing.Keep] override that. Invalid arguments are reported by [Locker.Lock].
+func NewLocker(broker *ticketing.Broker, name string, options ...ticketing.AcquireOption) *Locker {
+	defaults := []ticketing.AcquireOption{
+		ticketing.Wait(255 * time.Second),
+		ticketing.Lease(15 * time.Second),
+		ticketing.Keep(24 * time.Hour),
+	}
+	return &Locker{broker: broker, key: ticketing.KeyFor(name), options: append(defaults, options...), slot: make(chan struct{}, 1)}
+}
+
+type cancelKey struct{}
+
+// CancelOnLoss returns a context to pass to a goose provider. It is cancelled if the provider's [Locker] loses its
+// lock, which stops the migration. Call cancel when the provider has returned.
+func CancelOnLoss(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
+	ctx, cancelCause := context.WithCancelCause(parent)
+	return context.WithValue(ctx, cancelKey{}, cancelCause), func() { cancelCause(nil) }
+}
+
+// Lock waits for the lock like [ticketing.Broker.Acquire]. It does not use the database.
+func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
+	if l.broker == nil {
+		return fmt.Errorf("%w: the locker has no client", ticketing.ErrInvalidInput)
+	}
+	select {
+	case l.slot <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	ticket, err := l.broker.Acquire(ctx, l.key, l.options...)
+	if err == nil {
+		err = ticket.Enter()
+	}
+	if err != nil {
+		<-l.slot
+		return err
+	}
+	if cancel, ok := ctx.Value(cancelKey{}).(context.CancelCauseFunc); ok {
+		context.AfterFunc(ticket.Context(), func() {
+			if err := loss(ticket); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	l.ticket.Store(ticket)
+	return nil
+}
+
+// Unlock releases the lock, even if ctx is done. It fails with [ticketing.ErrLost] if the lock was lost, because another
+// host may have run migrations at the same time. For other errors, see [ticketing.Ticket.Release].
+func (l *Locker) Unlock(context.Context, *sql.DB) error {
+	ticket := l.ticket.Swap(nil)
+	if ticket == nil {
+		return fmt.Errorf("%w: lock %q is not held by this locker", ticketing.ErrNotHeld, l.key)
+	}
+	defer func() { <-l.slot }()
+	return errors.Join(loss(ticket), ticket.Exit())
+}
+
+func loss(ticket *ticketing.Ticket) error {
+	if cause := context.Cause(ticket.Context()); errors.Is(cause, ticketing.ErrLost) {
+		return cause
+	}
+	return nil
+}
