@@ -1,0 +1,69 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import java.time.Duration;
+import org.jspecify.annotations.Nullable;
+
+/** The immutable options of an acquire, which validates them. A wait or lease is rounded up to whole seconds. */
+public final class AcquireOptions {
+    private static final AcquireOptions DEFAULTS = new AcquireOptions(null, null, null, null, Duration.ZERO);
+
+    // Null selects the default of the core.
+    private final @Nullable Duration wait;
+    private final @Nullable Duration lease;
+    private final @Nullable Duration minRemaining;
+    private final @Nullable Duration holdAtLeast;
+    final Duration keep;
+
+    private AcquireOptions(
+            @Nullable Duration wait,
+            @Nullable Duration lease,
+            @Nullable Duration minRemaining,
+            @Nullable Duration holdAtLeast,
+            Duration keep) {
+        this.wait = wait;
+        this.lease = lease;
+        this.minRemaining = minRemaining;
+        this.holdAtLeast = holdAtLeast;
+        this.keep = keep;
+    }
+
+    /** Returns a wait of 30 s and a lease of 60 s, without auto-renewal. */
+    public static AcquireOptions defaults() {
+        return DEFAULTS;
+    }
+
+    /** Sets the maximum time in the queue, at most 255 s. Zero is a single attempt. */
+    public AcquireOptions withWait(Duration wait) {
+        return new AcquireOptions(requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep);
+    }
+
+    /** Sets the lease TTL, 1 to 250 s. */
+    public AcquireOptions withLease(Duration lease) {
+        return new AcquireOptions(wait, requireNonNull(lease, "lease"), minRemaining, holdAtLeast, keep);
+    }
+
+    /** Fails the acquire with {@code INSUFFICIENT_LEASE} if the grant has less lease time left than this. */
+    public AcquireOptions withMinRemaining(Duration time) {
+        return new AcquireOptions(wait, lease, requireNonNull(time, "time"), holdAtLeast, keep);
+    }
+
+    /**
+     * Keeps the lock held for this long after the grant, at most 250 s. An earlier release returns immediately and
+     * takes effect later. A shorter lease is raised to this time.
+     */
+    public AcquireOptions withHoldAtLeast(Duration time) {
+        return new AcquireOptions(wait, lease, minRemaining, requireNonNull(time, "time"), keep);
+    }
+
+    /** Calls {@link LockHandle#keep} on the grant, and releases it if that fails. Zero disables auto-renewal. */
+    public AcquireOptions withKeep(Duration upTo) {
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"));
+    }
+
+    @Nullable
+    Object[] fields() {
+        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep};
+    }
+}

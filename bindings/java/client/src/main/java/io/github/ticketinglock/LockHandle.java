@@ -1,0 +1,191 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import java.lang.System.Logger.Level;
+import java.lang.ref.Reference;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * One or more held locks. A handle is thread-safe, and any thread can release it.
+ *
+ * <p>A <em>block</em> is the work that a handle protects. The client never releases the locks of a running block, even
+ * in {@link TicketBroker#close}. A handle from a blocking method starts its block immediately, and a handle from a
+ * future starts it in {@link #enter}. {@link #close} ends the block.
+ *
+ * <p>A handle that is garbage-collected while held logs a warning, and its leases are left to expire.
+ */
+public abstract sealed class LockHandle implements AutoCloseable permits Ticket, Tickets {
+    private final NativeRef handle;
+    private final List<Grant> grants;
+    private final Call.Context context;
+
+    LockHandle(Reply reply, Call.Context context) {
+        long id = reply.number();
+        this.grants = reply.list(Grant::read);
+        this.context = context;
+        String key = grants.get(0).key();
+        handle = new NativeRef(id, () -> {
+            if (Native.call("let_expire", id).flag()) {
+                Log.LOGGER.log(Level.WARNING, "ticket was garbage-collected without being closed key=" + key);
+            }
+        });
+    }
+
+    /** Returns the locks as they were granted, in bytewise key order. This does not detach them. */
+    public List<Grant> grants() {
+        return grants;
+    }
+
+    /** Returns the fencing domain in which tokens are comparable, or null if the server reported none. */
+    public @Nullable String domain() {
+        return grants.get(0).domain();
+    }
+
+    /** Returns a lower bound on the shortest remaining lease. It is zero after expiry or release. */
+    public Duration remaining() {
+        return Native.call("remaining", handle).duration();
+    }
+
+    /**
+     * Rechecks the lease and starts the block. Has no effect if the block is running.
+     *
+     * @throws TicketException {@code INSUFFICIENT_LEASE}, {@code CLOSED} or {@code NOT_HELD}; do not start the work
+     */
+    public void enter() {
+        Native.call("enter", identity());
+    }
+
+    /** Returns whether the work may continue: the locks are not lost, released or detached. */
+    public boolean isHeld() {
+        return Native.call("is_held", handle).flag();
+    }
+
+    /**
+     * Throws unless {@link #isHeld}.
+     *
+     * @throws TicketException {@code NOT_HELD} or {@code CLOSED}, with the reason of a loss
+     */
+    public void checkHeld() {
+        Native.call("check_held", identity());
+    }
+
+    /**
+     * Returns a future that completes when the work must stop: a lease is about to expire, a lock is lost, or the
+     * client is closing. Its value has the {@linkplain TicketException#lossReason reason}. The future is cancelled if
+     * the locks are released or detached first, and fails with {@code NOT_HELD} if they already were.
+     */
+    public CompletableFuture<TicketException> onLoss() {
+        return context.call(this::readLoss, "lost", identity()).submit();
+    }
+
+    /**
+     * Extends the leases to {@code lease} (1 to 250 s) from now. After a failure, the previous expiry stands.
+     *
+     * @throws TicketException {@code NOT_HELD} if a lease has expired, {@code NOT_CONNECTED} after 5 s without a
+     *     response, or {@code BUSY} at the server's maximum hold time
+     */
+    public void renew(Duration lease) {
+        context.run("renew", identity(), requireNonNull(lease, "lease")).join();
+    }
+
+    /** The asynchronous form of {@link #renew}. */
+    public CompletableFuture<@Nullable Void> renewAsync(Duration lease) {
+        return context.run("renew", identity(), requireNonNull(lease, "lease")).submit();
+    }
+
+    /**
+     * Auto-renews the leases for at most {@code upTo} from now. Renewal runs on a native thread, so it continues during
+     * garbage collection. Use {@link #onLoss} or {@link #isHeld} to stop the work in time.
+     *
+     * @throws TicketException {@code UNSUPPORTED} by the server, or {@code INVALID_INPUT} for a second call
+     */
+    public void keep(Duration upTo) {
+        Native.call("keep", identity(), requireNonNull(upTo, "upTo"));
+        // The pending call keeps this handle reachable, so that the collector cannot stop the renewal.
+        onLoss();
+    }
+
+    /**
+     * Releases the locks, even after a loss. Errors for further locks of a set are suppressed exceptions.
+     *
+     * @throws TicketException {@code NOT_HELD} if a lease had expired or the handle was already released, or
+     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
+     */
+    public void release() {
+        context.run("release", disown()).join();
+    }
+
+    /** The asynchronous form of {@link #release}. */
+    public CompletableFuture<@Nullable Void> releaseAsync() {
+        return context.run("release", disown()).submit();
+    }
+
+    /**
+     * Ends the block and releases the locks. Lost locks are left to expire, because the work may still be stopping.
+     * A failed release does not undo the work, so it is only logged. Has no effect after a release or detach.
+     */
+    @Override
+    public void close() {
+        close(false);
+    }
+
+    /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */
+    public CompletableFuture<@Nullable Void> closeAsync() {
+        return handle.disown() ? context.run("exit", identity()).submit() : CompletableFuture.completedFuture(null);
+    }
+
+    /**
+     * Undoes the acquire in the background, for work that never starts. A minimum hold does not apply, and adopted
+     * locks stay detached. Has no effect after a release or detach.
+     */
+    public void abandon() {
+        if (handle.disown()) {
+            Native.call("abandon", handle);
+        }
+    }
+
+    @Override
+    public String toString() {
+        return getClass().getSimpleName() + grants;
+    }
+
+    void close(boolean throwIfExpired) {
+        try {
+            if (handle.disown()) {
+                context.run("exit", identity()).join();
+            }
+        } catch (TicketException error) {
+            if (throwIfExpired && error.kind() == TicketException.Kind.NOT_HELD) {
+                throw error;
+            }
+            Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());
+        }
+    }
+
+    List<Grant> detachAll() {
+        return Native.call("detach", disown()).list(Grant::read);
+    }
+
+    private TicketException readLoss(Reply reply, Call.Context unused) {
+        Reference.reachabilityFence(this);
+        if (reply.isEmpty()) {
+            throw new CancellationException("the lock was released before a loss");
+        }
+        return new TicketException(reply);
+    }
+
+    /** The key is for error messages, because the library forgets a handle at its release. */
+    private Object[] identity() {
+        return new Object[] {handle, grants.get(0).key()};
+    }
+
+    private Object[] disown() {
+        handle.disown();
+        return identity();
+    }
+}

@@ -1,0 +1,72 @@
+package io.github.ticketinglock;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.nio.file.Files;
+import java.nio.file.InvalidPathException;
+import java.nio.file.Path;
+
+/** Loads the native library. Not in a static initializer, whose error only the first caller would see. */
+final class NativeLibrary {
+    private static final String VERSION = "0.2.0";
+    private static final String LIBRARY_PROPERTY = "ticketing.native.library";
+    private static final String DIRECTORY_PROPERTY = "ticketing.native.directory";
+
+    private static volatile boolean isLoaded;
+
+    private NativeLibrary() {}
+
+    static void ensureLoaded() {
+        if (!isLoaded) {
+            load();
+        }
+    }
+
+    private static synchronized void load() {
+        if (isLoaded) {
+            return;
+        }
+        String library = System.getProperty(LIBRARY_PROPERTY);
+        try {
+            if (library == null) {
+                loadFromJar();
+            } else {
+                System.load(Path.of(library).toAbsolutePath().toString());
+            }
+            String version = Native.callLoaded("initialize").text();
+            if (!version.equals(VERSION)) {
+                throw new UnsatisfiedLinkError("it has version " + version + ", but the jar has " + VERSION);
+            }
+        } catch (IOException | InvalidPathException | UnsatisfiedLinkError cause) {
+            String message = "cannot load the Ticketing native library (" + cause + "). Set -D" + LIBRARY_PROPERTY
+                    + " to a library that was built for this version, platform and C library";
+            if (library == null) {
+                message += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that is not mounted noexec";
+            }
+            throw (UnsatisfiedLinkError) new UnsatisfiedLinkError(message).initCause(cause);
+        }
+        isLoaded = true;
+    }
+
+    private static void loadFromJar() throws IOException {
+        String file = System.mapLibraryName("ticketing_jni");
+        String resource = System.getProperty("os.name") + "-" + System.getProperty("os.arch") + "/" + file;
+        Path directory = Path.of(System.getProperty(DIRECTORY_PROPERTY, System.getProperty("java.io.tmpdir")));
+        try (InputStream in = NativeLibrary.class.getResourceAsStream(resource)) {
+            if (in == null) {
+                throw new UnsatisfiedLinkError("the jar does not contain " + resource);
+            }
+            // The name is unique because only one class loader can load a file. Only this user can write to it.
+            Path copy = Files.createTempFile(directory, null, "-" + file);
+            try {
+                try (OutputStream out = Files.newOutputStream(copy)) {
+                    in.transferTo(out);
+                }
+                System.load(copy.toAbsolutePath().toString());
+            } finally {
+                copy.toFile().delete();
+            }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+package io.github.ticketinglock;
+
+/** A held lock. Close it with try-with-resources, and send its {@linkplain #token token} with every protected write. */
+public final class Ticket extends LockHandle {
+    Ticket(Reply reply, Call.Context context) {
+        super(reply, context);
+    }
+
+    /** Returns the lock key. */
+    public String key() {
+        return grants().get(0).key();
+    }
+
+    /** Returns the fencing token, which is greater than that of every earlier grant in the {@link #domain}. */
+    public long token() {
+        return grants().get(0).token();
+    }
+
+    /** Returns the owner ID of the acquire. */
+    public long owner() {
+        return grants().get(0).owner();
+    }
+
+    /**
+     * Converts the ticket to plain data, for {@link TicketBroker#adopt}. The lock stays held, without auto-renewal.
+     *
+     * @throws TicketException {@code NOT_HELD} if the ticket was already released or detached
+     */
+    public Grant detach() {
+        return detachAll().get(0);
+    }
+}

@@ -1,0 +1,326 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import io.github.ticketinglock.TicketException.Kind;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A thread-safe client. It connects in the background, reconnects and follows leader changes. Use one per program.
+ *
+ * <pre>{@code
+ * try (TicketBroker broker = TicketBroker.connect("127.0.0.1:5225");
+ *         Ticket ticket = broker.acquire("seat:12")) {
+ *     sell(ticket.token());
+ * }
+ * }</pre>
+ *
+ * <p>A key is 1 to 128 bytes of UTF-8 without a space, CR or LF; see {@link #keyFor}. An interrupted or cancelled
+ * acquire leaves the queue, and a grant that still arrives is released.
+ */
+public final class TicketBroker implements AutoCloseable {
+    private final NativeRef client;
+    private final Call.Context context;
+
+    private TicketBroker(long id, Executor executor) {
+        client = new NativeRef(id, () -> {
+            Native.call("free", id);
+            Log.unsubscribe();
+        });
+        context = new Call.Context(executor, Duration.ZERO);
+        Log.subscribe();
+    }
+
+    /** Creates a client with the default settings. See {@link #builder}. */
+    public static TicketBroker connect(String... addresses) {
+        return builder(addresses).build();
+    }
+
+    /** Configures a client. Each address is {@code host:port} or a comma-separated list. List all cluster nodes. */
+    public static Builder builder(String... addresses) {
+        return new Builder(copy(Arrays.asList(requireNonNull(addresses, "addresses")), "addresses"));
+    }
+
+    /** Maps any name to a valid key, the same in every language. A valid key is returned unchanged. */
+    public static String keyFor(String name) {
+        return Native.call("key_for", requireNonNull(name, "name")).text();
+    }
+
+    /** Acquires a lock with the {@linkplain AcquireOptions#defaults default options}. */
+    public Ticket acquire(String key) throws InterruptedException {
+        return acquire(key, AcquireOptions.defaults());
+    }
+
+    /**
+     * Waits in the key's queue until the lock is granted.
+     *
+     * @throws TicketException {@code TIMEOUT} if the wait elapsed, or another {@linkplain Kind acquire error}
+     */
+    public Ticket acquire(String key, AcquireOptions options) throws InterruptedException {
+        return acquireCall(key, options).await();
+    }
+
+    /** The asynchronous form of {@link #acquire(String, AcquireOptions)}. */
+    public AcquireFuture acquireAsync(String key, AcquireOptions options) {
+        Call<Ticket> call = acquireCall(key, options);
+        return call.submit(new AcquireFuture(() -> positionCall(key, call.id()).submit()));
+    }
+
+    /** Acquires a lock without queueing, and returns empty if it is held. The wait of the options is ignored. */
+    public Optional<Ticket> tryAcquire(String key, AcquireOptions options) {
+        return attemptCall(key, options, Duration.ZERO).join();
+    }
+
+    /** The asynchronous form of {@link #tryAcquire}. */
+    public CompletableFuture<Optional<Ticket>> tryAcquireAsync(String key, AcquireOptions options) {
+        return attemptCall(key, options, Duration.ZERO).submit();
+    }
+
+    /** Acquires 1 to 32 locks, all or nothing and without deadlock. Duplicate keys are dropped. */
+    public Tickets acquireAll(Collection<String> keys, AcquireOptions options) throws InterruptedException {
+        return acquireAllCall(keys, options).await();
+    }
+
+    /** The asynchronous form of {@link #acquireAll}. */
+    public CompletableFuture<Tickets> acquireAllAsync(Collection<String> keys, AcquireOptions options) {
+        return acquireAllCall(keys, options).submit();
+    }
+
+    /** Returns a {@code Lock} for the key that is auto-renewed for up to one day. This does not acquire it. */
+    public FencedLock getLock(String key) {
+        return getLock(key, AcquireOptions.defaults().withKeep(Duration.ofDays(1)));
+    }
+
+    /** Returns a {@code Lock} for the key that uses these options, except for their wait. */
+    public FencedLock getLock(String key, AcquireOptions options) {
+        return new FencedLock(this, requireNonNull(key, "key"), requireNonNull(options, "options"));
+    }
+
+    /**
+     * Takes over a {@linkplain Ticket#detach detached} lock, and renews it for {@code lease} (1 to 250 s).
+     *
+     * @throws TicketException {@code NOT_HELD} if its lease has expired
+     */
+    public Ticket adopt(Grant grant, Duration lease) {
+        return adoptCall(grant, lease).join();
+    }
+
+    /** The asynchronous form of {@link #adopt}. */
+    public CompletableFuture<Ticket> adoptAsync(Grant grant, Duration lease) {
+        return adoptCall(grant, lease).submit();
+    }
+
+    /** Like {@link #adopt}, for the grants of {@link Tickets#detach}. */
+    public Tickets adoptAll(Collection<Grant> grants, Duration lease) {
+        return adoptAllCall(grants, lease).join();
+    }
+
+    /** The asynchronous form of {@link #adoptAll}. */
+    public CompletableFuture<Tickets> adoptAllAsync(Collection<Grant> grants, Duration lease) {
+        return adoptAllCall(grants, lease).submit();
+    }
+
+    /** Releases a detached lock. The errors are those of {@link LockHandle#release}. */
+    public void release(String key, long token) {
+        releaseCall(key, token).join();
+    }
+
+    /** The asynchronous form of {@link #release}. */
+    public CompletableFuture<@Nullable Void> releaseAsync(String key, long token) {
+        return releaseCall(key, token).submit();
+    }
+
+    /** Returns the number of waiters for a key. */
+    public long waiters(String key) {
+        return positionCall(requireNonNull(key, "key"), 0).join().waiters();
+    }
+
+    /**
+     * Waits for a usable connection. Other calls do so themselves; this one checks the configuration at startup.
+     *
+     * @throws TicketException {@code NOT_CONNECTED}, {@code AUTH}, {@code TLS} or {@code WRONG_DOMAIN}
+     */
+    public void waitReady(Duration timeout) throws InterruptedException {
+        context.run("wait_ready", client, requireNonNull(timeout, "timeout")).await();
+    }
+
+    /** Returns the status of each connection. */
+    public List<ConnectionStatus> connections() {
+        return Native.call("connections", client).list(ConnectionStatus::read);
+    }
+
+    /**
+     * Fails pending acquires, notifies running {@linkplain LockHandle blocks}, and releases all other tickets. A block
+     * that does not end within 5 s keeps its lock until the lease expires. Idempotent.
+     */
+    @Override
+    public void close() {
+        closeCall().join();
+    }
+
+    /** The asynchronous form of {@link #close}. */
+    public CompletableFuture<@Nullable Void> closeAsync() {
+        return closeCall().submit();
+    }
+
+    /** An acquire whose result is empty if the wait elapses. */
+    Call<Optional<Ticket>> attemptCall(String key, AcquireOptions options, Duration wait) {
+        return acquireCall(key, requireNonNull(options, "options").withWait(wait))
+                .map(Optional::of)
+                .recover(Kind.TIMEOUT, Optional.empty());
+    }
+
+    private Call<Ticket> acquireCall(String key, AcquireOptions options) {
+        return contextFor(options).call(Ticket::new, "acquire", client, requireNonNull(key, "key"), options.fields());
+    }
+
+    private Call<Tickets> acquireAllCall(Collection<String> keys, AcquireOptions options) {
+        return contextFor(options).call(Tickets::new, "acquire_all", client, copy(keys, "keys"), options.fields());
+    }
+
+    private Call<Ticket> adoptCall(Grant grant, Duration lease) {
+        return context.call(
+                Ticket::new, "adopt", client, requireNonNull(grant, "grant"), requireNonNull(lease, "lease"));
+    }
+
+    private Call<Tickets> adoptAllCall(Collection<Grant> grants, Duration lease) {
+        return context.call(Tickets::new, "adopt_all", client, copy(grants, "grants"), requireNonNull(lease, "lease"));
+    }
+
+    private Call<@Nullable Void> releaseCall(String key, long token) {
+        return context.run("release_token", client, requireNonNull(key, "key"), token);
+    }
+
+    private Call<QueuePosition> positionCall(String key, long acquire) {
+        return context.call(
+                (reply, unused) -> new QueuePosition(reply.number(), reply.number()), "position", client, key, acquire);
+    }
+
+    private Call<@Nullable Void> closeCall() {
+        Call<@Nullable Void> close = context.run("close", client).map(done -> {
+            client.free();
+            return done;
+        });
+        return close.recover(Kind.CLOSED, null);
+    }
+
+    private Call.Context contextFor(AcquireOptions options) {
+        return new Call.Context(context.executor(), requireNonNull(options, "options").keep);
+    }
+
+    static <T> List<T> copy(Collection<T> items, String name) {
+        return requireNonNull(items, name).stream()
+                .map(item -> requireNonNull(item, () -> "element of " + name))
+                .toList();
+    }
+
+    /** The settings of a client. {@link #build} validates them. */
+    public static final class Builder {
+        private final List<String> addresses;
+        private String secret = "";
+        private boolean tls;
+        private @Nullable String caFile;
+        private @Nullable String caPem;
+        private @Nullable String serverName;
+        private boolean acceptAnyCertificate;
+        private @Nullable String expectDomain;
+        private @Nullable Long maxPending;
+        private boolean onlyConfigured;
+        private @Nullable String clientName;
+        private Executor executor = Call.DEFAULT_EXECUTOR;
+
+        /** The secret under the former name that other SDKs accept. Only the conformance runner sets it. */
+        String legacySecret = "";
+
+        private Builder(List<String> addresses) {
+            this.addresses = addresses;
+        }
+
+        /** Sets the client secret, which is never sent or logged. Default: none. */
+        public Builder secret(String secret) {
+            this.secret = requireNonNull(secret, "secret");
+            return this;
+        }
+
+        /** Enables TLS. By default it trusts the operating system's CA certificates, not those of the JVM. */
+        public Builder tls() {
+            tls = true;
+            return this;
+        }
+
+        /** Enables TLS, and trusts only the CA certificates in this PEM file. */
+        public Builder caFile(Path file) {
+            caFile = requireNonNull(file, "file").toString();
+            return tls();
+        }
+
+        /** Enables TLS, and trusts only the CA certificates in this PEM text. */
+        public Builder caPem(String pem) {
+            caPem = requireNonNull(pem, "pem");
+            return tls();
+        }
+
+        /** Enables TLS, and sets the name that certificates must match. Default: the host of each address. */
+        public Builder serverName(String name) {
+            serverName = requireNonNull(name, "name");
+            return tls();
+        }
+
+        /** Enables TLS without certificate verification, so any server can impersonate the lock service. */
+        public Builder dangerouslyAcceptAnyCertificate() {
+            acceptAnyCertificate = true;
+            return tls();
+        }
+
+        /** Accepts only servers in this fencing domain (32 hexadecimal digits). Default: any domain. */
+        public Builder expectDomain(String domain) {
+            expectDomain = requireNonNull(domain, "domain");
+            return this;
+        }
+
+        /** Limits the number of pending acquires and, separately, of pending releases. Default: 16,384. */
+        public Builder maxPending(int requests) {
+            maxPending = (long) requests;
+            return this;
+        }
+
+        /** Sets whether to ignore redirects to addresses that are not listed. Default: false. */
+        public Builder onlyConfigured(boolean only) {
+            onlyConfigured = only;
+            return this;
+        }
+
+        /** Sets the name that operators see. Default: the program and the host. */
+        public Builder clientName(String name) {
+            clientName = requireNonNull(name, "name");
+            return this;
+        }
+
+        /** Sets the executor that completes futures. Default: a small pool of daemon threads that clients share. */
+        public Builder executor(Executor executor) {
+            this.executor = requireNonNull(executor, "executor");
+            return this;
+        }
+
+        /**
+         * Creates the client, without waiting for a connection.
+         *
+         * @throws TicketException {@code INVALID_INPUT} or {@code TLS} for an invalid setting
+         * @throws UnsatisfiedLinkError if the native library cannot be loaded
+         */
+        public TicketBroker build() {
+            @Nullable Object[] general = {addresses, secret, legacySecret, expectDomain, maxPending, onlyConfigured};
+            @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate};
+            long id = Native.call("open", general, clientName, transport).number();
+            return new TicketBroker(id, executor);
+        }
+    }
+}

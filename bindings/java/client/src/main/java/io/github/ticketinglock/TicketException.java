@@ -1,0 +1,142 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import java.time.Duration;
+import java.util.Locale;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/** The failure of a call, or the loss of a lock. Its {@link #kind} determines how to handle it. */
+public final class TicketException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    /** The category of an error. Later versions may add constants. */
+    public enum Kind {
+        /** The wait elapsed. The lock was not acquired. */
+        TIMEOUT,
+        /** The server is at a limit or lost leadership. The lock was not acquired or not renewed. */
+        BUSY,
+        /** No leader was reachable in time. An acquire was not sent; a renewal is unconfirmed. */
+        NOT_CONNECTED,
+        /** The outcome of the acquire is unknown. Do not start the work; see {@link TicketException#verify}. */
+        INDETERMINATE,
+        /** The grant had too little lease time left, and was released. */
+        INSUFFICIENT_LEASE,
+        /** The lock is lost, its lease has expired, or it was already released. */
+        NOT_HELD,
+        /** The outcome of the release is unknown. At worst, the lease expires. */
+        RELEASE_UNCONFIRMED,
+        /** The server rejected the client secret. */
+        AUTH,
+        /** TLS setup failed, or the certificate is untrusted. */
+        TLS,
+        /** The server's fencing domain differs from the expected one. */
+        WRONG_DOMAIN,
+        /** An argument is invalid. Nothing was sent. */
+        INVALID_INPUT,
+        /** The client has too many pending requests. Nothing was sent. */
+        CLIENT_CAPACITY,
+        /** The client is closed. */
+        CLOSED,
+        /** The server lacks a required protocol extension. */
+        UNSUPPORTED,
+        /** A bug in this library. The outcome of the call is unknown. */
+        INTERNAL
+    }
+
+    /** Why a lock was lost. Later versions may add constants. */
+    public enum LossReason {
+        /** The time that was passed to {@link LockHandle#keep} has elapsed. */
+        TIME_LIMIT,
+        /** The server declined to extend the lease, usually because of its {@code --max-hold}. */
+        RENEWAL_REJECTED,
+        /** No server confirmed a renewal in time, or this process was paused. */
+        RENEWAL_UNCONFIRMED,
+        /** The server no longer has the grant, for example after a forced release. */
+        NOT_HELD,
+        /** The client was closed. */
+        CLOSED,
+        /** The lease is about to expire, and is not auto-renewed. */
+        LEASE_EXPIRING
+    }
+
+    private final Kind kind;
+    private final boolean isTransient;
+    private final @Nullable String key;
+    private final @Nullable Long owner;
+    private final @Nullable Long token;
+    private final @Nullable LossReason lossReason;
+    private final transient @Nullable NativeRef unresolved;
+
+    /** The context of the failed call, which {@link #verify} continues. */
+    transient Call.@Nullable Context context;
+
+    TicketException(Reply reply) {
+        super(reply.text());
+        kind = Kind.valueOf(reply.text().toUpperCase(Locale.ROOT));
+        isTransient = reply.flag();
+        key = reply.optional(Reply::text);
+        owner = reply.optional(Reply::number);
+        token = reply.optional(Reply::number);
+        lossReason = reply.optional(it -> LossReason.valueOf(it.text().toUpperCase(Locale.ROOT)));
+        Long id = reply.optional(Reply::number);
+        unresolved = id == null ? null : new NativeRef(id, () -> Native.call("free", id));
+        reply.list(TicketException::new).forEach(this::addSuppressed);
+    }
+
+    /** Returns the category of the error. */
+    public Kind kind() {
+        return kind;
+    }
+
+    /** Returns whether the same call may succeed later. Retry only such errors. */
+    public boolean isTransient() {
+        return isTransient;
+    }
+
+    /** Returns the lock key, or null if it is unknown. */
+    public @Nullable String key() {
+        return key;
+    }
+
+    /** Returns the owner ID of the acquire, or null if it is unknown. */
+    public @Nullable Long owner() {
+        return owner;
+    }
+
+    /** Returns the fencing token, or null if it is unknown. */
+    public @Nullable Long token() {
+        return token;
+    }
+
+    /** Returns why the lock was lost, or null if this exception does not report a loss. */
+    public @Nullable LossReason lossReason() {
+        return lossReason;
+    }
+
+    /**
+     * Resolves an {@code INDETERMINATE} acquire. Returns its ticket, or empty if it was not granted and never will be.
+     *
+     * @throws TicketException {@code INDETERMINATE} if the outcome is still unknown after {@code timeout}, or
+     *     {@code INVALID_INPUT} if this exception has another kind or was deserialized
+     */
+    public Optional<Ticket> verify(Duration timeout) throws InterruptedException {
+        return verifyCall(timeout).await();
+    }
+
+    /** The asynchronous form of {@link #verify}. */
+    public CompletableFuture<Optional<Ticket>> verifyAsync(Duration timeout) {
+        return verifyCall(timeout).submit();
+    }
+
+    private Call<Optional<Ticket>> verifyCall(Duration timeout) {
+        Call.Context origin = context != null ? context : new Call.Context(Call.DEFAULT_EXECUTOR, Duration.ZERO);
+        return origin.call(TicketException::readVerdict, "verify", unresolved, requireNonNull(timeout, "timeout"));
+    }
+
+    private static Optional<Ticket> readVerdict(Reply reply, Call.Context context) {
+        return reply.isEmpty() ? Optional.empty() : Optional.of(new Ticket(reply, context));
+    }
+}

@@ -1,0 +1,12 @@
+/**
+ * The client of Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Start with
+ * {@link io.github.ticketinglock.TicketBroker}.
+ *
+ * <p>A null argument throws {@link java.lang.NullPointerException}. Every other failure is a
+ * {@link io.github.ticketinglock.TicketException}, which an asynchronous method reports through its future. Tokens,
+ * owner IDs and node IDs are unsigned 64-bit integers; see {@link java.lang.Long#toUnsignedString(long)}.
+ */
+@NullMarked
+package io.github.ticketinglock;
+
+import org.jspecify.annotations.NullMarked;

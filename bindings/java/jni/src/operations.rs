@@ -1,0 +1,139 @@
+//! The operations that return their result directly. Only the two that drain a queue block.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use ticketing::bridge::{
+    Call, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table, TlsConfig,
+};
+use ticketing::{Grant, key_for};
+
+use crate::codec::{Args, Reply, Result, malformed};
+use crate::objects::{CALLS, CLIENTS, HANDLES, UNRESOLVED, handle, put_error};
+use crate::{fencing, requests};
+
+static COMPLETIONS: LazyLock<Queue> = LazyLock::new(Queue::new);
+static LOGS: LazyLock<Queue> = LazyLock::new(Queue::new);
+
+/// How often an idle reader thread checks whether it can exit.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_BATCH: usize = 1024;
+
+/// Runs the operation that the first argument names, and appends its result to `reply`.
+pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
+    Ok(match args.get::<String>("operation")?.as_str() {
+        "submit" => {
+            let tag = args.get("tag")?;
+            let request = requests::read(args).unwrap_or_else(Into::into);
+            reply.put(CALLS.insert(request.submit_to(&COMPLETIONS, tag)))
+        }
+        "completions" => {
+            let tag = |event| if let Event::Completed { tag, .. } = event { Some(tag) } else { None };
+            reply.put(poll(&COMPLETIONS).filter_map(tag).collect::<Vec<_>>())
+        }
+        "claim" => claim(args, reply)?,
+        "cancel" => {
+            CALLS.remove(args.get("call")?).inspect(Call::cancel);
+            reply
+        }
+        "initialize" => {
+            LOGS.subscribe_to_logs(Level::INFO);
+            reply.put(env!("CARGO_PKG_VERSION"))
+        }
+        "logs" => {
+            LOGS.subscribe_to_logs(if args.get("debug")? { Level::DEBUG } else { Level::INFO });
+            poll(&LOGS).fold(reply, put_log)
+        }
+        "open" => reply.put(CLIENTS.insert(Client::open(config(args)?)?)),
+        "connections" => reply.put(args.get::<Client>("client")?.connections()?),
+        "free" => {
+            let id = args.get("object")?;
+            drop((CLIENTS.remove(id), UNRESOLVED.remove(id)));
+            reply
+        }
+        "enter" => {
+            let handle = handle(args, Table::get)?;
+            if !handle.has_block() {
+                handle.check()?;
+                handle.enter()?;
+            }
+            reply
+        }
+        "remaining" => {
+            let secs = HANDLES.get(args.get("handle")?).map_or(0.0, |handle| handle.remaining());
+            reply.put(Duration::from_secs_f64(secs))
+        }
+        "is_held" => reply.put(HANDLES.get(args.get("handle")?).is_some_and(|it| check_held(&it).is_ok())),
+        "check_held" => check_held(&handle(args, Table::get)?).map(|()| reply)?,
+        "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
+        "detach" => reply.put(handle(args, Table::remove)?.detach()?),
+        "abandon" => {
+            HANDLES.remove(args.get("handle")?).inspect(Handle::abandon);
+            reply
+        }
+        "let_expire" => {
+            let handle = HANDLES.remove(args.get("handle")?);
+            let was_held = handle.as_ref().is_some_and(|handle| handle.remaining() > 0.0);
+            handle.inspect(Handle::let_expire);
+            reply.put(was_held)
+        }
+        "key_for" => reply.put(key_for(args.get::<String>("name")?).as_str()),
+        "format_grant" => reply.put(args.get::<Grant>("grant")?.to_json().as_str()),
+        "parse_grant" => reply.put(Grant::from_json(&args.get::<String>("JSON")?)?),
+        "parse_grants" => reply.put(Grant::list_from_json(&args.get::<String>("JSON")?)?),
+        "fence_schema" => fencing::schema(args, reply)?,
+        "fence_step" => fencing::step(args, reply)?,
+        unknown => return Err(malformed(unknown)),
+    })
+}
+
+fn poll(queue: &Queue) -> impl Iterator<Item = Event> {
+    queue.wait(Some(POLL_TIMEOUT));
+    queue.drain(MAX_BATCH).into_iter()
+}
+
+/// Appends the result of a completed call, or nothing if it has no value.
+fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
+    let cancelled = || ErrorInfo::new(ErrorCode::Cancelled, "the call was cancelled");
+    Ok(match CALLS.remove(args.get("call")?).ok_or_else(cancelled)?.claim()? {
+        Output::Acquired(handle) => {
+            if args.get("starts_block")? {
+                handle.enter()?;
+            }
+            let grants = handle.grants();
+            reply.put(HANDLES.insert(handle)).put(grants)
+        }
+        Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),
+        Output::Lost(loss) => put_error(reply, &loss),
+        Output::Done | Output::NotAcquired => reply,
+        _ => return Err(malformed("output")),
+    })
+}
+
+fn check_held(handle: &Handle) -> Result<()> {
+    handle.monitor()?.loss().map_or(Ok(()), Err)
+}
+
+/// Appends the name of a `System.Logger.Level`, and the message.
+fn put_log(reply: Reply, event: Event) -> Reply {
+    let Event::Log { level, message } = event else { return reply };
+    reply.put(if level == Level::WARN { "WARNING" } else { level.as_str() }).put(message.as_str())
+}
+
+fn config(args: &mut Args<'_>) -> Result<Config> {
+    let (mut config, mut tls) = (Config::default(), TlsConfig::default());
+    config.addresses = args.get("address")?;
+    config.secret = args.get::<String>("secret")?.into();
+    config.legacy_secret = args.get::<String>("secret")?.into();
+    config.expect_domain = args.get("expectDomain")?;
+    config.max_pending = args.get("maxPending")?;
+    config.only_configured = args.get("onlyConfigured")?;
+    config.client_name = args.get("clientName")?;
+    let uses_tls: bool = args.get("tls")?;
+    tls.ca_file = args.get::<Option<String>>("caFile")?.map(Into::into);
+    tls.ca_pem = args.get::<Option<String>>("caPem")?.map(Into::into);
+    tls.server_name = args.get("serverName")?;
+    tls.dangerously_accept_any_certificate = args.get("acceptAnyCertificate")?;
+    config.tls = uses_tls.then_some(tls);
+    Ok(config)
+}

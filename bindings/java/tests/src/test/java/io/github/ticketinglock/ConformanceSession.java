@@ -1,0 +1,271 @@
+package io.github.ticketinglock;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import java.math.BigDecimal;
+import java.math.RoundingMode;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
+import java.util.function.Function;
+
+/** Executes the calls of one conformance case. tests/conformance/README.md specifies them. */
+final class ConformanceSession implements AutoCloseable {
+    private final Map<String, TicketBroker> brokers = new ConcurrentHashMap<>();
+    private final Map<String, CompletableFuture<?>> acquires = new ConcurrentHashMap<>();
+    private final Map<String, LockHandle> handles = new ConcurrentHashMap<>();
+    private final Map<String, CompletableFuture<TicketException>> losses = new ConcurrentHashMap<>();
+    private final Map<String, TicketException> errors = new ConcurrentHashMap<>();
+
+    /** Java's types cannot represent an argument. */
+    private static final class Inexpressible extends RuntimeException {
+        private static final long serialVersionUID = 1;
+    }
+
+    /** Starts a call, and returns the future of its outcome. */
+    CompletableFuture<Map<String, Object>> start(JsonObject call) {
+        return completedFuture(call).thenCompose(this::dispatch).exceptionally(error -> failure(call, error));
+    }
+
+    @Override
+    public void close() {
+        handles.values().forEach(LockHandle::closeAsync);
+        brokers.values().forEach(TicketBroker::close);
+    }
+
+    private CompletableFuture<Map<String, Object>> dispatch(JsonObject call) {
+        if (call.has("key_hex")) {
+            throw new Inexpressible();
+        }
+        TicketBroker broker = brokers.get(text(call, "broker"));
+        String key = text(call, "key");
+        String of = text(call, "of");
+        LockHandle handle = handles.get(of);
+        return switch (text(call, "call")) {
+            case "broker" -> done(() -> brokers.put(text(call, "broker"), build(call)));
+            case "wait_ready" -> waitReady(broker, duration(call, "timeout"));
+            case "acquire" -> acquired(call, broker.acquireAsync(key, options(call)));
+            case "acquire_all" -> acquired(call, broker.acquireAllAsync(texts(call, "keys"), options(call)));
+            case "try_acquire" ->
+                broker.tryAcquireAsync(key, options(call))
+                        .thenApply(it -> it.map(ticket -> store(call, ticket))
+                                .orElse(outcome("timeout", "transient", true, "message", "empty Optional")));
+            case "adopt" -> acquired(call, adopt(broker, text(call, "grant"), duration(call, "lease")));
+            case "verify" ->
+                errors.get(of)
+                        .verifyAsync(duration(call, "timeout"))
+                        .thenApply(it -> it.map(ticket -> store(call, ticket)).orElse(outcome("not_acquired")));
+            case "cancel" -> done(() -> acquires.get(of).cancel(true));
+            case "place" ->
+                ((AcquireFuture) acquires.get(of))
+                        .position()
+                        .thenApply(it -> outcome("place", "place", it.place(), "waiters", it.waiters()));
+            case "exit" -> handle.closeAsync().thenApply(as("released"));
+            case "release" -> handle.releaseAsync().thenApply(as("released"));
+            case "release_token" ->
+                broker.releaseAsync(key, Long.parseUnsignedLong(text(call, "token")))
+                        .thenApply(as("released"));
+            case "drop" -> handle == null ? completedFuture(outcome("done")) : done(handle::closeAsync);
+            case "detach" -> completedFuture(outcome("done", "json", detach(handle)));
+            case "remaining" -> completedFuture(outcome("remaining", "remaining_ms", remainingMillis(handle)));
+            case "renew" -> handle.renewAsync(duration(call, "lease")).thenApply(as("renewed"));
+            case "keep" ->
+                done(() -> {
+                    handle.keep(duration(call, "up_to"));
+                    losses.put(of, handle.onLoss());
+                });
+            case "lost" -> lost(losses.get(of));
+            case "connections" -> completedFuture(outcome("connections", "connections", connections(broker)));
+            case "close" -> broker.closeAsync().thenApply(as("done"));
+            case "key_for" -> completedFuture(outcome("key", "key", TicketBroker.keyFor(text(call, "name"))));
+            default -> throw new IllegalArgumentException("unknown call: " + call);
+        };
+    }
+
+    private static TicketBroker build(JsonObject call) {
+        TicketBroker.Builder builder =
+                TicketBroker.builder(texts(call, "addresses").toArray(String[]::new));
+        ifPresent(call, "secret", builder::secret);
+        ifPresent(call, "token", secret -> builder.legacySecret = secret);
+        ifPresent(call, "expect_domain", builder::expectDomain);
+        ifPresent(call, "max_pending", count -> builder.maxPending(Integer.parseInt(count)));
+        ifPresent(call, "only_configured", only -> builder.onlyConfigured(Boolean.parseBoolean(only)));
+        ifPresent(call, "client_name", builder::clientName);
+        if (call.get("tls") instanceof JsonObject tls) {
+            builder.tls();
+            ifPresent(tls, "ca_file", file -> builder.caFile(Path.of(file)));
+            ifPresent(tls, "ca_pem", builder::caPem);
+            ifPresent(tls, "server_name", builder::serverName);
+            if (text(tls, "verify").equals("false")) {
+                builder.dangerouslyAcceptAnyCertificate();
+            }
+        }
+        return builder.build();
+    }
+
+    private static AcquireOptions options(JsonObject call) {
+        AcquireOptions options = AcquireOptions.defaults().withLease(duration(call, "lease"));
+        options = call.has("wait") ? options.withWait(duration(call, "wait")) : options;
+        options = call.has("min_remaining") ? options.withMinRemaining(duration(call, "min_remaining")) : options;
+        return call.has("hold_at_least") ? options.withHoldAtLeast(duration(call, "hold_at_least")) : options;
+    }
+
+    private static CompletableFuture<Map<String, Object>> waitReady(TicketBroker broker, Duration timeout) {
+        return CompletableFuture.supplyAsync(
+                () -> {
+                    try {
+                        broker.waitReady(timeout);
+                        return outcome("ready");
+                    } catch (InterruptedException error) {
+                        throw new IllegalStateException(error);
+                    }
+                },
+                task -> new Thread(task).start());
+    }
+
+    private static CompletableFuture<? extends LockHandle> adopt(TicketBroker broker, String json, Duration lease) {
+        return json.strip().startsWith("[")
+                ? broker.adoptAllAsync(Grant.listFromJson(json), lease)
+                : broker.adoptAsync(Grant.fromJson(json), lease);
+    }
+
+    private static String detach(LockHandle handle) {
+        return handle instanceof Ticket ticket
+                ? ticket.detach().toJson()
+                : Grant.listToJson(((Tickets) handle).detach());
+    }
+
+    private static CompletableFuture<Map<String, Object>> lost(CompletableFuture<TicketException> loss) {
+        return loss.handle((it, error) ->
+                loss.isCancelled() ? outcome("ended") : outcome("lost", "reason", lowerCase(it.lossReason())));
+    }
+
+    private static List<Map<String, Object>> connections(TicketBroker broker) {
+        return broker.connections().stream()
+                .map(it -> {
+                    Map<String, Object> status = fields("address", it.address(), "open", it.open());
+                    status.putAll(fields("extension", it.extension(), "leads", it.leads()));
+                    status.putAll(fields("node", unsigned(it.node()), "last_error", it.lastError()));
+                    return status;
+                })
+                .toList();
+    }
+
+    private CompletableFuture<Map<String, Object>> acquired(
+            JsonObject call, CompletableFuture<? extends LockHandle> acquire) {
+        acquires.put(text(call, "id"), acquire);
+        return acquire.thenApply(handle -> store(call, handle));
+    }
+
+    private Map<String, Object> store(JsonObject call, LockHandle handle) {
+        if (text(call, "block").equals("true")) {
+            handle.enter();
+            losses.put(text(call, "id"), handle.onLoss());
+        }
+        handles.put(text(call, "id"), handle);
+        Map<String, Object> outcome;
+        if (handle instanceof Ticket ticket) {
+            outcome = outcome("ticket", "token", unsigned(ticket.token()), "owner", unsigned(ticket.owner()));
+        } else {
+            List<List<String>> tokens = ((Tickets) handle)
+                    .tokens().entrySet().stream()
+                            .map(it -> List.of(it.getKey(), unsigned(it.getValue())))
+                            .toList();
+            outcome = outcome("tickets", "tokens", tokens);
+        }
+        outcome.putAll(fields("domain", handle.domain(), "remaining_ms", remainingMillis(handle)));
+        return outcome;
+    }
+
+    private Map<String, Object> failure(JsonObject call, Throwable thrown) {
+        Throwable cause = thrown instanceof CompletionException ? thrown.getCause() : thrown;
+        if (cause instanceof Inexpressible) {
+            return outcome("inexpressible");
+        } else if (cause instanceof CancellationException) {
+            return outcome("cancelled");
+        } else if (cause instanceof TicketException error) {
+            errors.put(text(call, "id"), error);
+            List<String> others = Arrays.stream(error.getSuppressed())
+                    .map(other -> unsigned(((TicketException) other).token()))
+                    .toList();
+            Map<String, Object> outcome = outcome(lowerCase(error.kind()), "message", error.getMessage());
+            outcome.putAll(fields("transient", error.isTransient(), "others", others.isEmpty() ? null : others));
+            outcome.putAll(fields("owner", unsigned(error.owner()), "token", unsigned(error.token())));
+            return outcome;
+        }
+        // The scripted server rejects this kind, which fails the case.
+        return outcome("runner error: " + cause);
+    }
+
+    private static CompletableFuture<Map<String, Object>> done(Runnable action) {
+        action.run();
+        return completedFuture(outcome("done"));
+    }
+
+    private static Function<Object, Map<String, Object>> as(String kind) {
+        return unused -> outcome(kind);
+    }
+
+    private static Map<String, Object> outcome(String kind, Object... namesAndValues) {
+        Map<String, Object> outcome = fields(namesAndValues);
+        outcome.put("kind", kind);
+        return outcome;
+    }
+
+    private static Map<String, Object> fields(Object... namesAndValues) {
+        Map<String, Object> fields = new HashMap<>();
+        for (int i = 0; i < namesAndValues.length; i += 2) {
+            fields.put((String) namesAndValues[i], namesAndValues[i + 1]);
+        }
+        return fields;
+    }
+
+    /** Returns the empty string for a missing field. */
+    private static String text(JsonObject object, String name) {
+        return object.has(name) ? object.get(name).getAsString() : "";
+    }
+
+    private static List<String> texts(JsonObject object, String name) {
+        return object.getAsJsonArray(name).asList().stream()
+                .map(JsonElement::getAsString)
+                .toList();
+    }
+
+    private static void ifPresent(JsonObject object, String name, Consumer<String> action) {
+        if (object.has(name)) {
+            action.accept(text(object, name));
+        }
+    }
+
+    private static Duration duration(JsonObject call, String name) {
+        try {
+            BigDecimal nanos = new BigDecimal(text(call, name)).movePointRight(9);
+            return Duration.ofNanos(nanos.setScale(0, RoundingMode.UP).longValueExact());
+        } catch (NumberFormatException | ArithmeticException notADuration) {
+            throw new Inexpressible();
+        }
+    }
+
+    private static double remainingMillis(LockHandle handle) {
+        return handle.remaining().toNanos() / 1e6;
+    }
+
+    private static String unsigned(Long number) {
+        return number == null ? null : Long.toUnsignedString(number);
+    }
+
+    private static String lowerCase(Enum<?> constant) {
+        return constant.name().toLowerCase(Locale.ROOT);
+    }
+}

@@ -1,0 +1,114 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.inRepository;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
+
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.platform.engine.discovery.DiscoverySelectors;
+import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
+import org.junit.platform.launcher.core.LauncherFactory;
+import org.junit.platform.launcher.listeners.SummaryGeneratingListener;
+
+/** Compiles and runs the code blocks of docs/java.md. */
+@ExtendWith(TicketingExtension.class)
+class DocsTest {
+    private static final String IMPORTS = """
+            import io.github.ticketinglock.*;
+            import java.time.Duration;
+            import java.util.*;
+            import java.util.concurrent.*;
+            """;
+
+    /** The variables that a block without a class can use. */
+    private static final String WRAPPER = """
+            public class %s {
+                public static void main(String[] args) throws Exception {
+                    String addresses = args[0], secret = "a secret of 16+ bytes";
+                    AcquireOptions options = AcquireOptions.defaults();
+                    try (TicketBroker broker = TicketBroker.connect(addresses)) {
+                        %s
+                    }
+                }
+            }
+            """;
+
+    @Test
+    void javaBlocksRun(TestServer server, @TempDir Path directory) throws Exception {
+        List<String> names = new ArrayList<>();
+        List<String> arguments = new ArrayList<>(List.of("-cp", System.getProperty("java.class.path")));
+        for (String block : blocks("java")) {
+            Optional<MatchResult> declared =
+                    Pattern.compile("class (\\w+)").matcher(block).results().findFirst();
+            String name = declared.map(it -> it.group(1)).orElse("Block" + names.size());
+            String source = declared.isPresent() ? block : IMPORTS + WRAPPER.formatted(name, block);
+            Path file = directory.resolve(name + ".java");
+            arguments.add(Files.writeString(file, source.replace("127.0.0.1:5225", server.address()))
+                    .toString());
+            names.add(name);
+        }
+        arguments.addAll(List.of("-encoding", "UTF-8"));
+        assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(String[]::new)));
+
+        try (URLClassLoader loader =
+                new URLClassLoader(new URL[] {directory.toUri().toURL()})) {
+            for (String name : names) {
+                if (name.endsWith("Test")) {
+                    runTests(loader.loadClass(name));
+                } else {
+                    Object args = new String[] {server.address()};
+                    loader.loadClass(name).getMethod("main", String[].class).invoke(null, args);
+                }
+            }
+        }
+    }
+
+    @Test
+    void dependencyMatchesThePoms() throws IOException {
+        String pom = Files.readString(inRepository("bindings/java/client/pom.xml"));
+        for (String block : blocks("xml")) {
+            block.lines()
+                    .filter(line -> line.contains("</") && line.startsWith(" "))
+                    .forEach(line -> assertTrue(pom.contains(line.strip()), line));
+        }
+    }
+
+    private static void runTests(Class<?> tests) {
+        SummaryGeneratingListener listener = new SummaryGeneratingListener();
+        LauncherFactory.create()
+                .execute(
+                        LauncherDiscoveryRequestBuilder.request()
+                                .selectors(DiscoverySelectors.selectClass(tests))
+                                .build(),
+                        listener);
+        listener.getSummary().getFailures().forEach(it -> fail(it.getException()));
+        assertTrue(listener.getSummary().getTestsSucceededCount() > 0);
+    }
+
+    private static List<String> blocks(String language) throws IOException {
+        List<String> blocks = Pattern.compile("(?ms)^```" + language + "\n(.*?)^```")
+                .matcher(Files.readString(inRepository("docs/java.md")))
+                .results()
+                .map(it -> it.group(1))
+                .toList();
+        assertFalse(blocks.isEmpty());
+        return blocks;
+    }
+}

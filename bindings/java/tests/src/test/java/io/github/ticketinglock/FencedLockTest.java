@@ -1,0 +1,136 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.TIMEOUT;
+import static io.github.ticketinglock.Support.assertFails;
+import static io.github.ticketinglock.Support.failure;
+import static io.github.ticketinglock.Support.isFree;
+import static io.github.ticketinglock.Support.untilWaiters;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketinglock.Support.Background;
+import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.TicketException.LossReason;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+@ExtendWith(TicketingExtension.class)
+class FencedLockTest {
+    @Test
+    void isReentrantAcrossViews(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k");
+        lock.lock();
+        Ticket ticket = lock.ticket();
+        broker.getLock("k").lockInterruptibly();
+        assertTrue(lock.tryLock() && lock.tryLock(1, TimeUnit.DAYS));
+        for (int holds = 4; holds > 0; holds--) {
+            assertEquals(holds, lock.getHoldCount());
+            assertSame(ticket, lock.ticket());
+            assertFalse(isFree(broker, "k"));
+            lock.unlock();
+        }
+        assertTrue(isFree(broker, "k"));
+        assertThrows(IllegalMonitorStateException.class, lock::unlock);
+    }
+
+    @Test
+    void belongsToOneThreadAndOneClient(TestServer server, TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k");
+        lock.lock();
+        assertFalse(new Background<>(lock::tryLock).get());
+        failure(IllegalMonitorStateException.class, new Background<>(Executors.callable(lock::unlock)));
+        try (TicketBroker other = TicketBroker.connect(server.address())) {
+            assertFalse(other.getLock("k").tryLock());
+        }
+        lock.unlock();
+    }
+
+    @Test
+    void excludesOtherThreads(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k");
+        List<Long> tokens = new ArrayList<>();
+        Runnable work = () -> {
+            for (int i = 0; i < 50; i++) {
+                lock.lock();
+                tokens.add(lock.ticket().token());
+                lock.unlock();
+            }
+        };
+        for (Future<?> worker : Stream.generate(() -> new Background<>(Executors.callable(work)))
+                .limit(8)
+                .toList()) {
+            worker.get();
+        }
+        assertEquals(400, tokens.size());
+        assertEquals(tokens.stream().distinct().sorted(Long::compareUnsigned).toList(), tokens);
+    }
+
+    @ParameterizedTest
+    @ValueSource(longs = {Long.MIN_VALUE, 0, 1, 50_000_000, 1_100_000_000})
+    void timedTryLockNeverGivesUpEarly(long nanos, TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k");
+        try (Ticket held = broker.acquire("k", LONG)) {
+            long start = System.nanoTime();
+            assertFalse(lock.tryLock(nanos, TimeUnit.NANOSECONDS));
+            assertTrue(System.nanoTime() - start >= nanos);
+            untilWaiters(broker, held.key(), 0);
+        }
+        assertTrue(lock.tryLock(Math.min(nanos, 1), TimeUnit.NANOSECONDS), "a free lock ignores the timeout");
+        lock.unlock();
+    }
+
+    @Test
+    void onlyLockIgnoresInterrupts(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k");
+        lock.lock();
+        Background<Boolean> uninterruptible = new Background<>(() -> {
+            lock.lock();
+            lock.unlock();
+            return Thread.interrupted();
+        });
+        Background<Long> interruptible = new Background<>(() -> {
+            lock.lockInterruptibly();
+            return lock.getHoldCount();
+        });
+        untilWaiters(broker, "k", 2);
+        uninterruptible.thread.interrupt();
+        interruptible.thread.interrupt();
+        failure(InterruptedException.class, interruptible);
+        untilWaiters(broker, "k", 1);
+        lock.unlock();
+        assertTrue(uninterruptible.get(), "the interrupt status is preserved");
+    }
+
+    @Test
+    void reentryFailsAfterALoss(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k", LONG);
+        lock.lock();
+        broker.release("k", lock.ticket().token());
+        assertFails(Kind.NOT_HELD, () -> lock.ticket().renew(TIMEOUT));
+
+        List<Executable> entries = List.of(
+                lock::lock, lock::lockInterruptibly, lock::tryLock, () -> lock.tryLock(500, TimeUnit.MILLISECONDS));
+        for (Executable entry : entries) {
+            assertEquals(LossReason.NOT_HELD, assertFails(Kind.NOT_HELD, entry).lossReason());
+        }
+        assertFails(Kind.NOT_HELD, lock::unlock);
+        assertEquals(0, lock.getHoldCount());
+        assertTrue(lock.tryLock());
+        lock.unlock();
+    }
+}

@@ -1,0 +1,141 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.JAVA_HOME;
+import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.TIMEOUT;
+import static io.github.ticketinglock.Support.failure;
+import static io.github.ticketinglock.Support.runJava;
+import static io.github.ticketinglock.Support.until;
+import static io.github.ticketinglock.Support.untilWaiters;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
+
+import io.github.ticketinglock.Support.Background;
+import io.github.ticketinglock.TicketException.LossReason;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Process exit, server death and virtual threads. */
+@ExtendWith(TicketingExtension.class)
+class ProcessTest {
+    private static final int WAITERS = 100;
+
+    /** Exits while a lock is auto-renewed and waiters are pending. */
+    static final class Exit {
+        public static void main(String[] args) throws Exception {
+            TicketBroker broker = TicketBroker.connect(args[0]);
+            broker.acquire("k", LONG.withKeep(Duration.ofHours(1)));
+            for (int i = 0; i < WAITERS; i++) {
+                broker.acquireAsync("k", LONG);
+            }
+            untilWaiters(broker, "k", WAITERS);
+            if (args[1].equals("exit")) {
+                new Background<>(() -> broker.acquire("k", LONG));
+                untilWaiters(broker, "k", WAITERS + 1);
+                System.exit(0);
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"return", "exit"})
+    void exitsCleanlyWithWaitersPending(String how, TestServer server) throws Exception {
+        List<String> options = List.of("--enable-native-access=ALL-UNNAMED");
+        assertEquals("", runJava(JAVA_HOME, options, Exit.class, server.address(), how));
+    }
+
+    @Test
+    void killedServerFailsEveryCall(TestServer server, TicketBroker broker) throws Exception {
+        Ticket held = broker.acquire("k", LONG);
+        Ticket kept =
+                broker.acquire("kept", LONG.withLease(Duration.ofSeconds(8)).withKeep(Duration.ofHours(1)));
+        AcquireOptions options = LONG.withWait(Duration.ofSeconds(8));
+        List<Future<?>> calls = new ArrayList<>();
+        calls.add(new Background<>(() -> broker.acquire("k", options)));
+        calls.add(broker.acquireAsync("k", options));
+        until(
+                "both are queued",
+                () -> broker.waiters("k") == 2 || calls.stream().anyMatch(Future::isDone));
+
+        server.close();
+        calls.add(new Background<>(() -> broker.getLock("k").tryLock()));
+        calls.add(broker.acquireAllAsync(List.of("a", "b"), options));
+        calls.add(held.renewAsync(TIMEOUT));
+        calls.add(held.releaseAsync());
+        for (Future<?> call : calls) {
+            assertTrue(failure(TicketException.class, call).isTransient());
+        }
+        assertEquals(LossReason.RENEWAL_UNCONFIRMED, kept.onLoss().get().lossReason());
+        kept.close();
+    }
+
+    /** With one carrier thread, a waiter that pinned it would keep the others from queueing. */
+    static final class VirtualThreads {
+        public static void main(String[] args) throws Exception {
+            ExecutorService threads = (ExecutorService)
+                    Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            try (TicketBroker broker = TicketBroker.connect(args[0])) {
+                Ticket held = broker.acquire("k", LONG);
+                FencedLock lock = broker.getLock("k");
+                List<Future<?>> waiters = new ArrayList<>();
+                for (int i = 0; i < WAITERS; i++) {
+                    waiters.add(threads.submit(
+                            () -> broker.acquire("k", LONG).releaseAsync().get()));
+                    waiters.add(threads.submit(() -> {
+                        lock.lock();
+                        lock.unlock();
+                    }));
+                }
+                untilWaiters(broker, "k", waiters.size());
+                held.release();
+                for (Future<?> waiter : waiters) {
+                    waiter.get();
+                }
+            }
+        }
+    }
+
+    @Test
+    void waitingDoesNotPinVirtualThreads(TestServer server) throws Exception {
+        Optional<Path> jdk;
+        try (Stream<Path> installed = Files.list(JAVA_HOME.getParent())) {
+            jdk = Stream.concat(Stream.of(JAVA_HOME), installed.sorted())
+                    .filter(ProcessTest::hasVirtualThreads)
+                    .findFirst();
+        }
+        assumeTrue(jdk.isPresent(), "requires JDK 21 or newer in " + JAVA_HOME.getParent());
+        List<String> options = List.of(
+                "-Djdk.virtualThreadScheduler.parallelism=1",
+                "-Djdk.virtualThreadScheduler.maxPoolSize=1",
+                "--enable-native-access=ALL-UNNAMED");
+        assertEquals("", runJava(jdk.get(), options, VirtualThreads.class, server.address()));
+    }
+
+    private static boolean hasVirtualThreads(Path jdk) {
+        try {
+            return Pattern.compile("JAVA_VERSION=\"(\\d+)")
+                    .matcher(Files.readString(jdk.resolve("release")))
+                    .results()
+                    .anyMatch(version -> Integer.parseInt(version.group(1)) >= 21);
+        } catch (IOException notAJdk) {
+            return false;
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Maven, and the SDKs for the JVM.
+
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{cargo, paths};
+
+const PROJECT: &str = "bindings/java";
+const MIN_VERSION: u32 = 17;
+
+/// Selects the Spring Boot starter and the modules that it needs.
+const SPRING: [&str; 5] =
+    ["--activate-profiles", "spring", "--projects", "spring-boot-starter", "--also-make"];
+
+/// Fails unless a supported JDK and Maven are installed.
+pub(crate) fn require() -> Result<()> {
+    let required = format!("requires JDK {MIN_VERSION} or newer, with Maven");
+    let output = cargo::output(Command::new("javac").arg("--version").stdin(Stdio::null()));
+    let version = String::from_utf8(output.with_context(|| format!("{required}: javac not found"))?)?;
+    ensure!(major(&version) >= Some(MIN_VERSION), "{required}: found {}", version.trim());
+    ensure!(cargo::succeeds(Command::new(program()).arg("--version")), "{required}: mvn not found");
+    Ok(())
+}
+
+/// Parses output such as `javac 17.0.15`.
+fn major(version: &str) -> Option<u32> {
+    version.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
+}
+
+/// Compiles the modules and their tests. Any warning of `javac -Xlint:all` is an error.
+pub(crate) fn prepare() -> Result<()> {
+    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests"]))
+}
+
+/// Checks the formatting of every module.
+pub(crate) fn check() -> Result<()> {
+    cargo::run(maven()?.args(["--quiet", "spotless:check", "-Pfencing,spring,seat-sale,compare"]))
+}
+
+/// Runs the tests. The `package` phase makes them use the jar, with the native library in it.
+pub(crate) fn test() -> Result<()> {
+    cargo::run(maven()?.arg("package"))
+}
+
+/// [`prepare`] for the Spring Boot starter.
+pub(crate) fn prepare_spring() -> Result<()> {
+    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests"]).args(SPRING))
+}
+
+/// Tests the Spring Boot starter.
+pub(crate) fn test_spring() -> Result<()> {
+    cargo::run(maven()?.arg("package").args(SPRING))
+}
+
+/// Returns a Maven command that uses the debug builds of the native library and the server.
+pub(crate) fn maven() -> Result<Command> {
+    let mut command = Command::new(program());
+    command.args(["--batch-mode", "--no-transfer-progress"]);
+    // This is `javac -Werror`.
+    command.arg("-Dmaven.compiler.failOnWarning=true");
+    command.arg(format!("-Dticketing.prebuilt={}", paths::debug()?.display()));
+    command.env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
+    // Maven exits too soon to benefit from the optimizing compiler.
+    command.env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+    command.current_dir(paths::root().join(PROJECT)).stdin(Stdio::null());
+    Ok(command)
+}
+
+const fn program() -> &'static str {
+    if cfg!(windows) { "mvn.cmd" } else { "mvn" }
+}
