@@ -66,7 +66,7 @@ class FencingTest {
         connection = connect();
         execute(Fencing.schema(driver.database));
         execute("CREATE TABLE seats (id integer PRIMARY KEY, buyer varchar(40))");
-        execute("INSERT INTO seats VALUES (12, 'nobody')");
+        execute("INSERT INTO seats VALUES (12, 'unsold')");
         connection.commit();
     }
 
