@@ -124,7 +124,6 @@ fn config(args: &mut Args<'_>) -> Result<Config> {
     let (mut config, mut tls) = (Config::default(), TlsConfig::default());
     config.addresses = args.get("address")?;
     config.secret = args.get::<String>("secret")?.into();
-    config.legacy_secret = args.get::<String>("secret")?.into();
     config.expect_domain = args.get("expectDomain")?;
     config.max_pending = args.get("maxPending")?;
     config.only_configured = args.get("onlyConfigured")?;

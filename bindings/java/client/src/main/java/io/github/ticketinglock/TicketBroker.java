@@ -237,9 +237,6 @@ public final class TicketBroker implements AutoCloseable {
         private @Nullable String clientName;
         private Executor executor = Call.DEFAULT_EXECUTOR;
 
-        /** The secret under the former name that other SDKs accept. Only the conformance runner sets it. */
-        String legacySecret = "";
-
         private Builder(List<String> addresses) {
             this.addresses = addresses;
         }
@@ -317,9 +314,9 @@ public final class TicketBroker implements AutoCloseable {
          * @throws UnsatisfiedLinkError if the native library cannot be loaded
          */
         public TicketBroker build() {
-            @Nullable Object[] general = {addresses, secret, legacySecret, expectDomain, maxPending, onlyConfigured};
+            @Nullable Object[] general = {addresses, secret, expectDomain, maxPending, onlyConfigured, clientName};
             @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate};
-            long id = Native.call("open", general, clientName, transport).number();
+            long id = Native.call("open", general, transport).number();
             return new TicketBroker(id, executor);
         }
     }
