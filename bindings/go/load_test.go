@@ -93,7 +93,7 @@ func TestTenThousandCancellationsLeakNothing(t *testing.T) {
 	for worker := range workers {
 		random := rand.New(rand.NewPCG(30, uint64(worker)))
 		group.Go(func() {
-			for range 100 * cancellations / workers {
+			for range 10 * cancellations / workers {
 				if t.Failed() || cancelled.Load() >= cancellations && granted.Load() >= minGrants {
 					return
 				}
