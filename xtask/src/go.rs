@@ -1,0 +1,110 @@
+//! The Go SDK, and the modules that depend on it.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{cargo, paths, tools};
+
+const SDK: &str = "bindings/go";
+
+/// Modules that only `test --all` tests.
+const INTEGRATIONS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/linearizability"];
+
+/// Modules that other suites run.
+const OTHER_MODULES: [&str; 3] =
+    ["bindings/go/fencing/drivertest", "examples/seat-sale/shops/go", "bench/compare/go"];
+
+/// The oldest Go that builds [`STATICCHECK`].
+const MIN_VERSION: (u32, u32) = (1, 26);
+
+const STATICCHECK: &str = "honnef.co/go/tools/cmd/staticcheck@v0.8.2";
+
+/// The packages whose tests run in real time, each with the name of its test binary.
+const REAL_TIME_TESTS: [(&str, &str); 3] = [
+    (SDK, "sdk.test"),
+    ("bindings/go/ticketingtest", "ticketingtest.test"),
+    ("bindings/go/internal/conformance", "conformance.test"),
+];
+
+/// Fails unless a supported Go and the tools for cgo are installed.
+pub(crate) fn require() -> Result<()> {
+    let required = format!("requires Go {}.{} or newer", MIN_VERSION.0, MIN_VERSION.1);
+    let version = setting("GOVERSION").with_context(|| format!("{required}: go not found"))?;
+    ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
+    tools::require(&["gcc", "make", "git"])
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.strip_prefix("go")?.split(|c: char| !c.is_ascii_digit()).map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+/// Installs the library and compiles the real-time tests, so that nothing compiles while they run.
+pub(crate) fn prepare() -> Result<()> {
+    install_library(&paths::debug()?)?;
+    for (package, binary) in REAL_TIME_TESTS {
+        cargo::run(command(package, &["test", "-race", "-vet=off", "-c", "-o"])?.arg(test_binary(binary)?))?;
+    }
+    Ok(())
+}
+
+/// Copies the C library from a Cargo output directory into the SDK, where programs in this clone link it.
+pub(crate) fn install_library(directory: &Path) -> Result<()> {
+    cargo::run(program("make", SDK)?.arg("--silent").arg(format!("LIBS={}", directory.display())))
+}
+
+/// Runs the SDK's tests, examples and conformance scenarios with the race detector.
+pub(crate) fn test() -> Result<()> {
+    for (package, binary) in REAL_TIME_TESTS {
+        // By default, two cores run two tests at a time, although most tests only wait.
+        cargo::run(program(test_binary(binary)?, package)?.args(["-test.timeout=10m", "-test.parallel=8"]))?;
+    }
+    Ok(())
+}
+
+/// Runs the linters, and the tests that build programs outside the clone.
+pub(crate) fn check() -> Result<()> {
+    lint(SDK)?;
+    cargo::run(&mut command(SDK, &["test", "-count=1", "./internal/installation"])?)
+}
+
+/// Lints the modules that depend on the SDK, and tests the integrations.
+pub(crate) fn test_integrations() -> Result<()> {
+    INTEGRATIONS.into_iter().chain(OTHER_MODULES).try_for_each(lint)?;
+    INTEGRATIONS
+        .into_iter()
+        .try_for_each(|module| cargo::run(&mut command(module, &["test", "-count=1", "./..."])?))
+}
+
+fn lint(module: &str) -> Result<()> {
+    let gofmt = Path::new(&setting("GOROOT")?).join("bin/gofmt");
+    let unformatted = String::from_utf8(cargo::output(program(gofmt, module)?.args(["-l", "."]))?)?;
+    ensure!(unformatted.is_empty(), "run `gofmt -w {module}` to format:\n{unformatted}");
+    cargo::run(&mut command(module, &["vet", "./..."])?)?;
+    cargo::run(&mut command(module, &["run", STATICCHECK, "./..."])?)
+}
+
+/// `go ARGS` in a directory of the workspace.
+pub(crate) fn command(directory: &str, args: &[&str]) -> Result<Command> {
+    let mut command = program("go", directory)?;
+    command.args(args);
+    Ok(command)
+}
+
+fn program(path: impl AsRef<Path>, directory: &str) -> Result<Command> {
+    let mut command = Command::new(path.as_ref());
+    command.current_dir(paths::root().join(directory)).stdin(Stdio::null());
+    // Optimizing the SQLite driver takes minutes.
+    command.env("CGO_CFLAGS", "-O0").env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
+    Ok(command)
+}
+
+fn setting(name: &str) -> Result<String> {
+    Ok(String::from_utf8(cargo::output(&mut command(SDK, &["env", name])?)?)?.trim().to_owned())
+}
+
+fn test_binary(name: &str) -> Result<PathBuf> {
+    Ok(paths::target("go")?.join(name))
+}
