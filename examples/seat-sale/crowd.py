@@ -21,6 +21,11 @@ SHOPS: dict[str, list[str | Path]] = {
     "node": ["node", HERE / "shops/node/shop.js"],
     "rust": [os.environ["SEAT_SALE_RUST_SHOP"]],
 }
+# These two are built only if their toolchains are installed.
+if go_shop := os.environ.get("SEAT_SALE_GO_SHOP"):
+    SHOPS["go"] = [go_shop]
+if java_shop := os.environ.get("SEAT_SALE_JAVA_SHOP"):
+    SHOPS["java"] = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-jar", java_shop]
 
 
 class Shop(NamedTuple):

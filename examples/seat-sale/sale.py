@@ -94,6 +94,7 @@ async def run_sale(options: argparse.Namespace, console: Console) -> bool:
         crowd = Crowd(directory, environment)
         name = {"postgres": "PostgreSQL", "sqlite": "SQLite"}[options.database]
         console.print(f"{options.seats:,} seats in {name}, {options.buyers:,} buyers, {'NO FENCE' if options.no_fence else 'with the fence'}", **PLAIN)
+        console.print(f"Shops: {', '.join(SHOPS)}", **PLAIN)
         sale = Sale(console, options.seats, engine, cluster, proxy, bank, crowd)
 
         victims = [*(pause_past_the_lease(sale, kind) for kind in SHOPS), die_while_holding(sale, "rust")]
@@ -103,7 +104,8 @@ async def run_sale(options: argparse.Namespace, console: Console) -> bool:
         async def buy(kind: str) -> None:
             # Inject the shop faults first, while there are still free seats for them.
             await until(lambda: sale.victims == len(victims), "all shop faults are injected")
-            await crowd.buy(kind, options.buyers // len(SHOPS))
+            share, remainder = divmod(options.buyers, len(SHOPS))
+            await crowd.buy(kind, share + (list(SHOPS).index(kind) < remainder))
 
         try:
             await run_all(sale.show_progress(), *victims, kill_the_leader(sale), cut_connections(sale), *(buy(kind) for kind in SHOPS))

@@ -10,9 +10,12 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::python::Venv;
-use crate::{cargo, fencing, node, paths, python, tools};
+use crate::{cargo, fencing, go, java, node, paths, python, tools};
 
 const SHOPS: &str = "examples/seat-sale/shops";
+
+/// The Go shop's executable in [`DIRECTORY`].
+const GO_SHOP: &str = "go-shop";
 
 /// The demos' directory in the target directory.
 pub(crate) const DIRECTORY: &str = "demo";
@@ -65,17 +68,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let _lock = lock()?;
     println!("The first run in a clone builds the components, which takes minutes. Later runs take seconds.");
 
-    println!("1 of 4: the lock server and the SDKs for Python and Node.js");
-    cargo::build(&PACKAGES)?;
+    println!("1 of 5: the lock server and the SDKs");
+    let optional = [(go::require(), "ticketing-c"), (java::require(), "ticketing-jni")];
+    let optional = optional.into_iter().filter_map(|(toolchain, package)| toolchain.ok().and(Some(package)));
+    cargo::build(&PACKAGES.into_iter().chain(optional).collect::<Vec<_>>())?;
 
-    println!("2 of 4: the Rust shop");
+    println!("2 of 5: the Rust shop");
     build_rust_shop()?;
 
-    println!("3 of 4: dependencies of the Node.js shop");
+    println!("3 of 5: dependencies of the Node.js shop");
     install_node_shop(options.database())?;
 
-    println!("4 of 4: dependencies of the Python shops");
+    println!("4 of 5: dependencies of the Python shops");
     install_python_shops()?;
+
+    println!("5 of 5: the Go and Java shops");
+    build_go_shop()?;
+    build_java_shop()?;
 
     // With `exec`, the sale handles Ctrl-C itself and determines the exit status.
     Err(sale(options)?.exec().into())
@@ -98,6 +107,8 @@ pub(crate) fn lock() -> Result<File> {
 /// Prepares for [`test()`].
 pub(crate) fn prepare_tests() -> Result<()> {
     build_rust_shop()?;
+    build_go_shop()?;
+    build_java_shop()?;
     reuse_sqlite_driver()?;
     install_node_shop(Database::Sqlite)?;
     install_python_shops()
@@ -116,6 +127,25 @@ pub(crate) fn test() -> Result<()> {
 
 fn build_rust_shop() -> Result<()> {
     cargo::run(&mut fencing::with_sqlx(&["build"], &format!("{SHOPS}/rust/Cargo.toml"))?)
+}
+
+fn build_go_shop() -> Result<()> {
+    if let Err(error) = go::require() {
+        println!("Skipping the Go shop: {error}");
+        return Ok(());
+    }
+    go::install_library(&paths::debug()?)?;
+    let program = paths::target(DIRECTORY)?.join(GO_SHOP);
+    cargo::run(go::command(&format!("{SHOPS}/go"), &["build", "-o"])?.arg(program))
+}
+
+fn build_java_shop() -> Result<()> {
+    if let Err(error) = java::require() {
+        println!("Skipping the Java shop: {error}");
+        return Ok(());
+    }
+    let module = ["-Pseat-sale", "--projects", ":seat-sale-shop", "--also-make"];
+    cargo::run(java::maven()?.args(["--quiet", "package", "-DskipTests"]).args(module))
 }
 
 /// Copies the SQLite driver from the fencing tests, if they have compiled it. Compiling it takes minutes.
@@ -173,5 +203,11 @@ fn sale(options: &Options) -> Result<Command> {
     sale.env("PYTHONPATH", python_path()?).env("DEMO_SERVER", paths::program("ticketing-server")?);
     let shop = fencing::sqlx_target()?.join("debug").join(format!("seat-sale-shop{EXE_SUFFIX}"));
     sale.env("SEAT_SALE_RUST_SHOP", shop);
+    if go::require().is_ok() {
+        sale.env("SEAT_SALE_GO_SHOP", paths::target(DIRECTORY)?.join(GO_SHOP));
+    }
+    if java::require().is_ok() {
+        sale.env("SEAT_SALE_JAVA_SHOP", paths::root().join(SHOPS).join("java/target/shop.jar"));
+    }
     Ok(sale)
 }
