@@ -6,12 +6,17 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, node, paths, python, tools};
+use crate::{cargo, go, java, node, paths, python, tools};
 
 /// The manifest of the Rust tests.
 pub(crate) const RUST: &str = "tests/fencing/rust/Cargo.toml";
 
 const NODE: &str = "tests/fencing/node";
+
+const GO: &str = "bindings/go/fencing/drivertest";
+
+/// Selects the Maven module of the JDBC tests.
+const JAVA: [&str; 4] = ["-Pfencing", "--projects", "fencing", "--also-make"];
 
 pub(crate) fn require() -> Result<()> {
     python::require()?;
@@ -23,6 +28,9 @@ pub(crate) fn prepare() -> Result<()> {
     cargo::run(&mut with_sqlx(&["test", "--quiet", "--no-run"], RUST)?)?;
     node::install_debug_addon()?;
     install_node_drivers()?;
+    go::install_library(&paths::debug()?)?;
+    cargo::run(go::command(GO, &["test", "-c", "-o"])?.arg(go_tests()?))?;
+    cargo::run(java::maven()?.args(["--quiet", "test", "-DskipTests"]).args(JAVA))?;
     python::prepare()
 }
 
@@ -36,11 +44,20 @@ pub(crate) fn test() -> Result<()> {
     ]);
     let mut node = Command::new("node");
     node.args(["--test", "fencing.test.mjs"]).current_dir(paths::root().join(NODE)).stdin(Stdio::null());
-    for mut tests in [python, with_sqlx(&["test", "--quiet"], RUST)?, node] {
+    let mut go = Command::new(go_tests()?);
+    go.current_dir(paths::root().join(GO)).env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
+    let mut java = java::maven()?;
+    // The filter skips the tests of the modules that the JDBC tests depend on.
+    java.args(["test", "-Dtest=FencingTest", "-Dsurefire.failIfNoSpecifiedTests=false"]).args(JAVA);
+    for mut tests in [python, with_sqlx(&["test", "--quiet"], RUST)?, node, go, java] {
         let databases = Databases::start()?;
         cargo::run(databases.expose(&mut tests))?;
     }
     Ok(())
+}
+
+fn go_tests() -> Result<PathBuf> {
+    Ok(paths::target("go")?.join("fencing.test"))
 }
 
 /// Cargo for a package that needs sqlx and is therefore outside the workspace.
