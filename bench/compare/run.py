@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import dataclasses
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -27,7 +28,18 @@ import servers
 HERE = Path(__file__).resolve().parent
 
 #: The timeout of one worker.
-TIMEOUT_SECS = 120
+TIMEOUT_SECS = 300
+
+#: The command of each language's worker. `cargo xtask compare` sets the variables if it has built those workers.
+WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"]}
+if shutil.which("node") and (HERE / "node_modules").exists():
+    WORKERS["Node"] = ["node", f"{HERE}/worker.mjs"]
+if go_worker := os.environ.get("COMPARE_GO_WORKER"):
+    WORKERS["Go"] = [go_worker]
+if java_worker := os.environ.get("COMPARE_JAVA_WORKER"):
+    WORKERS["Java"] = ["java", "-jar", java_worker]
+
+TOOLCHAINS = {"Node": "Node 20.9 or newer with npm", "Go": "Go 1.26 or newer", "Java": "JDK 17 or newer with Maven"}
 
 
 @dataclass(frozen=True)
@@ -39,8 +51,7 @@ class Contender:
     client: str
 
     def measure(self, address: str, sizes: list[str]) -> dict[str, Any]:
-        worker = [sys.executable, f"{HERE}/worker.py"] if self.language == "Python" else ["node", f"{HERE}/worker.mjs"]
-        command = [*worker, self.client, address, *sizes]
+        command = [*WORKERS[self.language], self.client, address, *sizes]
         run = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=TIMEOUT_SECS)
         if run.returncode != 0:
             raise SystemExit(f"{self.language}, {self.name}: worker exited with status {run.returncode}")
@@ -48,7 +59,7 @@ class Contender:
         return report
 
 
-#: Three groups, each starting with Ticketing: in memory, on disk, and Node.js.
+#: Each group starts with Ticketing: Python in memory, Python on disk, and the other languages.
 CONTENDERS = [
     Contender("Ticketing", "Python", "Ticketing", "ticketing"),
     Contender("redis-py, `Lock`", "Python", "Redis", "redis_py"),
@@ -61,6 +72,11 @@ CONTENDERS = [
     Contender("Ticketing", "Node", "Ticketing", "ticketing"),
     Contender("redlock, one Redis", "Node", "Redis", "redlock"),
     Contender("redlock, `retryDelay: 1`", "Node", "Redis", "redlock_eager"),
+    Contender("Ticketing", "Go", "Ticketing", "ticketing"),
+    Contender("redsync, one Redis", "Go", "Redis", "redsync"),
+    Contender("redsync, 1 ms retry delay", "Go", "Redis", "redsync_eager"),
+    Contender("Ticketing", "Java", "Ticketing", "ticketing"),
+    Contender("Redisson, fair lock", "Java", "Redis", "redisson_fair"),
 ]
 
 
@@ -76,13 +92,6 @@ def between(kind: type[int] | type[float], minimum: float, maximum: float) -> Ca
     return number
 
 
-def has_node() -> bool:
-    if shutil.which("node") and (HERE / "node_modules").exists():
-        return True
-    print("skipping Node clients: install Node 20.9 or newer with npm, and run cargo xtask compare", file=sys.stderr)
-    return False
-
-
 def compare(contenders: list[Contender], rounds: int, sizes: list[str]) -> dict[Contender, list[dict[str, Any]]]:
     """Returns the measurements of each contender whose server is installed."""
     with servers.start(dict.fromkeys(each.system for each in contenders)) as addresses:
@@ -96,12 +105,12 @@ def compare(contenders: list[Contender], rounds: int, sizes: list[str]) -> dict[
 
 def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
     lines = [
-        f"| client | cycles/s, {tasks} locks | cycles/s, {keys} locks | median wait | p99 wait | max wait | oversamples by |",
+        f"| client | cycles/s, {tasks} locks | cycles/s, {keys} locks | median wait | p99 wait | max wait | overtaken by |",
         "|---|---|---|---|---|---|---|",
     ]
     for contender, row in rows.items():
         waits = [f"{wait:,.1f} ms" for wait in (row.median_wait_ms, row.p99_wait_ms, row.longest_wait_ms)]
-        cells = [f"{row.alone_per_sec:,.0f}", f"{row.contended_per_sec:,.0f}", *waits, f"{row.most_oversamples:,.0f}"]
+        cells = [f"{row.alone_per_sec:,.0f}", f"{row.contended_per_sec:,.0f}", *waits, f"{row.most_overtaken:,.0f}"]
         name = f"{contender.language}: {contender.name}"
         lines.append(f"| {'**' + name + '**' if contender.client == 'ticketing' else name} | {' | '.join(cells)} |")
     return "\n".join(lines)
@@ -127,10 +136,11 @@ def main() -> int:
     wanted = [each for each in CONTENDERS if not arguments.only or any(text in f"{each.language}: {each.name}" for text in arguments.only)]
     if not wanted:
         parser.error(f"no client matches --only {', '.join(map(repr, arguments.only))}")
-    if any(each.language == "Node" for each in wanted) and not has_node():
-        wanted = [each for each in wanted if each.language != "Node"]
-        if not wanted:
-            parser.error("no clients to run: the selected clients require Node and its npm packages")
+    for language in sorted({each.language for each in wanted} - WORKERS.keys()):
+        print(f"skipping {language} clients: install {TOOLCHAINS[language]}, and run cargo xtask compare", file=sys.stderr)
+    wanted = [each for each in wanted if each.language in WORKERS]
+    if not wanted:
+        parser.error("no clients to run: none of the required toolchains is installed")
     rounds, secs = (1, 0.1) if arguments.quick else (arguments.rounds, arguments.secs)
     sizes = [f"--tasks={arguments.tasks}", f"--keys={arguments.keys}", f"--secs={secs}"]
     reports = compare(wanted, rounds, sizes)

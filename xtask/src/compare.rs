@@ -2,20 +2,24 @@
 
 use std::env;
 use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
 use crate::python::Venv;
-use crate::{cargo, languages, node, paths};
+use crate::{cargo, go, java, languages, node, paths};
 
 /// Builds what the comparison needs, then replaces this process with it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let release = paths::target("release")?;
-    let has_node = node::require().is_ok();
+    let [has_node, has_go, has_java] = [node::require(), go::require(), java::require()].map(|it| it.is_ok());
     // One invocation, because separate ones would build the dependencies twice, with different features.
     let mut build = cargo::command(["build", "--release", "--package", "ticketing-server"]);
-    cargo::run(build.args(has_node.then_some("--package=ticketing-node")))?;
+    build
+        .args(has_node.then_some("--package=ticketing-node"))
+        .args(has_go.then_some("--package=ticketing-c"));
+    cargo::run(build.args(has_java.then_some("--package=ticketing-jni")))?;
 
     if has_node {
         languages::install_release_addon(&release)?;
@@ -27,10 +31,33 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     // Not `Venv::command`: paths in `args` are relative to the caller's directory.
     let mut compare = Command::new(venv.program("python"));
     compare.arg(paths::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
+    if has_go {
+        compare.env("COMPARE_GO_WORKER", build_go_worker(&release)?);
+    }
+    if has_java {
+        compare.env("COMPARE_JAVA_WORKER", build_java_worker(&release)?);
+    }
     let path = env::var_os("PATH").unwrap_or_default();
     compare.env("PATH", env::join_paths([release].into_iter().chain(env::split_paths(&path)))?);
     // With `exec`, the comparison handles Ctrl-C itself and determines the exit status.
     Err(compare.exec().into())
+}
+
+fn build_go_worker(libraries: &Path) -> Result<PathBuf> {
+    let worker = paths::target("go")?.join("compare-worker");
+    go::install_library(libraries)?;
+    // The tests' flags disable the optimizer.
+    cargo::run(go::command("bench/compare/go", &["build", "-o"])?.arg(&worker).env_remove("CGO_CFLAGS"))?;
+    Ok(worker)
+}
+
+fn build_java_worker(libraries: &Path) -> Result<PathBuf> {
+    let mut maven = java::maven()?;
+    // The last definition of a property overrides the earlier ones.
+    maven.arg(format!("-Dticketing.prebuilt={}", libraries.display()));
+    maven.args(["--quiet", "package", "-DskipTests"]);
+    cargo::run(maven.args(["-Pcompare", "--projects", ":compare-worker", "--also-make"]))?;
+    Ok(paths::root().join("bench/compare/java/target/worker.jar"))
 }
 
 /// Installs the other Node.js lock libraries, and links the SDK.

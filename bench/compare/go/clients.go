@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/go-redsync/redsync/v4"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/redis/go-redis/v9"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+// lease is the lease TTL and the wait timeout, both longer than any round.
+const lease = time.Minute
+
+// A client exits the process on any error.
+type client struct {
+	versions string
+	acquire  func(key string) (release func())
+}
+
+var clients = map[string]func(address string, tasks int) client{
+	"ticketing": connectTicketing,
+	"redsync":   func(address string, tasks int) client { return connectRedsync(address, tasks) },
+	"redsync_eager": func(address string, tasks int) client {
+		return connectRedsync(address, tasks, redsync.WithRetryDelay(time.Millisecond))
+	},
+}
+
+func connectTicketing(address string, _ int) client {
+	broker, err := ticketing.Connect(address)
+	check(err)
+	options := []ticketing.AcquireOption{ticketing.Wait(lease), ticketing.Lease(lease)}
+	return client{runtime.Version(), func(key string) func() {
+		ticket, err := broker.Acquire(context.Background(), key, options...)
+		check(err)
+		return func() { check(ticket.Release()) }
+	}}
+}
+
+func connectRedsync(address string, tasks int, options ...redsync.Option) client {
+	// With the default pool size, tasks would wait for a connection.
+	server := redis.NewClient(&redis.Options{Addr: address, PoolSize: tasks})
+	info, err := server.InfoMap(context.Background(), "server").Result()
+	check(err)
+	locks := redsync.New(goredis.NewPool(server))
+	// By default, an acquire fails after 32 attempts.
+	options = append(options, redsync.WithExpiry(lease), redsync.WithTries(math.MaxInt))
+	versions := "redsync " + moduleVersion("github.com/go-redsync/redsync/v4") + ", Redis " + info["Server"]["redis_version"]
+	return client{versions, func(key string) func() {
+		mutex := locks.NewMutex(key, options...)
+		check(mutex.Lock())
+		return func() {
+			_, err := mutex.Unlock()
+			check(err)
+		}
+	}}
+}
+
+func moduleVersion(path string) string {
+	if build, ok := debug.ReadBuildInfo(); ok {
+		for _, module := range build.Deps {
+			if module.Path == path {
+				return strings.TrimPrefix(module.Version, "v")
+			}
+		}
+	}
+	return "(unknown version)"
+}

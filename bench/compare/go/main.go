@@ -1,0 +1,95 @@
+// Goroutines acquire and release locks through one client: first one lock each, then shared locks.
+//
+//	compare-worker ticketing 127.0.0.1:5225 --tasks 64 --keys 4 --secs 1
+//
+// Prints one line of JSON, which `results.py` reads. `worker.py` does the same in Python.
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A key is one lock and its observations.
+type key struct {
+	name              string
+	arrivals, holders atomic.Int64
+
+	mu sync.Mutex
+	// In grant order: the arrival number, and the wait in microseconds.
+	served [][2]int64
+}
+
+// visit reports whether the task was the only holder.
+func (k *key) visit(c client) bool {
+	arrival, start := k.arrivals.Add(1)-1, time.Now()
+	release := c.acquire(k.name)
+	wait := time.Since(start)
+	isExclusive := k.holders.Add(1) == 1
+	k.mu.Lock()
+	k.served = append(k.served, [2]int64{arrival, wait.Microseconds()})
+	k.mu.Unlock()
+	// Yield, so that another task would enter if the lock allowed it.
+	runtime.Gosched()
+	k.holders.Add(-1)
+	release()
+	return isExclusive
+}
+
+// measure distributes the tasks over the keys and cycles for secs seconds.
+func measure(c client, tasks, keyCount int, secs float64) map[string]any {
+	keys := make([]key, keyCount)
+	for i := range keys {
+		keys[i].name, keys[i].served = fmt.Sprintf("compare-%d-%d", time.Now().UnixNano(), i), [][2]int64{}
+	}
+	end := time.Now().Add(time.Duration(secs * float64(time.Second)))
+	var cycles, violations atomic.Int64
+	var workers sync.WaitGroup
+	for task := range tasks {
+		workers.Go(func() {
+			// Every task visits once, even on a machine that is too busy to start it in time.
+			for {
+				if !keys[task%keyCount].visit(c) {
+					violations.Add(1)
+				}
+				if time.Now().After(end) {
+					return
+				}
+				cycles.Add(1)
+			}
+		})
+	}
+	workers.Wait()
+	served := make([][][2]int64, keyCount)
+	for i := range keys {
+		served[i] = keys[i].served
+	}
+	return map[string]any{"cycles_per_sec": float64(cycles.Load()) / secs, "served": served, "violations": violations.Load()}
+}
+
+func main() {
+	tasks, keys := flag.Int("tasks", 64, "concurrent tasks"), flag.Int("keys", 4, "locks in the contended workload")
+	secs := flag.Float64("secs", 1, "seconds per workload")
+	if len(os.Args) < 3 || clients[os.Args[1]] == nil || flag.CommandLine.Parse(os.Args[3:]) != nil || *keys < 1 || *tasks < 1 {
+		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S]")
+	}
+	c := clients[os.Args[1]](os.Args[2], *tasks)
+	// The first lock may have to connect.
+	c.acquire("compare-warm-up")()
+	alone := measure(c, *tasks, *tasks, *secs)
+	contended := measure(c, *tasks, *keys, *secs)
+	check(json.NewEncoder(os.Stdout).Encode(map[string]any{"versions": c.versions, "alone": alone, "contended": contended}))
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
