@@ -43,6 +43,10 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
       # Debian's Python: the builds of actions/setup-python need the glibc of the runner's Ubuntu.
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
       - uses: taiki-e/install-action@v2

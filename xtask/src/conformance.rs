@@ -7,12 +7,14 @@ use anyhow::Result;
 use crate::{cargo, paths};
 
 /// The runners of each language.
-const RUNNERS: [(&str, &[&str]); 5] = [
+const RUNNERS: [(&str, &[&str]); 7] = [
     ("rust", &["rust", "rust-blocking"]),
     ("c", &["c", "c-blocking", "c-queue"]),
     ("node", &["node"]),
     ("python", &["python", "python-blocking"]),
     ("ruby", &["ruby"]),
+    ("go", &["go"]),
+    ("java", &["java"]),
 ];
 
 /// Deletes earlier results, so that they cannot be mistaken for this run's.

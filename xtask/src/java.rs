@@ -38,9 +38,10 @@ pub(crate) fn check() -> Result<()> {
     cargo::run(maven()?.args(["--quiet", "spotless:check", "-Pfencing,spring,seat-sale,compare"]))
 }
 
-/// Runs the tests. The `package` phase makes them use the jar, with the native library in it.
+/// Runs the tests against the jar, with the native library in it. A lifecycle phase would recompile Kotlin while
+/// real-time tests run, so this names the goals, for every module except the parent.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(maven()?.arg("package"))
+    cargo::run(maven()?.args(["--projects", "!.", "jar:jar", "surefire:test"]))
 }
 
 /// [`prepare`] for the Spring Boot starter.

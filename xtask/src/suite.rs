@@ -8,7 +8,7 @@ use std::env;
 use anyhow::Result;
 use clap::Subcommand;
 
-use crate::{admin_api, cargo, demo, examples, fencing, node, python, status_page, uniffi};
+use crate::{admin_api, cargo, demo, examples, fencing, go, java, node, python, status_page, uniffi};
 
 /// Set while nextest runs, because all suites have been prepared by then.
 pub(crate) const PREPARED: &str = "XTASK_SUITES_PREPARED";
@@ -26,6 +26,18 @@ pub(crate) enum Suite {
     NodeStatic,
     /// Test the Ruby SDK.
     Ruby,
+    /// Test the Go SDK.
+    Go,
+    /// Lint and package the Go SDK.
+    GoStatic,
+    /// Test the Go integrations, and check a cluster with Porcupine.
+    GoIntegrations,
+    /// Test the Java and Kotlin SDKs.
+    Java,
+    /// Check the formatting of the Java sources.
+    JavaStatic,
+    /// Test the Spring Boot starter.
+    Spring,
     /// Test the status page in Chromium.
     StatusPage,
     /// Test real servers against docs/openapi.yaml.
@@ -39,11 +51,19 @@ pub(crate) enum Suite {
 }
 
 impl Suite {
-    pub(crate) const SDKS: [Self; 3] = [Self::Python, Self::Node, Self::Ruby];
+    pub(crate) const SDKS: [Self; 5] = [Self::Python, Self::Node, Self::Ruby, Self::Go, Self::Java];
     /// These run compilers, so they are scheduled apart from the real-time suites.
-    pub(crate) const STATIC: [Self; 2] = [Self::PythonStatic, Self::NodeStatic];
-    pub(crate) const OTHERS: [Self; 5] =
-        [Self::StatusPage, Self::AdminApi, Self::Fencing, Self::Examples, Self::SeatSale];
+    pub(crate) const STATIC: [Self; 4] =
+        [Self::PythonStatic, Self::NodeStatic, Self::GoStatic, Self::JavaStatic];
+    pub(crate) const OTHERS: [Self; 7] = [
+        Self::StatusPage,
+        Self::AdminApi,
+        Self::Fencing,
+        Self::Examples,
+        Self::SeatSale,
+        Self::GoIntegrations,
+        Self::Spring,
+    ];
 
     /// The name of its test in `tests/repository/suites.rs`.
     pub(crate) const fn name(self) -> &'static str {
@@ -53,6 +73,12 @@ impl Suite {
             Self::Node => "node",
             Self::NodeStatic => "node_static",
             Self::Ruby => "ruby",
+            Self::Go => "go",
+            Self::GoStatic => "go_static",
+            Self::GoIntegrations => "go_integrations",
+            Self::Java => "java",
+            Self::JavaStatic => "java_static",
+            Self::Spring => "spring",
             Self::StatusPage => "status_page",
             Self::AdminApi => "admin_api",
             Self::Fencing => "fencing",
@@ -67,10 +93,12 @@ impl Suite {
             Self::Python | Self::PythonStatic | Self::AdminApi => python::require(),
             Self::Node | Self::NodeStatic => node::require(),
             Self::Ruby => uniffi::require_ruby(),
+            Self::Go | Self::GoStatic | Self::GoIntegrations => go::require(),
+            Self::Java | Self::JavaStatic | Self::Spring => java::require(),
             Self::StatusPage => status_page::require(),
-            Self::Fencing => fencing::require(),
+            Self::Fencing => fencing::require().and(go::require()).and(java::require()),
             Self::Examples => examples::require(),
-            Self::SeatSale => demo::require(),
+            Self::SeatSale => demo::require().and(go::require()).and(java::require()),
         }
     }
 
@@ -80,6 +108,9 @@ impl Suite {
             Self::Python | Self::PythonStatic => python::prepare(),
             Self::Node | Self::NodeStatic => node::prepare(),
             Self::Ruby => uniffi::install_gem(),
+            Self::Go | Self::GoStatic | Self::GoIntegrations => go::prepare(),
+            Self::Java | Self::JavaStatic => java::prepare(),
+            Self::Spring => java::prepare_spring(),
             Self::StatusPage => status_page::prepare(),
             Self::AdminApi => admin_api::prepare(),
             Self::Fencing => fencing::prepare(),
@@ -101,6 +132,12 @@ impl Suite {
             Self::Node => node::test(),
             Self::NodeStatic => node::check(),
             Self::Ruby => uniffi::test_gem(),
+            Self::Go => go::test(),
+            Self::GoStatic => go::check(),
+            Self::GoIntegrations => go::test_integrations(),
+            Self::Java => java::test(),
+            Self::JavaStatic => java::check(),
+            Self::Spring => java::test_spring(),
             Self::StatusPage => status_page::test(),
             Self::AdminApi => admin_api::test(),
             Self::Fencing => fencing::test(),

@@ -26,6 +26,8 @@ pub(crate) const FOR_CI: Tools = &[
     ("cmake", "cmake"),
     ("ruby", "ruby"),
     (RUBY_FFI, "ruby-ffi"),
+    ("javac", "default-jdk-headless"),
+    ("mvn", "maven"),
     ("shellcheck", "shellcheck"),
 ];
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Tests that run every block of some languages on a page: the page, the languages and the test.
-const WHOLE: [(&str, &[&str], &str); 15] = [
+const WHOLE: &[(&str, &[&str], &str)] = &[
     ("README.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/alerts.md", &["sh"], "cli/tests/cli/manual.rs"),
     ("docs/c.md", &["c"], "bindings/c/tests/c/documents.rs"),
@@ -13,6 +13,28 @@ const WHOLE: [(&str, &[&str], &str); 15] = [
     ("docs/fencing.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/fencing.md", &["sql", "lua"], "bindings/python/tests/test_fencing_docs.py"),
     ("docs/fencing.md", &["ts"], "tests/fencing/node/fencing.test.mjs"),
+    ("docs/go.md", &["go", "sh"], "bindings/go/internal/installation/installation_test.go"),
+    ("docs/go-integrations.md", &["go"], "bindings/go/fencing/drivertest/example_test.go"),
+    (
+        "docs/java.md",
+        &["java", "xml"],
+        "bindings/java/tests/src/test/java/io/github/ticketinglock/DocsTest.java",
+    ),
+    (
+        "docs/java-integrations.md",
+        &["java"],
+        "bindings/java/fencing/src/test/java/io/github/ticketinglock/fencing/FencingTest.java",
+    ),
+    (
+        "docs/java-integrations.md",
+        &["java"],
+        "bindings/java/spring-boot-starter/src/test/java/io/github/ticketinglock/spring/PackagedApplicationTest.java",
+    ),
+    (
+        "docs/kotlin.md",
+        &["kotlin"],
+        "bindings/java/kotlin/src/test/kotlin/io/github/ticketinglock/coroutines/ManualTest.kt",
+    ),
     ("docs/languages.md", &["ruby"], "bindings/uniffi/ruby/test/test_docs.rb"),
     ("docs/node.md", &["js", "ts"], "bindings/node/test/docs.test.mjs"),
     ("docs/python.md", &["python"], "bindings/python/tests/test_docs.py"),
