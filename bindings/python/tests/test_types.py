@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 import ticketing
 
 PACKAGE = Path(__file__).resolve().parents[1]
@@ -28,6 +29,13 @@ def check(*command: str, cwd: Path = PACKAGE) -> None:
 
 def test_mypy_accepts_the_package_and_its_users() -> None:
     check("mypy")
+
+
+@pytest.mark.parametrize("directory", ["bench/compare", "examples/queue", "examples/seat-sale"])
+def test_mypy_accepts_the_scripts_that_ci_does_not_run(directory: str, tmp_path: Path) -> None:
+    scripts = PACKAGE.parents[1] / directory
+    options = ["--ignore-missing-imports", "--check-untyped-defs", f"--cache-dir={tmp_path}"]
+    check("mypy", *options, *(script.name for script in scripts.glob("*.py")), cwd=scripts)
 
 
 def test_stub_matches_the_extension_module() -> None:
