@@ -44,7 +44,7 @@ static void invalid_request_is_a_result(void)
         SQLITE "\"locks\":[]}",
         SQLITE "\"locks\":[{\"key\":\"k\",\"token\":7,\"domain\":" DOMAIN "}]}",
         SQLITE "\"locks\":[{\"key\":\"k\",\"token\":\"7\"}]}",
-        SQLITE LOCKS ",\"tabel\":\"fence\"}",
+        SQLITE LOCKS ",\"unknown\":\"fence\"}",
         SQLITE LOCKS ",\"table\":\"two words\"}",
         SQLITE LOCKS ",\"in_transaction\":\"false\"}",
         SQLITE LOCKS ",\"responses\":[[7]]}",
