@@ -212,6 +212,8 @@ use_local_url="s|https://github.com/ticketing-lock/ticketing|file://$pages|"
 
 unset "${!TICKETING_@}"
 export TICKETING_PROGRAMS=$bin_dir CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$pages/target}/install
+# Cargo assumes that a git checkout never changes, so it would reuse the crates of an earlier commit.
+rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/ticketing*
 # The documented commands select the release profile. Its `strip` setting is under test; the optimizer is not.
 export CARGO_PROFILE_RELEASE_{OPT_LEVEL=0,LTO=off,CODEGEN_UNITS=16}
 export PIP_NO_CACHE_DIR=1 NPM_CONFIG_{AUDIT,FUND}=false
