@@ -1,5 +1,15 @@
 # frozen_string_literal: true
 
+# With ffi 1.15, Ruby 3.1 crashes if a cached native thread expires while the process exits (Ruby bug 19580).
+# This hook runs after minitest's, and skips the interpreter's teardown.
+test_process = Process.pid
+at_exit do
+  next unless Process.pid == test_process && $!.is_a?(SystemExit)
+
+  $stdout.flush
+  exit!($!.status)
+end
+
 require 'minitest/autorun'
 require 'timeout'
 
