@@ -61,8 +61,9 @@ func do[T Ticket | Tickets](
 	if err := h.Enter(); err != nil {
 		return err
 	}
+	h.inDo = true
 	defer func() {
-		if failed := h.Exit(); failed != nil && h.reportRelease {
+		if failed := h.exit(true); failed != nil && h.reportRelease {
 			err = errors.Join(err, failed)
 		} else if failed != nil {
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)

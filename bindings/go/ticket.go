@@ -73,6 +73,7 @@ type holding struct {
 
 	mu     sync.Mutex // keeps blocks equal to the count in the library
 	blocks int
+	inDo   bool // one of the blocks belongs to Do
 }
 
 // leak identifies the locks of a ticket that was garbage-collected.
@@ -198,9 +199,18 @@ func (h *holding) Enter() error {
 }
 
 // Exit ends a block. The last one releases the lock like [Ticket.Release], or lets the lease expire after a loss.
-// It returns nil if the ticket was already released or detached.
-func (h *holding) Exit() error {
+// It returns nil if the ticket was already released or detached. Inside [Broker.Do], an Exit without an Enter fails
+// with [ErrInvalidInput].
+func (h *holding) Exit() error { return h.exit(false) }
+
+func (h *holding) exit(endsDo bool) error {
 	h.mu.Lock()
+	if endsDo {
+		h.inDo = false
+	} else if h.inDo && h.blocks == 1 {
+		h.mu.Unlock()
+		return invalid("Exit has no matching Enter: Do ends its own block")
+	}
 	h.blocks = max(h.blocks-1, 0)
 	if h.ended.Load() || h.blocks == 0 && !h.end() {
 		h.mu.Unlock()

@@ -105,6 +105,18 @@ func TestOnlyTheLastExitEndsTheTicket(t *testing.T) {
 	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
 }
 
+func TestExitCannotEndTheBlockOfDo(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	expect(t, broker.Do(t.Context(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		expect(t, errors.Join(ticket.Enter(), ticket.Exit()), nil)
+		expect(t, ticket.Exit(), ticketing.ErrInvalidInput)
+		expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+		return ctx.Err()
+	}, longLease), nil)
+	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+}
+
 func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)

@@ -8,7 +8,7 @@ import org.jspecify.annotations.Nullable;
  * @param address the address, as configured or as reported by a server
  * @param open whether a session is open
  * @param extension whether protocol extension 1 is in use
- * @param leads whether the node is the leader
+ * @param isLeader whether the node is the leader
  * @param node the node ID
  * @param domain the server's fencing domain
  * @param lastError why no session is open
@@ -17,7 +17,7 @@ public record ConnectionStatus(
         String address,
         boolean open,
         boolean extension,
-        @Nullable Boolean leads,
+        @Nullable Boolean isLeader,
         @Nullable Long node,
         @Nullable String domain,
         @Nullable String lastError) {

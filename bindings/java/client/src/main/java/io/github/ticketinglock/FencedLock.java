@@ -67,6 +67,10 @@ public final class FencedLock implements Lock {
             isLocked = enter(broker.attemptCall(key, options, wait).await(left));
             left = timeout - (System.nanoTime() - start);
         }
+        if (!isLocked) {
+            // The timeout can elapse before the core reports an outage, which must not look like contention.
+            broker.waitReady(Duration.ZERO);
+        }
         return isLocked;
     }
 
@@ -74,7 +78,8 @@ public final class FencedLock implements Lock {
      * Ends one hold, even if this method throws. The last one {@linkplain Ticket#close closes} the ticket.
      *
      * @throws IllegalMonitorStateException if this thread has no hold
-     * @throws TicketException {@code NOT_HELD} if the lease expired, so another client may have held the lock
+     * @throws TicketException {@code NOT_HELD} if the lease expired or the ticket was ended directly, so another client
+     *     may have held the lock
      */
     @Override
     public void unlock() {

@@ -45,6 +45,13 @@ public record Grant(
         return Native.call("format_grant", this).text();
     }
 
+    /** Shows the token and the owner as unsigned numbers, as every other client does. */
+    @Override
+    public String toString() {
+        return "Grant[key=%s, token=%s, owner=%s, domain=%s, remaining=%s]"
+                .formatted(key, Long.toUnsignedString(token), Long.toUnsignedString(owner), domain, remaining);
+    }
+
     static Grant read(Reply reply) {
         return new Grant(reply.text(), reply.number(), reply.number(), reply.optional(Reply::text), reply.duration());
     }

@@ -154,13 +154,15 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         return getClass().getSimpleName() + grants;
     }
 
-    void close(boolean throwIfExpired) {
+    void close(boolean throwIfNotHeld) {
         try {
             if (handle.disown()) {
                 context.run("exit", identity()).join();
+            } else if (throwIfNotHeld) {
+                checkHeld();
             }
         } catch (TicketException error) {
-            if (throwIfExpired && error.kind() == TicketException.Kind.NOT_HELD) {
+            if (throwIfNotHeld && error.kind() == TicketException.Kind.NOT_HELD) {
                 throw error;
             }
             Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());

@@ -156,7 +156,7 @@ final class ConformanceSession implements AutoCloseable {
         return broker.connections().stream()
                 .map(it -> {
                     Map<String, Object> status = fields("address", it.address(), "open", it.open());
-                    status.putAll(fields("extension", it.extension(), "leads", it.leads()));
+                    status.putAll(fields("extension", it.extension(), "leads", it.isLeader()));
                     status.putAll(fields("node", unsigned(it.node()), "last_error", it.lastError()));
                     return status;
                 })

@@ -17,11 +17,14 @@ import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.TicketException.LossReason;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -46,6 +49,28 @@ class FencedLockTest {
         }
         assertTrue(isFree(broker, "k"));
         assertThrows(IllegalMonitorStateException.class, lock::unlock);
+    }
+
+    @Test
+    void unlockReportsThatTheTicketHasEnded(TicketBroker broker) {
+        for (Consumer<Ticket> end : List.<Consumer<Ticket>>of(Ticket::close, Ticket::release, Ticket::detach)) {
+            FencedLock lock = broker.getLock("k");
+            lock.lock();
+            end.accept(lock.ticket());
+            assertFails(Kind.NOT_HELD, lock::unlock);
+            assertEquals(0, lock.getHoldCount());
+        }
+    }
+
+    @Test
+    void outageIsNotReportedAsContention() throws Exception {
+        // This listener never sends a greeting.
+        try (ServerSocket silent = new ServerSocket(0, 8, InetAddress.getByName("127.0.0.1"));
+                TicketBroker broker = TicketBroker.connect("127.0.0.1:" + silent.getLocalPort())) {
+            FencedLock lock = broker.getLock("k");
+            assertFails(Kind.NOT_CONNECTED, () -> lock.tryLock(1500, TimeUnit.MILLISECONDS));
+            assertFails(Kind.NOT_CONNECTED, () -> lock.tryLock(1, TimeUnit.MILLISECONDS));
+        }
     }
 
     @Test

@@ -8,6 +8,7 @@ import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.Tickets
 import java.util.Optional
 import java.util.concurrent.CompletableFuture
+import java.util.concurrent.ConcurrentHashMap
 import kotlin.jvm.optionals.getOrNull
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineScope
@@ -56,14 +57,30 @@ public suspend fun <T> TicketBroker.tryWithLock(
 
 /**
  * Like [TicketBroker.withLock], for a pending call such as [TicketBroker.adoptAsync]. Takes ownership of its result.
+ *
+ * @throws IllegalStateException if another call already owns the result
  */
 public suspend fun <H : LockHandle, T> CompletableFuture<H>.withLock(block: suspend CoroutineScope.(H) -> T): T =
-    hold(awaitOrAbandon { it }, block)
+    owning {
+        hold(awaitOrAbandon { it }, block)
+    }
 
 /** Like [withLock], for a call such as [TicketException.verifyAsync]. Returns null if the lock was not acquired. */
 public suspend fun <T> CompletableFuture<Optional<Ticket>>.withLockOrNull(
     block: suspend CoroutineScope.(Ticket) -> T
-): T? = awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) }
+): T? = owning { awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) } }
+
+private val owned = ConcurrentHashMap.newKeySet<CompletableFuture<*>>()
+
+/** A second owner would release the locks while the block of the first is still running. */
+private inline fun <T> CompletableFuture<*>.owning(action: () -> T): T {
+    check(owned.add(this)) { "this future is already used by another withLock; acquire the lock again" }
+    try {
+        return action()
+    } finally {
+        owned.remove(this)
+    }
+}
 
 private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> LockHandle?): R =
     try {

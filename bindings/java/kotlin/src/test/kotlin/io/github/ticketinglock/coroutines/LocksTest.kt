@@ -55,6 +55,21 @@ class LocksTest {
     }
 
     @Test
+    fun `a second block on one future is rejected and does not release the lock`(broker: TicketBroker) = runBlocking {
+        val acquire = broker.acquireAsync("a", LONG)
+        acquire.withLock {
+            assertThrows<IllegalStateException> { acquire.withLock {} }
+            assertFalse(broker.isFree("a"))
+        }
+        val attempt = broker.tryAcquireAsync("a", LONG)
+        attempt.withLockOrNull {
+            assertThrows<IllegalStateException> { attempt.withLockOrNull {} }
+            assertFalse(broker.isFree("a"))
+        }
+        assertTrue(broker.isFree("a"))
+    }
+
+    @Test
     fun `cancellation leaves the queue`(broker: TicketBroker) = runBlocking {
         broker.withLock("a", LONG) {
             val waiter = launch { broker.withLock(listOf("a", "b"), LONG) { error("must not run") } }
