@@ -32,9 +32,7 @@ func TestInvalidConfiguration(t *testing.T) {
 	for _, config := range []ticketing.TLSConfig{{CAFile: t.TempDir() + "/missing.pem"}, {CAPEM: []byte{}}} {
 		expect(t, errorOf(ticketing.Connect(address, ticketing.WithTLS(config))), ticketing.ErrTLS)
 	}
-	if countDescriptors() > descriptors {
-		t.Error("a failed Connect left descriptors open")
-	}
+	eventually(t, "the failed calls have closed their descriptors", func() bool { return countDescriptors() <= descriptors })
 }
 
 func TestInvalidArguments(t *testing.T) {

@@ -34,6 +34,8 @@ func TestMain(m *testing.M) {
 	}
 	defer server.Stop()
 	os.Setenv("TICKETING_SERVERS", server.Address)
+	// Tests count descriptors. In a workspace build, tokio's signal driver keeps a socket pair from the first client on.
+	must(ticketing.Connect(server.Address)).Close()
 	m.Run()
 }
 
