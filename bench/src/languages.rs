@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
 use crate::figures::median;
@@ -13,14 +13,14 @@ use crate::stage::Stage;
 
 const WORKLOADS: [&str; 2] = ["contended", "own-key"];
 
-/// The number of rounds is capped, because there are many clients.
-const MAX_ROUNDS: u32 = 7;
-
 /// The cycles are multiplied by this, so that JIT warm-up, which is included, does not dominate.
 const LONGER: u64 = 5;
 
 /// The cap on Python's throughput target.
 const PYTHON_RATE: f64 = 35_000.0;
+
+/// The percentage of its baseline's throughput that a client must keep.
+const BASELINE_SHARE: f64 = 95.0;
 
 /// A program that runs a workload and prints its [`Pace`], like `ticketing bench --json`.
 #[derive(Debug, Deserialize)]
@@ -30,6 +30,8 @@ pub(crate) struct Client {
     /// The program and its arguments, with the placeholders `{server}`, `{echo}`, `{workload}` and
     /// `{cycles}`.
     command: Vec<String>,
+    /// The name of another client to compare with, such as an earlier release of the same SDK.
+    baseline: Option<String>,
 }
 
 /// The throughput that a client reports.
@@ -47,12 +49,13 @@ struct Servers {
 /// Reads a JSON list of clients.
 pub(crate) fn read(file: &Path) -> Result<Vec<Client>> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("{} is not a list of clients", file.display()))
-}
-
-/// The number of progress steps of [`measure`].
-pub(crate) fn steps(rounds: u32) -> u32 {
-    2 * rounds.min(MAX_ROUNDS)
+    let clients: Vec<Client> = serde_json::from_str(&text)
+        .with_context(|| format!("{} is not a list of clients", file.display()))?;
+    for name in clients.iter().filter_map(|client| client.baseline.as_ref()) {
+        let is_listed = clients.iter().any(|client| client.name == *name);
+        ensure!(is_listed, "{}: the baseline {name:?} is not the name of a client", file.display());
+    }
+    Ok(clients)
 }
 
 /// Nothing is pinned, because an SDK has the core's thread in addition to the language's threads.
@@ -69,27 +72,34 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
         let own = ["--server", &servers.server, "--json", "bench", workload, "--cycles", &cycles];
         let mut rust: Vec<f64> = Vec::new();
         let mut runs: Vec<Vec<f64>> = clients.iter().map(|_| Vec::new()).collect();
-        for _ in 0..stage.plan.rounds.min(MAX_ROUNDS) {
+        for round in 0..stage.plan.language_rounds {
             stage.step("languages: SDKs vs. Rust client");
             rust.push(process::json::<Pace>(&stage.ticketing, &own)?.cycles_per_sec);
-            for (client, runs) in clients.iter().zip(&mut runs) {
+            let mut order: Vec<_> = clients.iter().zip(&mut runs).collect();
+            // Reversed in every other round, so that no client always follows the same one.
+            if round % 2 == 1 {
+                order.reverse();
+            }
+            for (client, runs) in order {
                 runs.push(client.run(&servers, workload, &cycles)?);
             }
         }
         let pace = median(rust.clone());
         findings.push(Finding::new(format!("{workload} throughput: Rust"), pace, "/s", Target::None));
-        for (client, runs) in clients.iter().zip(runs) {
-            let ratios = runs.iter().zip(&rust).map(|(run, rust)| run / rust);
-            let share = 100.0 * median(ratios.collect());
-            let (rate, target) = client.targets(pace);
-            let name = &client.name;
-            findings.push(Finding::new(format!("{workload} throughput: {name}"), median(runs), "/s", rate));
-            findings.push(Finding::new(
-                format!("{workload} throughput vs. Rust: {name}"),
-                share,
-                "%",
-                target,
-            ));
+        for (client, rates) in clients.iter().zip(&runs) {
+            let (name, (rate_target, share_target)) = (&client.name, client.targets(pace));
+            let title = format!("{workload} throughput: {name}");
+            findings.push(Finding::new(title, median(rates.clone()), "/s", rate_target));
+            let mut compare = |other: &str, others: &[f64], target| {
+                let ratios = rates.iter().zip(others).map(|(rate, other)| rate / other);
+                let title = format!("{workload} throughput vs. {other}: {name}");
+                findings.push(Finding::new(title, 100.0 * median(ratios.collect()), "%", target));
+            };
+            compare("Rust", &rust, share_target);
+            let is_baseline = |other: &Client| client.baseline.as_ref() == Some(&other.name);
+            if let Some(index) = clients.iter().position(is_baseline) {
+                compare("baseline", &runs[index], Target::AtLeast(BASELINE_SHARE));
+            }
         }
     }
     Ok(findings)

@@ -157,7 +157,7 @@ impl Part {
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
             Self::Growth => scale::growth::steps(plan.rounds),
-            Self::Languages => languages::steps(plan.rounds),
+            Self::Languages => 2 * plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
         }
     }
@@ -220,7 +220,9 @@ fn main() -> Result<ExitCode> {
 fn measure(run: &Run) -> Result<ExitCode> {
     ensure!(!cfg!(debug_assertions), "debug builds are not representative: add --release");
     let mut plan = if run.quick { Plan::QUICK } else { Plan::FULL };
-    plan.rounds = run.rounds.unwrap_or(plan.rounds);
+    if let Some(rounds) = run.rounds {
+        (plan.rounds, plan.language_rounds) = (rounds, rounds);
+    }
     if let Some(cycles) = run.cycles {
         (plan.cycles, plan.sequential_cycles) = (cycles, cycles);
     }
