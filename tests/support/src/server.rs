@@ -8,7 +8,7 @@ use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::{Identity, TIMEOUT, Usage, binary, free_addr, wait_until};
 
@@ -246,10 +246,18 @@ impl Server {
         }
     }
 
-    /// Sends a signal to the server.
+    /// Sends a signal to the server. For SIGSTOP, waits until the process has stopped.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("a running server");
+        if signal == Signal::STOP {
+            // The other threads keep serving requests until the thread that receives the signal is scheduled.
+            let states = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+            let options = states | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+            wait_until("the server to stop", TIMEOUT, || {
+                waitid(WaitId::Pid(self.pid()), options).expect("the state of the server process").is_some()
+            });
+        }
     }
 
     /// Waits until the server has exited and its whole log has been read.
