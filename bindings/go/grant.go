@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -41,51 +40,15 @@ func (g Grant) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON requires only "key" and "token", and ignores unknown fields. It fails with [ErrInvalidInput].
 func (g *Grant) UnmarshalJSON(data []byte) error {
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(data, &fields) != nil {
-		return invalid("invalid grant: expected a JSON object with `key` and `token`")
-	}
-	if fields == nil {
+	if string(data) == "null" {
 		return nil // By convention, null leaves a value unchanged.
 	}
-	var parsed Grant
-	var seconds float64
-	for _, field := range []struct {
-		name, expected string
-		target         any
-		required       bool
-	}{
-		{"key", "a string", &parsed.Key, true},
-		{"token", "a decimal string of 64 bits", (*decimal)(&parsed.Token), true},
-		{"owner", "a decimal string of 64 bits", (*decimal)(&parsed.Owner), false},
-		{"domain", "a string", &parsed.Domain, false},
-		{"remaining", "a number of seconds", &seconds, false},
-	} {
-		value := fields[field.name]
-		if value == nil || string(value) == "null" {
-			if field.required {
-				return invalid("invalid grant: `%s` is missing", field.name)
-			}
-		} else if json.Unmarshal(value, field.target) != nil {
-			return invalid("invalid grant: `%s` must be %s", field.name, field.expected)
-		}
+	parsed, err := native.ParseGrant(data)
+	if err != nil {
+		return invalid("%v", err)
 	}
-	parsed.Remaining = time.Duration(seconds * float64(time.Second))
-	*g = parsed
+	*g = Grant(parsed)
 	return nil
-}
-
-// decimal is an integer that JSON holds as a string or as a number.
-type decimal uint64
-
-func (d *decimal) UnmarshalJSON(data []byte) error {
-	var number json.Number
-	if err := json.Unmarshal(data, &number); err != nil {
-		return err
-	}
-	value, err := strconv.ParseUint(string(number), 10, 64)
-	*d = decimal(value)
-	return err
 }
 
 // Adopt takes over a detached lock, whichever client or language acquired it. The server confirms the grant by

@@ -2,6 +2,7 @@ package ticketing_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -69,6 +70,25 @@ func TestInvalidArguments(t *testing.T) {
 	}
 	expect(t, ticket.Release(), nil)
 	expect(t, must(broker.TryAcquire(ctx, "key")).Release(), nil)
+}
+
+func TestInvalidGrantJSON(t *testing.T) {
+	t.Parallel()
+	original := ticketing.Grant{Key: "key", Token: 7}
+	for text, words := range map[string]string{
+		`{"key":"k"}`:                               "`token` is missing",
+		`{"key":"\ud800","token":"1"}`:              "not valid JSON",
+		"{\"key\":\"\xff\",\"token\":1}":            "UTF-8",
+		`{"key":"k","token":"1","domain":"x"}`:      "`domain`",
+		`{"key":"k","token":"1","remaining":1e300}`: "`remaining`",
+	} {
+		grant := original
+		expect(t, json.Unmarshal([]byte(text), &grant), ticketing.ErrInvalidInput, words)
+		expect(t, json.Unmarshal([]byte("null"), &grant), nil)
+		if grant != original {
+			t.Errorf("%s changed the grant to %+v", text, grant)
+		}
+	}
 }
 
 func TestUseAfterRelease(t *testing.T) {

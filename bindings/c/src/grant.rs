@@ -164,6 +164,20 @@ pub unsafe extern "C" fn ticketing_grants_to_json(
     guarded(|| write_string((buffer, size, length), list))
 }
 
+/// Parses the JSON form of one grant into *grant. Only "key" and "token" are required. Returns
+/// TICKETING_INVALID_INPUT, with a message that names the invalid field, and leaves *grant unchanged.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_grant_from_json(
+    json: *const c_char,
+    json_len: usize,
+    grant: *mut Grant,
+) -> c_int {
+    guarded(|| {
+        let parsed = ticketing::Grant::from_json(&string(json, Some(json_len), MAX_BYTES, "json")?)?;
+        Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(&parsed)))
+    })
+}
+
 /// Maps any bytes to a valid key, the same in every language and version. A valid key (1 to 128
 /// bytes of UTF-8 without a space, CR or LF) is unchanged. Any other name becomes a readable prefix
 /// and a hash. The output is as for ticketing_connections; 129 bytes always suffice.

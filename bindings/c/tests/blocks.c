@@ -124,6 +124,11 @@ static void grant_as_json(void)
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_grant_to_json(&grant, NULL, 0, &length));
     OK(ticketing_grant_to_json(&grant, json, length + 1, &length));
     CHECK(strlen(json) == length && strstr(json, "{\"key\":\"a\\u0000b\"") == json);
+    OK(ticketing_grant_from_json(json, length, &adopted));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_grant_from_json(json, length - 1, &adopted));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_grant_from_json(NULL, length, &adopted));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_grant_from_json(json, length, NULL));
+    CHECK(adopted.token == grant.token && adopted.key_len == 3 && memcmp(adopted.key, "a\0b", 4) == 0);
     OK(ticketing_adopt(broker, json, length, 100, &ticket));
     /* The lock is detached again. */
     OK(ticketing_ticket_abandon(ticket));

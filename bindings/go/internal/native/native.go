@@ -1,6 +1,6 @@
 // Package native wraps the C ABI of the Rust client, and links its static library.
 //
-// A goroutine can change threads between two calls, so nothing here reads the ABI's thread-local error.
+// A goroutine can change threads between two calls, so requests return their errors as values.
 package native
 
 /*
@@ -18,6 +18,7 @@ import "C"
 
 import (
 	"encoding/hex"
+	"errors"
 	"runtime"
 	"time"
 	"unsafe"
@@ -256,12 +257,33 @@ func (t Ticket) Grants(count int, detach bool) []Grant {
 	}
 	grants := make([]Grant, count)
 	for i := range buffer {
-		from := &buffer[i]
-		grants[i] = decodeGrant(from.token, from.owner, from.has_domain, &from.domain)
-		grants[i].Key = C.GoStringN(&from.key[0], C.int(from.key_len))
-		grants[i].Remaining = time.Duration(float64(from.remaining) * float64(time.Second))
+		grants[i] = copyGrant(&buffer[i])
 	}
 	return grants
+}
+
+// ParseGrant parses the JSON form of a grant.
+func ParseGrant(json []byte) (Grant, error) {
+	defer leave(enter())
+	// The error message is thread-local.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var pinner runtime.Pinner
+	defer pinner.Unpin()
+	text, length := pinString(&pinner, string(json))
+	grant := C.ticketing_grant{size: C.sizeof_ticketing_grant}
+	if C.ticketing_grant_from_json(text, length, &grant) != C.TICKETING_OK {
+		return Grant{}, errors.New(C.GoString(C.ticketing_last_message()))
+	}
+	return copyGrant(&grant), nil
+}
+
+func copyGrant(from *C.ticketing_grant) Grant {
+	const maxSeconds = 1e9 // fits in a time.Duration
+	grant := decodeGrant(from.token, from.owner, from.has_domain, &from.domain)
+	grant.Key = C.GoStringN(&from.key[0], C.int(from.key_len))
+	grant.Remaining = time.Duration(min(float64(from.remaining), maxSeconds) * float64(time.Second))
+	return grant
 }
 
 // KeyFor maps a name to a valid key. It fails only if the name exceeds the ABI's length limit.
