@@ -31,8 +31,27 @@ impl Extensions {
     pub const PLACES: Self = Self(3);
     /// Extension 3 (lease renewal) and extension 1, which it requires.
     pub const RENEWALS: Self = Self(5);
-    /// Every extension that this crate supports.
+    /// Extension 4 (shared locks and long waits) and extension 1, which it requires.
+    pub const SHARES: Self = Self(0b00_1001);
+    /// Extension 5 (leader election) and extensions 1, 3 and 4, which it requires.
+    pub const ELECTIONS: Self = Self(0b01_1101);
+    /// Extension 6 (revocation notices) and extension 1, which it requires.
+    pub const REVOCATIONS: Self = Self(0b10_0001);
+    /// Extensions 1 to 3: all that [`ToServer`](crate::ToServer) and [`ToClient`](crate::ToClient) decode.
     pub const ALL: Self = Self(7);
+    /// Every extension that this crate supports: all that [`Requests`](crate::Requests) and
+    /// [`Responses`](crate::Responses) decode. The set grows in later releases.
+    pub const SUPPORTED: Self = Self(0b11_1111);
+
+    /// Each extension with its prerequisites, in numerical order. Extension N is bit N - 1.
+    const EACH: [Self; 6] =
+        [Self::FIRST, Self::PLACES, Self::RENEWALS, Self::SHARES, Self::ELECTIONS, Self::REVOCATIONS];
+
+    /// Returns the union of the two sets.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
 
     /// Returns the intersection of the two sets.
     #[must_use]
@@ -46,26 +65,18 @@ impl Extensions {
         self.0 & others.0 == others.0
     }
 
-    /// Builds a set from announced extension numbers, ignoring those whose prerequisite is missing.
+    /// Builds a set from announced extension numbers (ASCII digits), ignoring those whose prerequisite is
+    /// missing.
     pub(crate) fn announced(numbers: impl Iterator<Item = u8>) -> Self {
-        let bits = numbers.fold(0, |bits, number| match number {
-            b'1' => bits | 1,
-            b'2' => bits | 2,
-            b'3' => bits | 4,
-            _ => bits,
-        });
-        if bits & 1 == 0 { Self::NONE } else { Self(bits) }
+        let known = numbers.filter(|number| (b'1'..=b'6').contains(number));
+        let announced = Self(known.fold(0, |bits, number| bits | (1 << (number - b'1'))));
+        Self::EACH.into_iter().filter(|&extension| announced.has(extension)).fold(Self::NONE, Self::union)
     }
 
     /// Returns the handshake fields that announce this set.
-    pub(crate) const fn fields(self) -> &'static str {
-        match self.0 {
-            0 => "",
-            1 => ";ext=1",
-            3 => ";ext=1;ext=2",
-            5 => ";ext=1;ext=3",
-            _ => ";ext=1;ext=2;ext=3",
-        }
+    pub(crate) fn fields(self) -> String {
+        let included = ('1'..='6').zip(Self::EACH).filter(|&(_, extension)| self.has(extension));
+        included.flat_map(|(number, _)| ";ext=".chars().chain([number])).collect()
     }
 
     pub(crate) const fn of(extension: Extension) -> Self {

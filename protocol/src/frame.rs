@@ -4,6 +4,7 @@
 //! 0x0A, so a decoder skips it by length before searching for the LF.
 
 use crate::key::Key;
+use crate::value::Value;
 
 /// A request, from client to server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +190,7 @@ pub(crate) fn one_number(out: &mut Vec<u8>, op: u8, number: u64, key: Key<'_>) {
     end(out, key.as_str());
 }
 
-fn two_numbers(out: &mut Vec<u8>, op: u8, first: u64, second: u64) {
+pub(crate) fn two_numbers(out: &mut Vec<u8>, op: u8, first: u64, second: u64) {
     out.push(op);
     out.extend_from_slice(&first.to_be_bytes());
     out.extend_from_slice(&second.to_be_bytes());
@@ -203,6 +204,16 @@ fn hint(out: &mut Vec<u8>, op: u8, address: &str) {
 
 pub(crate) fn end(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
+    out.push(b'\n');
+}
+
+/// Ends a frame with `key`, or `key SP value`.
+pub(crate) fn end_with_value(out: &mut Vec<u8>, key: Key<'_>, value: Option<Value<'_>>) {
+    out.extend_from_slice(key.as_bytes());
+    if let Some(value) = value {
+        out.push(b' ');
+        out.extend_from_slice(value.as_bytes());
+    }
     out.push(b'\n');
 }
 

@@ -137,7 +137,7 @@ impl<'a> Greeting<'a> {
         if let Some(run) = run {
             line += &format!(";run={run:08x}");
         }
-        line += extensions.fields();
+        line += &extensions.fields();
         if wants_introductions {
             line += WANTS_INTRODUCTIONS;
             // Only a cluster transfers leadership, and only extension 2 carries waiters across.
@@ -349,6 +349,22 @@ const fn is_value_byte(byte: u8) -> bool {
     byte.is_ascii_graphic() && byte != b';'
 }
 
+/// Returns the maximum length, excluding the LF, of a response that starts with `received`.
+///
+/// The fields that request extensions above 3 do not count toward [`MAX_RESPONSE_BYTES`], so that they do not
+/// shorten the client's name. A client sends them only to a server that offered them.
+///
+/// ```
+/// use ticketing_protocol::handshake::max_response_bytes;
+/// assert_eq!(max_response_bytes(b"digest;ext=1;ext=2;ext=3;name="), 128);
+/// assert_eq!(max_response_bytes(b"digest;ext=1;ext=4;ext=6;name="), 140);
+/// ```
+#[must_use]
+pub fn max_response_bytes(received: &[u8]) -> usize {
+    let requested = announced(received.split(|&byte| byte == b';').skip(1));
+    MAX_RESPONSE_BYTES + requested.fields().len() - requested.common(Extensions::ALL).fields().len()
+}
+
 /// The client's reply to the greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Response<'a> {
@@ -368,8 +384,9 @@ impl<'a> Response<'a> {
     /// # Errors
     /// Returns [`BadHandshake`] if the line is malformed. Use [`Response::proves`] to verify the digest.
     pub fn parse(line: &'a [u8]) -> Result<Self, BadHandshake> {
-        if line.len() > MAX_RESPONSE_BYTES {
-            return Err(BadHandshake::TooLong { max: MAX_RESPONSE_BYTES });
+        let max = max_response_bytes(line);
+        if line.len() > max {
+            return Err(BadHandshake::TooLong { max });
         }
         let (digest, fields) = line.split_at_checked(DIGEST_CHARS).ok_or(BadHandshake::BadResponse)?;
         let mut fields = fields.split(|&byte| byte == b';');
@@ -432,12 +449,12 @@ pub fn encode_response_wanting(
     out: &mut Vec<u8>,
 ) {
     const FIELD: &str = ";name=";
-    let mut line = digest(secret, nonce) + extensions.fields();
+    let mut line = digest(secret, nonce) + &extensions.fields();
     if let Some(prefix) = introduction.owner_prefix {
         line += &format!(";own={prefix:08x}");
     }
     let name = introduction.name.unwrap_or_default();
-    let room = MAX_RESPONSE_BYTES.saturating_sub(line.len() + FIELD.len());
+    let room = max_response_bytes(line.as_bytes()).saturating_sub(line.len() + FIELD.len());
     let mut sent_name = String::new();
     for character in name.chars().filter(|&character| !character.is_control() && character != ';') {
         if sent_name.len() + character.len_utf8() > room {
@@ -550,6 +567,31 @@ mod tests {
         assert_eq!(sent_name("\n;\u{1b}").as_deref(), None);
         assert_eq!(sent_name("a;b\nc d@\u{fc}").as_deref(), Some("abc d@\u{fc}"));
         assert_eq!(sent_name(&"\u{fc}".repeat(100)), Some("\u{fc}".repeat(24)));
+    }
+
+    #[test]
+    fn later_extensions_do_not_shorten_the_client_name() {
+        let name = "n".repeat(100);
+        let introduction = Introduction { name: Some(&name), owner_prefix: Some(42) };
+        let mut line = Vec::new();
+        encode_response_wanting(b"", "n", Extensions::SUPPORTED, introduction, &mut line);
+        let response = Response::parse(line.strip_suffix(b"\n").unwrap()).unwrap();
+        assert_eq!(response.extensions, Extensions::SUPPORTED);
+        assert_eq!(response.introduction.name, Some(&name[..48]));
+        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 146 }));
+    }
+
+    #[test]
+    fn extension_without_its_prerequisites_is_ignored() {
+        for (fields, expected) in [
+            (";ext=4;ext=5;ext=6", Extensions::NONE),
+            (";ext=1;ext=4;ext=5", Extensions::SHARES),
+            (";ext=1;ext=3;ext=5", Extensions::RENEWALS),
+            (";ext=5;ext=4;ext=3;ext=1", Extensions::ELECTIONS),
+            (";ext=1;ext=6;ext=7;ext=0", Extensions::REVOCATIONS),
+        ] {
+            assert_eq!(offered(format!("TICKETING/1{fields} n").as_bytes()), expected, "{fields}");
+        }
     }
 
     #[test]

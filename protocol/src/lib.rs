@@ -4,8 +4,10 @@
 //!
 //! * [`limits`]: the size limits and timeouts of the protocol.
 //! * [`Key`]: a validated lock name.
+//! * [`Value`]: the validated value of an elected leader.
 //! * [`ClientFrame`], [`ServerFrame`]: the frames of the base protocol and extension 1.
-//! * [`ClientMessage`], [`ServerMessage`]: the frames of all [extensions](Extensions).
+//! * [`ClientMessage`], [`ServerMessage`]: the frames up to extension 3.
+//! * [`RequestFrame`], [`ResponseFrame`]: the frames of all [extensions](Extensions).
 //! * [`Decoder`]: the incremental decoder. It yields the same frames however a stream is split.
 //!
 //! ```
@@ -26,6 +28,8 @@
 //! ```
 
 mod decode;
+mod direction;
+mod error;
 mod extensions;
 mod frame;
 pub mod handshake;
@@ -33,10 +37,18 @@ mod key;
 pub mod limits;
 mod message;
 mod reason;
+mod request;
+mod response;
+mod value;
 
-pub use decode::{ClientToServer, Decoder, Direction, Malformed, ServerToClient, ToClient, ToServer};
+pub use decode::Decoder;
+pub use direction::{ClientToServer, Direction, Requests, Responses, ServerToClient, ToClient, ToServer};
+pub use error::{DecodeError, Malformed};
 pub use extensions::{Extension, Extensions};
 pub use frame::{ClientFrame, ServerFrame};
 pub use key::{InvalidKey, Key};
 pub use message::{ClientMessage, ServerMessage};
-pub use reason::Reason;
+pub use reason::{ErrorReason, Reason};
+pub use request::RequestFrame;
+pub use response::{RejectCode, ResponseFrame};
+pub use value::{InvalidValue, Value};

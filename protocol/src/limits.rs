@@ -12,16 +12,24 @@ pub const MAX_FRAME_BYTES: usize = 192;
 /// The maximum length of a key.
 pub const MAX_KEY_BYTES: usize = 128;
 
+/// The maximum length of a key and its declared value together.
+pub const MAX_KEY_AND_VALUE_BYTES: usize = 160;
+
+/// The limit of a reader: the highest number of holders that an acquire can tolerate.
+pub const UNLIMITED_HOLDERS: u16 = u16::MAX;
+
 /// The leases that a server accepts, in seconds. Other values are rejected, never clamped.
 pub const LEASE_SECS: RangeInclusive<u8> = 1..=250;
 
-/// The longest wait of an acquire, in seconds. There is no unlimited wait.
+/// The longest wait of an acquire, in seconds. There is no unlimited wait; extension 4 can
+/// extend one repeatedly.
 pub const MAX_WAIT_SECS: u8 = 255;
 
 /// The maximum length of the server's greeting, excluding the LF.
 pub const MAX_GREETING_BYTES: usize = 256;
 
-/// The maximum length of the client's handshake response, excluding the LF.
+/// The maximum length of the client's handshake response, excluding the LF and the fields that request
+/// [extensions above 3](crate::handshake::max_response_bytes).
 pub const MAX_RESPONSE_BYTES: usize = 128;
 
 /// The maximum time from the first byte of a frame to its LF.

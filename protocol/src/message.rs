@@ -1,9 +1,9 @@
-//! The frames of all extensions: [`ClientFrame`] and [`ServerFrame`], plus those of extensions 2 and 3.
+//! The frames up to extension 3: [`ClientFrame`] and [`ServerFrame`], plus those of extensions 2 and 3.
 
 use crate::frame::{ClientFrame, ServerFrame, end, one_number};
 use crate::key::Key;
 
-/// A request of any extension, from client to server.
+/// A request up to extension 3, from client to server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientMessage<'a> {
     /// A frame of the base protocol or extension 1.
@@ -28,7 +28,7 @@ pub enum ClientMessage<'a> {
     },
 }
 
-/// A response or notification of any extension, from server to client.
+/// A response or notification up to extension 3, from server to client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerMessage<'a> {
     /// A frame of the base protocol or extension 1.

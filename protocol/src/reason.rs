@@ -75,6 +75,58 @@ impl fmt::Display for Reason {
     }
 }
 
+/// The reason in an `E` frame of any extension. Later extensions add variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorReason {
+    /// A reason of the base protocol.
+    Base(Reason),
+    /// Extension 4: a limit of 0 in `S`, or of 1 in `X`.
+    BadLimit,
+    /// Extension 5: the value of a `D` is not a valid [`Value`](crate::Value).
+    BadValue,
+}
+
+impl ErrorReason {
+    /// Every reason.
+    pub const ALL: &[Self] = &[
+        Self::Base(Reason::LineTooLong),
+        Self::Base(Reason::BadOp),
+        Self::Base(Reason::BadKey),
+        Self::Base(Reason::BadLease),
+        Self::Base(Reason::FrameTimeout),
+        Self::Base(Reason::AuthFailed),
+        Self::Base(Reason::TooManyConnections),
+        Self::Base(Reason::Overloaded),
+        Self::Base(Reason::NotActive),
+        Self::Base(Reason::ShuttingDown),
+        Self::BadLimit,
+        Self::BadValue,
+    ];
+
+    /// The text on the wire.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Base(reason) => reason.as_str(),
+            Self::BadLimit => "bad_limit",
+            Self::BadValue => "bad_value",
+        }
+    }
+}
+
+impl From<Reason> for ErrorReason {
+    fn from(reason: Reason) -> Self {
+        Self::Base(reason)
+    }
+}
+
+impl fmt::Display for ErrorReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,6 +135,7 @@ mod tests {
     fn every_reason_round_trips() {
         for reason in Reason::ALL {
             assert_eq!(Reason::parse(reason.as_str()), Some(reason));
+            assert!(ErrorReason::ALL.contains(&reason.into()), "{reason}");
         }
         assert_eq!(Reason::parse("from_the_future"), None);
     }

@@ -5,16 +5,17 @@
 
 use ticketing_protocol::handshake::{Domain, Greeting, Response, digest, encode_response};
 use ticketing_protocol::{ClientFrame, ClientMessage, ClientToServer, Decoder, Direction, Extensions};
+use ticketing_protocol::{DecodeError, RequestFrame, Requests, ResponseFrame, Responses};
 use ticketing_protocol::{Malformed, ServerFrame, ServerMessage, ServerToClient, ToClient, ToServer};
 
 /// Body of the target `decode_client`.
 pub fn decode_client(data: &[u8]) {
-    decode::<ToServer>(data);
+    decode::<Requests>(data);
 }
 
 /// Body of the target `decode_server`.
 pub fn decode_server(data: &[u8]) {
-    decode::<ToClient>(data);
+    decode::<Responses>(data);
 }
 
 /// The first byte configures the run: its low bits select the extensions, and the whole byte seeds
@@ -23,6 +24,7 @@ fn decode<D: Side>(data: &[u8]) {
     let Some((&how, stream)) = data.split_first() else { return };
     let extensions = match how & 3 {
         1 => Extensions::FIRST,
+        2 => Extensions::SUPPORTED,
         3 => Extensions::ALL,
         _ => Extensions::NONE,
     };
@@ -69,7 +71,7 @@ fn check_pieces<'a, D: Side>(
     for piece in pieces {
         let before = fed;
         fed += piece.len();
-        let outcome = decoder.feed(piece, |frame| frames.push(D::written(frame)));
+        let outcome = decoder.decode(piece, |frame| frames.push(D::written(frame)));
         match (outcome, expected.error) {
             (Ok(()), error) => {
                 assert!(error.is_none_or(|(_, at)| fed < at), "read past the expected error {error:?}");
@@ -87,9 +89,9 @@ fn check_pieces<'a, D: Side>(
     assert_eq!(frames, expected.frames);
 }
 
-fn assert_error_is_sticky<D: Side>(mut decoder: Decoder<D>, malformed: Malformed) {
+fn assert_error_is_sticky<D: Side>(mut decoder: Decoder<D>, malformed: DecodeError) {
     for more in [&b""[..], b"\n", b"R\0\0\0\0\0\0\0\x01k\n"] {
-        let again = decoder.feed(more, |_| panic!("frame decoded after an error"));
+        let again = decoder.decode(more, |_| panic!("frame decoded after an error"));
         assert_eq!(again, Err(malformed));
         assert!(!decoder.is_mid_frame());
     }
@@ -137,13 +139,18 @@ fn reference_decode<D: Side>(extensions: Extensions, stream: &[u8]) -> Reference
 }
 
 /// Returns the name of an error in the test vectors. A server sends the same name as its `E` reason.
-pub fn kind_of(malformed: Malformed) -> &'static str {
-    match malformed {
-        Malformed::LineTooLong => "line_too_long",
-        Malformed::BadOp(_) => "bad_op",
-        Malformed::BadKey(_) => "bad_key",
-        Malformed::BadLease(_) => "bad_lease",
-        Malformed::BadText(_) => "bad_text",
+pub fn kind_of(error: impl Into<DecodeError>) -> &'static str {
+    match error.into() {
+        DecodeError::Malformed(malformed) => match malformed {
+            Malformed::LineTooLong => "line_too_long",
+            Malformed::BadOp(_) => "bad_op",
+            Malformed::BadKey(_) => "bad_key",
+            Malformed::BadLease(_) => "bad_lease",
+            Malformed::BadText(_) => "bad_text",
+        },
+        DecodeError::BadLimit { .. } => "bad_limit",
+        DecodeError::BadValue(_) => "bad_value",
+        _ => panic!("the reference decoder does not know this error"),
     }
 }
 
@@ -163,8 +170,11 @@ const NONE: Extensions = Extensions::NONE;
 const FIRST: Extensions = Extensions::FIRST;
 const PLACES: Extensions = Extensions::PLACES;
 const RENEWALS: Extensions = Extensions::RENEWALS;
+const SHARES: Extensions = Extensions::SHARES;
+const ELECTIONS: Extensions = Extensions::ELECTIONS;
+const REVOCATIONS: Extensions = Extensions::REVOCATIONS;
 
-const REQUESTS: [(u8, usize, Extensions); 7] = [
+const REQUESTS: [(u8, usize, Extensions); 11] = [
     (b'A', 10, NONE),
     (b'R', 8, NONE),
     (b'C', 8, FIRST),
@@ -172,9 +182,13 @@ const REQUESTS: [(u8, usize, Extensions); 7] = [
     (b'V', 8, FIRST),
     (b'W', 9, PLACES),
     (b'K', 9, RENEWALS),
+    (b'S', 12, SHARES),
+    (b'X', 11, SHARES),
+    (b'D', 8, ELECTIONS),
+    (b'O', 17, ELECTIONS),
 ];
 
-const RESPONSES: [(u8, usize, Extensions); 13] = [
+const RESPONSES: [(u8, usize, Extensions); 19] = [
     (b'A', 16, NONE),
     (b'G', 20, FIRST),
     (b'T', 8, NONE),
@@ -188,10 +202,53 @@ const RESPONSES: [(u8, usize, Extensions); 13] = [
     (b'W', 8, PLACES),
     (b'U', 8, PLACES),
     (b'K', 12, RENEWALS),
+    (b'S', 32, SHARES),
+    (b'X', 16, SHARES),
+    (b'F', 10, SHARES),
+    (b'D', 8, ELECTIONS),
+    (b'O', 24, ELECTIONS),
+    (b'Z', 8, REVOCATIONS),
 ];
 
-impl Side for ToServer {
+impl Side for Requests {
     const OPS: &'static [(u8, usize, Extensions)] = &REQUESTS;
+
+    fn written(frame: RequestFrame<'_>) -> Vec<u8> {
+        let mut out = Vec::new();
+        frame.encode(&mut out);
+        out
+    }
+
+    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
+        match (op, header) {
+            (b'S', [_, 0 | 251..=255, ..]) => Some("bad_lease"),
+            (b'S', [.., 0, 0]) | (b'X', [.., 0, 1]) => Some("bad_limit"),
+            (b'D', _) => key_and_value_fault(text, "bad_value"),
+            _ => ToServer::fault(op, header, text),
+        }
+    }
+}
+
+impl Side for Responses {
+    const OPS: &'static [(u8, usize, Extensions)] = &RESPONSES;
+
+    fn written(frame: ResponseFrame<'_>) -> Vec<u8> {
+        let mut out = Vec::new();
+        frame.encode(&mut out);
+        out
+    }
+
+    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
+        match op {
+            b'O' if text.contains(&b' ') => key_and_value_fault(text, "bad_text"),
+            b'Z' => (!text.is_empty()).then_some("bad_text"),
+            _ => ToClient::fault(op, header, text),
+        }
+    }
+}
+
+impl Side for ToServer {
+    const OPS: &'static [(u8, usize, Extensions)] = REQUESTS.split_at(7).0;
 
     fn written(message: ClientMessage<'_>) -> Vec<u8> {
         let mut out = Vec::new();
@@ -208,7 +265,7 @@ impl Side for ToServer {
 }
 
 impl Side for ToClient {
-    const OPS: &'static [(u8, usize, Extensions)] = &RESPONSES;
+    const OPS: &'static [(u8, usize, Extensions)] = RESPONSES.split_at(13).0;
 
     fn written(message: ServerMessage<'_>) -> Vec<u8> {
         let mut out = Vec::new();
@@ -267,6 +324,15 @@ fn key_fault(text: &[u8]) -> Option<&'static str> {
     (!legal).then_some("bad_key")
 }
 
+/// Validates `key SP value`. `value_fault` is the error kind of a missing or invalid value.
+fn key_and_value_fault(text: &[u8], value_fault: &'static str) -> Option<&'static str> {
+    let (key, rest) = text.split_at(text.iter().take_while(|&&byte| byte != b' ').count());
+    let legal = rest.len() >= 2
+        && text.len() <= 161
+        && std::str::from_utf8(rest).is_ok_and(|value| !value.contains('\r'));
+    key_fault(key).or((!legal).then_some(value_fault))
+}
+
 /// Body of the target `handshake`: parses the input as a greeting and as a response.
 pub fn handshake(data: &[u8]) {
     greeting(data);
@@ -294,7 +360,8 @@ fn greeting(data: &[u8]) {
 fn response(data: &[u8]) {
     let nonce = "AAECAwQFBgcICQoLDA0ODw";
     if let Ok(response) = Response::parse(data) {
-        assert!(data.len() <= 128);
+        let later = [SHARES, ELECTIONS, REVOCATIONS].into_iter().filter(|&it| response.extensions.has(it));
+        assert!(data.len() <= 128 + later.count() * ";ext=N".len());
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
     }
     // Any bytes can be the secret. The correct digest verifies, and changing any character fails.

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use ticketing_protocol::{ClientFrame, ClientMessage, Extension, Key, ServerFrame, ServerMessage};
+use ticketing_protocol::{RejectCode, RequestFrame, ResponseFrame, Value};
 
 /// Reads one file of vectors.
 pub fn load<T: DeserializeOwned>(file: &str) -> T {
@@ -157,21 +158,23 @@ impl FromServer {
     }
 }
 
-/// The file of extension 2 or 3.
+/// The file of an extension above 1.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LaterExtension {
-    pub client_to_server: Vec<LaterVector>,
-    pub server_to_client: Vec<LaterVector>,
+    pub client_to_server: Vec<LaterVector<LaterRequest>>,
+    pub server_to_client: Vec<LaterVector<LaterResponse>>,
     pub malformed_to_server: Vec<MalformedVector>,
+    #[serde(default)]
+    pub malformed_to_client: Vec<MalformedVector>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LaterVector {
+pub struct LaterVector<F> {
     pub name: String,
     pub bytes: Hex,
-    pub frame: LaterFrame,
+    pub frame: F,
 }
 
 #[derive(Deserialize)]
@@ -183,40 +186,146 @@ pub struct MalformedVector {
     pub at: usize,
 }
 
-/// A frame of extension 2 or 3, in either direction.
+/// A request of an extension above 1.
 #[derive(Deserialize)]
 #[serde(tag = "op", deny_unknown_fields)]
-pub enum LaterFrame {
-    W { lease: Option<u8>, owner: Decimal, key: String },
-    U { owner: Decimal, key: String },
-    K { lease: Option<u8>, token: Decimal, ends_ms: Option<u32>, key: String },
+pub enum LaterRequest {
+    W { lease: u8, owner: Decimal, key: String },
+    K { lease: u8, token: Decimal, key: String },
+    S { wait: u8, lease: u8, owner: Decimal, limit: u16, key: String },
+    X { wait: u8, owner: Decimal, limit: u16, key: String },
+    D { token: Decimal, key: String, value: String },
+    O { wait: u8, id: Decimal, seen: Decimal, key: String },
 }
 
-impl LaterFrame {
-    pub fn request(&self) -> ClientMessage<'_> {
-        match self {
-            Self::W { lease: Some(lease), owner, key } => {
-                ClientMessage::Attach { lease: *lease, owner: owner.0, key: valid_key(key) }
+impl LaterRequest {
+    pub fn frame(&self) -> RequestFrame<'_> {
+        match *self {
+            Self::W { lease, owner, ref key } => {
+                ClientMessage::Attach { lease, owner: owner.0, key: valid_key(key) }.into()
             }
-            Self::K { lease: Some(lease), token, ends_ms: None, key } => {
-                ClientMessage::Renew { lease: *lease, token: token.0, key: valid_key(key) }
+            Self::K { lease, token, ref key } => {
+                ClientMessage::Renew { lease, token: token.0, key: valid_key(key) }.into()
             }
-            Self::W { .. } | Self::U { .. } | Self::K { .. } => panic!("not a client frame"),
+            Self::S { wait, lease, owner, limit, ref key } => {
+                RequestFrame::Acquire { wait, lease, owner: owner.0, limit, key: valid_key(key) }
+            }
+            Self::X { wait, owner, limit, ref key } => {
+                RequestFrame::ExtendWait { wait, owner: owner.0, limit, key: valid_key(key) }
+            }
+            Self::D { token, ref key, ref value } => {
+                RequestFrame::Declare { token: token.0, key: valid_key(key), value: valid_value(key, value) }
+            }
+            Self::O { wait, id, seen, ref key } => {
+                RequestFrame::Observe { wait, id: id.0, seen: seen.0, key: valid_key(key) }
+            }
         }
     }
+}
 
-    pub fn response(&self) -> ServerMessage<'_> {
-        match self {
-            Self::W { lease: None, owner, key } => {
-                ServerMessage::Elsewhere { owner: owner.0, key: valid_key(key) }
+/// A response or notification of an extension above 1.
+#[derive(Deserialize)]
+#[serde(tag = "op", deny_unknown_fields)]
+pub enum LaterResponse {
+    W {
+        owner: Decimal,
+        key: String,
+    },
+    U {
+        owner: Decimal,
+        key: String,
+    },
+    K {
+        token: Decimal,
+        ends_ms: u32,
+        key: String,
+    },
+    S {
+        token: Decimal,
+        owner: Decimal,
+        ends_ms: u32,
+        generation: Decimal,
+        slot: u16,
+        limit: u16,
+        key: String,
+    },
+    X {
+        owner: Decimal,
+        position: u32,
+        waiters: u32,
+        key: String,
+    },
+    F {
+        request: char,
+        code: u8,
+        id: Decimal,
+        key: String,
+    },
+    D {
+        token: Decimal,
+        key: String,
+    },
+    O {
+        id: Decimal,
+        token: Decimal,
+        holders: u32,
+        waiters: u32,
+        key: String,
+        value: Option<String>,
+    },
+    Z {
+        token: Decimal,
+    },
+}
+
+impl LaterResponse {
+    pub fn frame(&self) -> ResponseFrame<'_> {
+        match *self {
+            Self::W { owner, ref key } => {
+                ServerMessage::Elsewhere { owner: owner.0, key: valid_key(key) }.into()
             }
-            Self::U { owner, key } => ServerMessage::Unknown { owner: owner.0, key: valid_key(key) },
-            Self::K { lease: None, token, ends_ms: Some(ends_ms), key } => {
-                ServerMessage::Renewed { token: token.0, ends_ms: *ends_ms, key: valid_key(key) }
+            Self::U { owner, ref key } => {
+                ServerMessage::Unknown { owner: owner.0, key: valid_key(key) }.into()
             }
-            Self::W { .. } | Self::K { .. } => panic!("not a server frame"),
+            Self::K { token, ends_ms, ref key } => {
+                ServerMessage::Renewed { token: token.0, ends_ms, key: valid_key(key) }.into()
+            }
+            Self::S { token, owner, ends_ms, generation, slot, limit, ref key } => {
+                ResponseFrame::ShareGranted {
+                    token: token.0,
+                    owner: owner.0,
+                    ends_ms,
+                    generation: generation.0,
+                    slot,
+                    limit,
+                    key: valid_key(key),
+                }
+            }
+            Self::X { owner, position, waiters, ref key } => {
+                ResponseFrame::WaitExtended { owner: owner.0, position, waiters, key: valid_key(key) }
+            }
+            Self::F { request, code, id, ref key } => ResponseFrame::Rejected {
+                op: request.try_into().unwrap(),
+                code: RejectCode(code),
+                id: id.0,
+                key: valid_key(key),
+            },
+            Self::D { token, ref key } => ResponseFrame::Declared { token: token.0, key: valid_key(key) },
+            Self::O { id, token, holders, waiters, ref key, ref value } => ResponseFrame::Observed {
+                id: id.0,
+                token: token.0,
+                holders,
+                waiters,
+                key: valid_key(key),
+                value: value.as_ref().map(|value| valid_value(key, value)),
+            },
+            Self::Z { token } => ResponseFrame::Revoked { token: token.0 },
         }
     }
+}
+
+fn valid_value<'a>(key: &str, value: &'a str) -> Value<'a> {
+    Value::new(valid_key(key), value).expect("the vectors contain only valid values")
 }
 
 fn valid_key(key: &str) -> Key<'_> {

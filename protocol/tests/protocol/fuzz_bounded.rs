@@ -11,7 +11,9 @@ use std::{env, fs};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::common::{Frames, FromClient, FromServer, Handshake, Streams, load};
+use crate::common::{
+    Frames, FromClient, FromServer, Handshake, LaterExtension, LaterVector, MalformedVector, Streams, load,
+};
 use crate::fuzz;
 
 const MUTATIONS: usize = 50_000;
@@ -23,14 +25,18 @@ type Seeds = BTreeMap<String, Vec<u8>>;
 fn decode_client() {
     let frames: Frames<FromClient> = load("client_frames.json");
     let streams: Streams<FromClient> = load("client_streams.json");
-    run("decode_client", decoder_seeds(&frames, &streams), fuzz::decode_client);
+    let mut seeds = decoder_seeds(&frames, &streams);
+    seeds.extend(extension_seeds(|file| (file.client_to_server, file.malformed_to_server)));
+    run("decode_client", seeds, fuzz::decode_client);
 }
 
 #[test]
 fn decode_server() {
     let frames: Frames<FromServer> = load("server_frames.json");
     let streams: Streams<FromServer> = load("server_streams.json");
-    run("decode_server", decoder_seeds(&frames, &streams), fuzz::decode_server);
+    let mut seeds = decoder_seeds(&frames, &streams);
+    seeds.extend(extension_seeds(|file| (file.server_to_client, file.malformed_to_client)));
+    run("decode_server", seeds, fuzz::decode_server);
 }
 
 /// Returns a seed for every stream and for the plain frame of every op.
@@ -42,6 +48,23 @@ fn decoder_seeds<F>(frames: &Frames<F>, streams: &Streams<F>) -> Seeds {
         (name.clone(), [&[u8::from(extension)][..], bytes].concat())
     };
     frames.chain(streams).map(seed).collect()
+}
+
+/// Returns a seed for the plain frame of every op and for every malformed frame of the extensions above 1.
+fn extension_seeds<F>(
+    direction: impl Fn(LaterExtension) -> (Vec<LaterVector<F>>, Vec<MalformedVector>),
+) -> Seeds {
+    const EVERY_EXTENSION: u8 = 2;
+    let mut seeds = Seeds::new();
+    for number in 2..=6 {
+        let (valid, malformed) = direction(load(&format!("extension_{number}.json")));
+        let plain = valid.into_iter().filter(|vector| vector.name.ends_with("_plain"));
+        let malformed = malformed.into_iter().map(|vector| (vector.name, vector.bytes));
+        for (name, bytes) in plain.map(|vector| (vector.name, vector.bytes)).chain(malformed) {
+            seeds.insert(format!("extension_{number}_{name}"), [vec![EVERY_EXTENSION], bytes.0].concat());
+        }
+    }
+    seeds
 }
 
 #[test]

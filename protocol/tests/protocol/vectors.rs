@@ -7,10 +7,11 @@ use ticketing_protocol::handshake::{
     BadHandshake, Domain, Greeting, Response, digest, encode_response, nonce,
 };
 use ticketing_protocol::{ClientToServer, Decoder, Extension, Extensions, Malformed, Reason};
-use ticketing_protocol::{ServerToClient, ToClient, ToServer};
+use ticketing_protocol::{DecodeError, Requests, Responses, ServerToClient};
 
 use crate::common::{
-    Frames, FromClient, FromServer, Handshake, LaterExtension, StreamVector, Streams, extension, load,
+    Frames, FromClient, FromServer, Handshake, LaterExtension, MalformedVector, StreamVector, Streams,
+    extension, load,
 };
 use crate::fuzz::{Side, check_stream, kind_of};
 
@@ -66,31 +67,57 @@ fn assert_every_op<D: Side>(ops: impl Iterator<Item = u8>) {
 
 #[test]
 fn extension_2() {
-    check_later_extension("extension_2.json", Extensions::RENEWALS);
+    check_later_extension(2, Extensions::ELECTIONS.union(Extensions::REVOCATIONS));
 }
 
 #[test]
 fn extension_3() {
-    check_later_extension("extension_3.json", Extensions::PLACES);
+    check_later_extension(3, Extensions::PLACES.union(Extensions::SHARES).union(Extensions::REVOCATIONS));
+}
+
+#[test]
+fn extension_4() {
+    check_later_extension(4, Extensions::ALL.union(Extensions::REVOCATIONS));
+}
+
+#[test]
+fn extension_5() {
+    check_later_extension(5, Extensions::ALL.union(Extensions::SHARES).union(Extensions::REVOCATIONS));
+}
+
+#[test]
+fn extension_6() {
+    check_later_extension(6, Extensions::ALL.union(Extensions::ELECTIONS));
 }
 
 /// Checks the vectors of an extension, and that its ops are unknown if only `others` are enabled.
-fn check_later_extension(file: &str, others: Extensions) {
-    let file: LaterExtension = load(file);
+fn check_later_extension(number: u8, others: Extensions) {
+    let file: LaterExtension = load(&format!("extension_{number}.json"));
     for vector in &file.client_to_server {
-        check_later::<ToServer>(&vector.name, &vector.bytes.0, vector.frame.request(), others);
+        check_later::<Requests>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
     }
     for vector in &file.server_to_client {
-        check_later::<ToClient>(&vector.name, &vector.bytes.0, vector.frame.response(), others);
+        check_later::<Responses>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
     }
     for vector in &file.malformed_to_server {
-        let mut decoder = Decoder::<ToServer>::with(Extensions::ALL);
-        let error = (1..).zip(&vector.bytes.0).find_map(|(at, byte)| {
-            let outcome = decoder.feed(&[*byte], |_| panic!("{}: unexpected frame", vector.name));
-            outcome.err().map(|malformed| (kind_of(malformed), at))
-        });
-        assert_eq!(error, Some((vector.kind.as_str(), vector.at)), "{}", vector.name);
+        let reason = check_malformed::<Requests>(vector).reason();
+        assert_eq!(reason.as_str(), vector.kind, "{}: the reason of the E frame", vector.name);
     }
+    for vector in &file.malformed_to_client {
+        let error = check_malformed::<Responses>(vector);
+        assert!(matches!(error, DecodeError::Malformed(_)), "{}: `feed` loses nothing", vector.name);
+    }
+}
+
+fn check_malformed<D: Side>(vector: &MalformedVector) -> DecodeError {
+    let mut decoder = Decoder::<D>::with(Extensions::SUPPORTED);
+    let error = (1..).zip(&vector.bytes.0).find_map(|(at, byte)| {
+        let outcome = decoder.decode(&[*byte], |_| panic!("{}: unexpected frame", vector.name));
+        outcome.err().map(|error| (error, at))
+    });
+    let (error, at) = error.unwrap_or_else(|| panic!("{}: no error", vector.name));
+    assert_eq!((kind_of(error), at), (vector.kind.as_str(), vector.at), "{}", vector.name);
+    error
 }
 
 fn check_later<D: Side>(name: &str, bytes: &[u8], expected: D::Frame<'_>, others: Extensions)
@@ -100,7 +127,7 @@ where
     let expected_text = format!("{expected:?}");
     assert_eq!(D::written(expected), bytes, "{name}: written");
     let mut seen = Vec::new();
-    let mut decoder = Decoder::<D>::with(Extensions::ALL);
+    let mut decoder = Decoder::<D>::with(Extensions::SUPPORTED);
     let outcome = decoder.feed(bytes, |frame| seen.push(format!("{frame:?}")));
     assert_eq!((outcome, seen), (Ok(()), vec![expected_text]), "{name}: read");
     for extensions in [Extensions::NONE, Extensions::FIRST, others] {
@@ -108,7 +135,7 @@ where
         assert_eq!(outcome, Err(Malformed::BadOp(bytes[0])), "{name}: without the extension");
     }
     for cut in 0..=bytes.len() {
-        check_stream::<D>(Extensions::ALL, bytes, [cut]);
+        check_stream::<D>(Extensions::SUPPORTED, bytes, [cut]);
     }
 }
 

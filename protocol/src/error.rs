@@ -1,0 +1,81 @@
+//! Decoding errors.
+
+use crate::key::InvalidKey;
+use crate::limits::{LEASE_SECS, MAX_FRAME_BYTES};
+use crate::reason::{ErrorReason, Reason};
+use crate::value::InvalidValue;
+
+/// A decoding error. It is fatal to the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Malformed {
+    /// A frame is longer than 192 bytes.
+    #[error("frame exceeds {MAX_FRAME_BYTES} bytes")]
+    LineTooLong,
+    /// The op is not defined for this direction and the negotiated extensions.
+    #[error("unknown op {0:#04x}")]
+    BadOp(u8),
+    /// The key is invalid.
+    #[error("invalid key: {0}")]
+    BadKey(InvalidKey),
+    /// A lease outside 1 to 250 seconds.
+    #[error("invalid lease of {0} s: must be {start} to {end} s", start = LEASE_SECS.start(), end = LEASE_SECS.end())]
+    BadLease(u8),
+    /// The text of an `M`, `L`, `E`, `O` or `Z` frame is invalid.
+    #[error("invalid text in {0:?} frame")]
+    BadText(char),
+}
+
+impl Malformed {
+    /// Returns the reason that a server sends for this error.
+    #[must_use]
+    pub const fn reason(self) -> Reason {
+        match self {
+            Self::LineTooLong => Reason::LineTooLong,
+            // Only servers send text frames, so a server never decodes `BadText`.
+            Self::BadOp(_) | Self::BadText(_) => Reason::BadOp,
+            Self::BadKey(_) => Reason::BadKey,
+            Self::BadLease(_) => Reason::BadLease,
+        }
+    }
+}
+
+/// A decoding error of any extension. It is fatal to the connection. Later extensions add variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecodeError {
+    /// An error that is not specific to the requests of extensions 4 and 5.
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+    /// A limit of 0 in `S`, or of 1 in `X`.
+    #[error("invalid limit of {limit}: must be at least 1 in `S`, and not 1 in `X`")]
+    BadLimit {
+        /// The op of the request.
+        op: u8,
+        /// The limit.
+        limit: u16,
+    },
+    /// The value of a `D` request is invalid.
+    #[error("invalid value: {0}")]
+    BadValue(InvalidValue),
+}
+
+impl DecodeError {
+    /// Returns the reason that a server sends for this error.
+    #[must_use]
+    pub const fn reason(self) -> ErrorReason {
+        match self {
+            Self::Malformed(malformed) => ErrorReason::Base(malformed.reason()),
+            Self::BadLimit { .. } => ErrorReason::BadLimit,
+            Self::BadValue(_) => ErrorReason::BadValue,
+        }
+    }
+
+    /// Returns the closest [`Malformed`], which is exhaustive and cannot gain variants.
+    pub(crate) const fn to_malformed(self) -> Malformed {
+        match self {
+            Self::Malformed(malformed) => malformed,
+            Self::BadLimit { op, .. } => Malformed::BadOp(op),
+            Self::BadValue(_) => Malformed::BadText('D'),
+        }
+    }
+}
