@@ -25,6 +25,10 @@ impl<'a> Reader<'a> {
         self.take(1)?.first().copied()
     }
 
+    pub(crate) fn u16(&mut self) -> Option<u16> {
+        Some(u16::from_le_bytes(self.take(2)?.try_into().ok()?))
+    }
+
     pub(crate) fn u32(&mut self) -> Option<u32> {
         Some(u32::from_le_bytes(self.take(4)?.try_into().ok()?))
     }
@@ -38,12 +42,28 @@ impl<'a> Reader<'a> {
         self.take(usize::try_from(len).ok()?)
     }
 
+    /// Reads a declared value, which has a one-byte length prefix.
+    pub(crate) fn value(&mut self) -> Option<&'a [u8]> {
+        let len = self.u8()?;
+        self.take(usize::from(len))
+    }
+
     fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len)?;
         self.rest = rest;
         self.at += len;
         Some(taken)
     }
+}
+
+pub(crate) fn put_u16(out: &mut Vec<u8>, number: u16) {
+    out.extend_from_slice(&number.to_le_bytes());
+}
+
+pub(crate) fn put_value(out: &mut Vec<u8>, value: &[u8]) {
+    // The engine and the table reject longer values, so the length always fits.
+    out.push(u8::try_from(value.len()).unwrap_or(u8::MAX));
+    out.extend_from_slice(value);
 }
 
 pub(crate) fn put_u64(out: &mut Vec<u8>, number: u64) {

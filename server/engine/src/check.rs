@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::Limits;
+use crate::connections::ConnState;
 use crate::engine::{Engine, Mode};
+use crate::grant::GrantId;
 use crate::invariant::ensure;
 use crate::types::ConnId;
 
@@ -27,10 +29,12 @@ impl Engine {
         self.tombstones.check()?;
         self.pipeline.check()?;
         self.connections.check()?;
+        self.observers.check(|key| self.locks.leader_token(key))?;
 
         self.check_mode()?;
         self.check_grants()?;
         self.check_queues()?;
+        self.check_admissible()?;
         self.check_tombstones()?;
         self.check_connections()
     }
@@ -43,24 +47,35 @@ impl Engine {
             Mode::Retired => 0,
         };
         ensure(waits == may_wait, "only a serving engine has unreplicated waiters")?;
+        let max_observers = if self.mode == Mode::Serving { self.limits.observers as usize } else { 0 };
+        ensure(
+            self.observers.len() <= max_observers,
+            "only a serving engine has observers, up to the limit",
+        )?;
         let holds = self.locks.len() + self.leases.len() + self.tombstones.len() > 0;
         ensure(self.mode != Mode::Retired || !holds, "a retired engine holds nothing")
     }
 
-    /// Every held key has a running lease, or one that starts when its grant commits.
+    /// Every grant has a running lease, or one that starts when it commits.
     fn check_grants(&self) -> Result<(), &'static str> {
-        let uncommitted: BTreeSet<(u32, u64)> =
-            self.pipeline.uncommitted_grants().map(|(_, lock, token)| (lock, token)).collect();
+        let uncommitted: BTreeSet<(GrantId, u64)> =
+            self.pipeline.uncommitted_grants().map(|(_, id, token)| (id, token)).collect();
         let mut running = 0;
-        for (id, lock) in self.locks.iter() {
-            let is_issued = self.next_token.is_none_or(|next| lock.token < next);
-            ensure(lock.token > 0 && is_issued, "the next token exceeds all granted tokens")?;
-            ensure(!self.tombstones.contains(lock.owner, &lock.key), "no holder has a tombstone")?;
+        let grants =
+            self.locks.iter().flat_map(|(id, lock)| self.locks.grants_of(id).map(move |id| (id, lock)));
+        for (id, lock) in grants {
+            let grant = self.locks.grant(id).ok_or("each grant is found by its ID")?;
+            let is_issued = self.next_token.is_none_or(|next| grant.token < next);
+            ensure(grant.token > 0 && is_issued, "the next token exceeds all granted tokens")?;
+            ensure(!self.tombstones.contains(grant.owner, &lock.key), "no holder has a tombstone")?;
 
-            let is_uncommitted = uncommitted.contains(&(id, lock.token));
-            ensure(lock.lease.is_some() != is_uncommitted, "each grant has a lease once it has committed")?;
-            let timer = lock.lease.and_then(|timer| self.leases.get(timer));
-            ensure(lock.lease.is_none() || timer.is_some_and(|(_, &of)| of == id), "each lease has a timer")?;
+            let is_uncommitted = uncommitted.contains(&(id, grant.token));
+            ensure(grant.lease.is_some() != is_uncommitted, "each grant has a lease once it has committed")?;
+            let timer = grant.lease.and_then(|timer| self.leases.get(timer));
+            ensure(
+                grant.lease.is_none() || timer.is_some_and(|(_, &of)| of == id),
+                "each lease has a timer",
+            )?;
             running += usize::from(timer.is_some());
         }
         ensure(running == self.leases.len(), "each lease timer belongs to a current grant")
@@ -89,6 +104,14 @@ impl Engine {
         }
         ensure(queued == self.waiters.len(), "each waiter is in exactly one queue")?;
         ensure(queued <= self.limits.waiters as usize, "the number of waiters is within the limit")
+    }
+
+    /// No waiter that fits is overlooked, and none that does not fit is about to be admitted.
+    fn check_admissible(&self) -> Result<(), &'static str> {
+        let fitting = self.locks.iter().filter(|(_, lock)| self.head_fits(lock));
+        let fitting = fitting.filter_map(|(id, lock)| Some((lock.shared()?.occupancy.generation(), id)));
+        let fitting = fitting.collect::<BTreeSet<_>>();
+        ensure(fitting == self.admissible, "a key is marked for admission exactly if its first waiter fits")
     }
 
     /// Every tombstone has a running timer, or one that starts when it commits.
@@ -123,11 +146,15 @@ impl Engine {
             let waiters = self.waiters.check_list(id, connection.first_waiter)?;
             ensure(!connection.is_closed() || waiters == 0, "a closed connection has no waiters")?;
             listed += waiters as usize;
+            let observers = self.observers.of_connection(id).count();
+            let is_connected = connection.state == ConnState::Connected;
+            ensure(is_connected || observers == 0, "only an open connection has observers")?;
 
             // A retired engine does not update this count when a batch is lost.
             let in_flight = connection.in_flight;
-            let is_right = self.mode == Mode::Retired || in_flight == waiters + grants;
-            ensure(is_right, "in-flight acquires equal waiters plus uncommitted grants")?;
+            let is_right =
+                self.mode == Mode::Retired || in_flight as usize == (waiters + grants) as usize + observers;
+            ensure(is_right, "in-flight requests equal waiters, uncommitted grants and observers")?;
             let is_within = in_flight <= self.limits.in_flight_per_connection || connection.has_attached;
             ensure(is_within, "a connection has no more acquires in flight than the limit")?;
         }
@@ -170,17 +197,27 @@ mod tests {
 
     #[test]
     fn check_reports_each_injected_corruption() {
-        let corruptions: [(&str, Corruption); 11] = [
+        let corruptions: [(&str, Corruption); 15] = [
+            ("each key has a holder", |it| {
+                it.locks.insert(b"vacant");
+            }),
+            ("each value belongs to an exclusive grant", |it| it.locks.set_value(7, b"v")),
+            ("a key is marked for admission exactly if its first waiter fits", |it| {
+                it.admissible.insert((1, 0));
+            }),
+            ("the key of an outdated observer is marked as changed", |it| {
+                it.observers.insert((ConnId(1), 1), KEY, 7, SECOND, 9);
+            }),
             ("the next token exceeds all granted tokens", |it| it.next_token = Some(1)),
             ("no holder has a tombstone", |it| it.tombstones.insert(1, KEY)),
             ("each grant has a lease once it has committed", |it| {
-                it.locks.get_mut(0).unwrap().lease = None;
+                it.locks.grant_mut(GrantId::exclusive(0)).unwrap().lease = None;
             }),
             ("each lease has a timer", |it| {
                 it.leases.pop_due(u64::MAX).unwrap();
             }),
             ("each lease timer belongs to a current grant", |it| {
-                it.leases.set(0, 1, 7);
+                it.leases.set(0, 1, GrantId::exclusive(7));
             }),
             ("each waiter is in exactly one queue", |it| it.locks.get_mut(0).unwrap().queue = None),
             ("no queue is longer than its limit", |it| it.limits.waiters_per_key = 0),
@@ -189,7 +226,7 @@ mod tests {
             }),
             ("each tombstone has a timer once it has committed", |it| it.tombstones.insert(4, KEY)),
             ("a connection counts its pending responses", |it| it.connections.add_pending(ConnId(1))),
-            ("in-flight acquires equal waiters plus uncommitted grants", |it| {
+            ("in-flight requests equal waiters, uncommitted grants and observers", |it| {
                 it.connections.entry(ConnId(2)).in_flight += 1;
             }),
         ];

@@ -8,9 +8,10 @@ pub struct Limits {
     pub waiters_per_key: u32,
     /// The maximum number of waiters across all keys.
     pub waiters: u32,
-    /// The maximum number of held locks.
+    /// The maximum number of grants; each share counts. Waiters are admitted regardless of it, so
+    /// it can be exceeded by up to `waiters`.
     pub held: u32,
-    /// The maximum number of pending acquires per connection.
+    /// The maximum number of pending acquires and waiting observers per connection.
     pub in_flight_per_connection: u32,
     /// The maximum number of replicated queue entries. Further waiters are still queued, but lose
     /// their position on failover.
@@ -22,6 +23,11 @@ pub struct Limits {
     pub tombstones: u32,
     /// The maximum number of waits, leases and tombstones that one [`Tick`](crate::Input::Tick) expires.
     pub timers_per_tick: u32,
+    /// The maximum number of waiting observers.
+    pub observers: u32,
+    /// The maximum number of waiters that one input admits to shared keys, and of observers that it
+    /// notifies. The next input continues, and a [`Tick`](crate::Input::Tick) is due immediately.
+    pub wakeups_per_input: u32,
 }
 
 impl Limits {
@@ -42,6 +48,8 @@ impl Default for Limits {
             places_at_a_time: 1_790,
             tombstones: 100_000,
             timers_per_tick: 8_192,
+            observers: 100_000,
+            wakeups_per_input: 1_024,
         }
     }
 }
@@ -62,8 +70,12 @@ pub struct Config {
     /// The maximum hold time in seconds. Renewals and attaches do not extend a hold beyond it; the first
     /// lease is never shortened.
     pub max_hold_secs: u32,
+    /// Replaces `max_hold_secs` for a grant with a declared value. `u32::MAX` is unlimited.
+    pub max_leader_hold_secs: u32,
     /// Whether renewals are enabled; see [`Input::Renewals`](crate::Input::Renewals).
     pub renews: bool,
+    /// The initial value of [`Input::ExtendedRecords`](crate::Input::ExtendedRecords).
+    pub extended_records: bool,
 }
 
 impl Default for Config {
@@ -74,7 +86,9 @@ impl Default for Config {
             next_token: 1,
             place_grace_secs: 3,
             max_hold_secs: 86_400,
+            max_leader_hold_secs: u32::MAX,
             renews: true,
+            extended_records: false,
         }
     }
 }

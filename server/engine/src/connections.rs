@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use ticketing_timers::Timers;
 
+use crate::grant::GrantId;
 use crate::hash::Dense;
 use crate::invariant::ensure;
 use crate::types::{ConnId, Nanos};
@@ -14,7 +15,7 @@ pub(crate) const NONE: u32 = u32::MAX;
 /// A connection that has sent at least one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
-    /// Acquires that are queued, or granted and not committed.
+    /// Acquires that are queued, or granted and not committed, and waiting observers.
     pub(crate) in_flight: u32,
     /// Responses that have been decided but not yet sent.
     pending_responses: u32,
@@ -35,8 +36,8 @@ pub(crate) enum ConnState {
     Closed,
 }
 
-/// Grants that the client has not received, as a map from token to lock ID.
-pub(crate) type UnclaimedGrants = BTreeMap<u64, u32>;
+/// Grants that the client has not received, by token.
+pub(crate) type UnclaimedGrants = BTreeMap<u64, GrantId>;
 
 /// All connections, each from its first request until it is closed and has no pending responses.
 #[derive(Debug)]
@@ -87,7 +88,7 @@ impl Connections {
         self.by_id.entry(id).or_insert(new)
     }
 
-    /// Records that one acquire of the connection has completed, and returns the connection's state.
+    /// Records that one acquire or observer of the connection has completed, and returns its state.
     pub(crate) fn settle_acquire(&mut self, id: ConnId) -> ConnState {
         let Some(connection) = self.by_id.get_mut(&id) else { return ConnState::Closed };
         debug_assert!(connection.in_flight > 0, "more acquires completed than were in flight");

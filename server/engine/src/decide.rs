@@ -1,14 +1,17 @@
 //! Request handling. Requests are evaluated against the speculative state, in which everything
 //! proposed so far has been applied.
 
+use crate::admission::Admitted;
 use crate::config::Limits;
 use crate::connections::ConnState;
+use crate::election::Observation;
 use crate::engine::{Engine, Mode};
-use crate::lease::{ends_ms, seconds};
-use crate::locks::{Holder, Lock};
+use crate::extend::Extension;
+use crate::grant::Holder;
+use crate::locks::Lock;
 use crate::pipeline::CommitDependency;
 use crate::renew::Renewal;
-use crate::types::{Answer, ConnId, Effect, Nanos, Request, SECOND};
+use crate::types::{Answer, ConnId, Effect, Nanos, Rejection, Request, SECOND};
 use crate::waiters::{NewWaiter, ReattachingWaiter};
 
 impl Engine {
@@ -16,10 +19,18 @@ impl Engine {
         match request {
             Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place } => {
                 let new_waiter =
-                    NewWaiter { connection, owner, received, wait_secs, lease_secs, keeps_place };
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit: 0, keeps_place };
                 self.acquire(now, new_waiter, key);
             }
-            Request::Release { .. } | Request::Verify { .. } | Request::Renew { .. }
+            Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place } => {
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, keeps_place };
+                self.acquire_with_limit(now, new_waiter, key);
+            }
+            Request::Release { .. }
+            | Request::Verify { .. }
+            | Request::Renew { .. }
+            | Request::Declare { .. }
                 if self.mode == Mode::Retired =>
             {
                 self.answer(connection, Answer::NotLeader, CommitDependency::Independent);
@@ -35,23 +46,56 @@ impl Engine {
                 let reattaching = ReattachingWaiter { connection, owner, received, lease_secs };
                 self.attach(now, reattaching, key);
             }
+            Request::Extend { wait_secs, limit, owner, key, received } => {
+                self.extend(connection, Extension { owner, wait_secs, limit, received }, key);
+            }
+            Request::Declare { token, key, value } => self.declare(connection, token, key, value),
+            Request::Observe { wait_secs, id, seen, key, received } => {
+                self.observe(now, connection, Observation { id, seen, wait_secs, received }, key);
+            }
         }
     }
 
+    fn acquire_with_limit(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
+        let NewWaiter { connection, owner, limit, .. } = new_waiter;
+        // Only the leader knows whether the request is supported.
+        if self.mode != Mode::Retired && (!self.extended_records || limit == 0) {
+            let reason = if self.extended_records { Rejection::Conflict } else { Rejection::Unsupported };
+            let rejected = Answer::AcquireRejected { owner, reason, key };
+            return self.pipeline.answer_immediately(&mut self.connections, connection, rejected);
+        }
+        // Verify and attach identify a share by its owner, so an owner must not get two.
+        let is_present = |lock| {
+            self.locks.grant_of_owner(lock, owner).is_some()
+                || self.waiters.of_owner(owner, lock).next().is_some()
+        };
+        if limit > 1 && self.locks.find(key).is_some_and(is_present) {
+            return self.busy(connection, owner, key);
+        }
+        self.acquire(now, new_waiter, key);
+    }
+
     fn acquire(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
-        let NewWaiter { connection, owner, received, wait_secs, lease_secs, .. } = new_waiter;
+        let NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, .. } = new_waiter;
         if self.mode == Mode::Retired || self.tombstones.contains(owner, key) {
             return self.busy(connection, owner, key);
         }
         let held = self.locks.find(key);
-        if held.is_some() && wait_secs == 0 {
+        let fits = |lock: &Lock| lock.admits(limit) && (lock.waiters() == 0 || fault!(ReadersBarge));
+        let blocking = held.filter(|&lock| limit <= 1 || !self.locks.get(lock).is_some_and(fits));
+        if blocking.is_some() && wait_secs == 0 {
             return self.timed_out(connection, owner, key);
         }
         let in_flight = self.connections.get(connection).map_or(0, |connection| connection.in_flight);
-        if self.mode == Mode::Draining || in_flight >= self.limits.in_flight_per_connection {
+        // An exclusive waiter replaces a grant. A shared one may add a grant, and cannot be rejected then.
+        let adds_grant = blocking.is_none() || limit > 1;
+        if self.mode == Mode::Draining
+            || in_flight >= self.limits.in_flight_per_connection
+            || adds_grant && self.locks.grant_count() >= self.limits.held as usize
+        {
             return self.busy(connection, owner, key);
         }
-        if let Some(lock) = held {
+        if let Some(lock) = blocking {
             if self.is_queue_full(lock, owner) {
                 self.busy(connection, owner, key);
             } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
@@ -61,18 +105,11 @@ impl Engine {
             }
             return;
         }
-        let has_room = self.locks.len() < self.limits.held as usize;
-        let Some(token) = has_room.then(|| self.take_token()).flatten() else {
-            return self.busy(connection, owner, key);
-        };
-        let lock = self.locks.insert(key, Holder { connection, owner, token }, seconds(now), lease_secs);
+        let Some(token) = self.take_token() else { return self.busy(connection, owner, key) };
+        let lock = held.unwrap_or_else(|| self.locks.insert(key));
         self.connections.entry(connection).in_flight += 1;
-        self.stats.granted += 1;
-        self.pipeline.stage(Effect::Grant { key, owner, token, lease_secs });
-        let ends_ms = ends_ms(received, now, lease_secs);
-        let answer = Answer::Granted { token, owner, ends_ms, key };
-        let dependency = CommitDependency::Lease { lock, secs: lease_secs, was_replicated: false };
-        self.answer(connection, answer, dependency);
+        let holder = Holder { connection, owner, token };
+        self.grant(now, lock, Admitted { holder, lease_secs, limit, received, was_replicated: false });
     }
 
     fn is_queue_full(&self, lock: u32, owner: u64) -> bool {
@@ -83,21 +120,23 @@ impl Engine {
             || self.waiters.of_owner(owner, lock).nth(Limits::SAME_OWNER as usize - 1).is_some()
     }
 
-    pub(crate) fn join(&mut self, lock: u32, new_waiter: NewWaiter) {
-        let Some(held) = self.locks.get_mut(lock) else { return };
-        let queue = held.queue.get_or_insert_default();
-        self.waiters.insert(new_waiter, lock, &mut self.connections, |id| queue.push(id));
+    /// Appends a waiter to a key's queue and returns its ID.
+    pub(crate) fn join(&mut self, lock: u32, new_waiter: NewWaiter) -> Option<u32> {
+        let queue = self.locks.get_mut(lock)?.queue.get_or_insert_default();
+        Some(self.waiters.insert(new_waiter, lock, &mut self.connections, |id| queue.push(id)))
     }
 
     fn release(&mut self, now: Nanos, connection: ConnId, token: u64, key: &[u8]) {
-        let is_current = |&lock: &u32| {
-            fault!(ReleasesUnderAnyToken) || self.locks.get(lock).is_some_and(|it| it.token == token)
+        let found = if fault!(ReleasesUnderAnyToken) {
+            self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).next())
+        } else {
+            self.locks.find_grant(key, token)
         };
-        match self.locks.find(key).filter(is_current) {
-            Some(lock) => {
+        match found {
+            Some(id) => {
                 self.stats.released += 1;
                 self.answer(connection, Answer::Released { token, key }, CommitDependency::Commit);
-                self.end_grant(now, lock, false);
+                self.end_grant(now, id, false);
             }
             None if fault!(ConfirmsEveryRelease) => {
                 self.answer(connection, Answer::Released { token, key }, CommitDependency::Commit);
@@ -114,29 +153,34 @@ impl Engine {
         if let Some(lock) = self.locks.find(key) {
             self.reject_owner(lock, owner, key, Some(connection));
         }
+        if self.observers.key_of((connection, owner)) == Some(key) {
+            self.reject_observer((connection, owner));
+        }
     }
 
     fn queue_position(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         let lock = self.locks.find(key);
-        let queue = lock.and_then(|lock| self.locks.get(lock)).and_then(|lock| lock.queue.as_deref());
-        let (place, waiters) = match (lock, queue) {
-            (Some(lock), Some(queue)) => {
-                let position = self.waiters.of_owner(owner, lock).map(|(_, waiter)| waiter.position).min();
-                (position.map_or(0, |position| queue.ahead_of(position) + 1), queue.len())
-            }
-            _ => (0, 0),
-        };
+        let position =
+            lock.and_then(|lock| self.waiters.of_owner(owner, lock).map(|(_, it)| it.position).min());
+        let (place, waiters) = self.rank(lock, position);
         let answer = Answer::Place { owner, place, waiters, key };
         self.pipeline.answer_immediately(&mut self.connections, connection, answer);
     }
 
+    /// Returns the 1-based rank of a position in a lock's queue, or 0 for none, and the queue's length.
+    pub(crate) fn rank(&self, lock: Option<u32>, position: Option<u64>) -> (u32, u32) {
+        let Some(queue) = lock.and_then(|lock| self.locks.get(lock)?.queue.as_deref()) else { return (0, 0) };
+        (position.map_or(0, |position| queue.ahead_of(position) + 1), queue.len())
+    }
+
     fn verify(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         let held = self.locks.find(key);
-        let lock = held.and_then(|lock| self.locks.get_mut(lock));
-        if let Some(lock) = lock.filter(|lock| lock.owner == owner) {
-            lock.verified = !fault!(RevokesVerifiedGrants);
-            lock.connection = connection;
-            let answer = Answer::Verified { token: lock.token, owner, key };
+        if let Some(id) = held.and_then(|lock| self.locks.grant_of_owner(lock, owner))
+            && let Some(grant) = self.locks.grant_mut(id)
+        {
+            grant.verified = !fault!(RevokesVerifiedGrants);
+            grant.connection = connection;
+            let answer = Answer::Verified { token: grant.token, owner, share: self.locks.share(id), key };
             return self.answer(connection, answer, CommitDependency::Commit);
         }
         if let Some(lock) = held
@@ -174,8 +218,8 @@ impl Engine {
             return self.answer(connection, unknown, CommitDependency::Commit);
         };
 
-        if self.locks.get(lock).is_some_and(|lock| lock.owner == owner) {
-            return self.claim(now, reattaching, lock, key);
+        if let Some(id) = self.locks.grant_of_owner(lock, owner) {
+            return self.claim(now, reattaching, id, key);
         }
 
         let waiting = self.waiters.of_owner(owner, lock).min_by_key(|(_, waiter)| waiter.position);
@@ -184,8 +228,9 @@ impl Engine {
                 self.connections.entry(connection).in_flight += 1;
                 let (wait_secs, keeps_place) = (255, true);
                 let new_waiter =
-                    NewWaiter { connection, owner, received, wait_secs, lease_secs, keeps_place };
-                return self.join(lock, new_waiter);
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit: 0, keeps_place };
+                self.join(lock, new_waiter);
+                return;
             }
             return self.answer(connection, unknown, CommitDependency::Commit);
         };

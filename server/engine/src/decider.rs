@@ -255,6 +255,11 @@ mod tests {
                     Answer::TimedOut { .. } => "timed out",
                     Answer::NotHeld { .. } => "not held",
                     Answer::Released { .. }
+                    | Answer::AcquireRejected { .. }
+                    | Answer::Extended { .. }
+                    | Answer::Declared { .. }
+                    | Answer::DeclareRejected { .. }
+                    | Answer::Observed { .. }
                     | Answer::Renewed { .. }
                     | Answer::Place { .. }
                     | Answer::Verified { .. }

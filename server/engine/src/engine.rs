@@ -1,11 +1,15 @@
-//! The engine's public API. The logic is in `decide` and `transitions`.
+//! The engine's public API. The logic is in `decide`, `admission` and `transitions`.
+
+use std::collections::BTreeSet;
 
 use ticketing_timers::Timers;
 
 use crate::config::{Config, Limits};
 use crate::connections::Connections;
+use crate::grant::GrantId;
 use crate::hash::Seed;
 use crate::locks::Locks;
+use crate::observers::Observers;
 use crate::pipeline::{Batch, Pipeline, if_rejected, if_unknown};
 use crate::tombstones::Tombstones;
 use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos};
@@ -29,6 +33,12 @@ pub(crate) enum Mode {
 pub struct Stats {
     /// Keys that are held now.
     pub held: u64,
+    /// Exclusive grants and shares that are held now. [`Limits::held`] bounds this number.
+    pub holders: u64,
+    /// Shares that are held now.
+    pub shares: u64,
+    /// Observers that are waiting now.
+    pub observers: u64,
     /// Acquires that are queued now.
     pub waiters: u64,
     /// Waiters whose queue entries are replicated.
@@ -90,20 +100,28 @@ impl Stats {
 /// engine.drain(|connection, answer| println!("to {connection:?}: {answer:?}"));
 /// ```
 ///
-/// One batch issues at most one token per input, one per timer that a tick expires, and one per
-/// grant that commits while the batch is open.
+/// One batch issues at most one token per input, one per timer that a tick expires, one per grant
+/// that commits while the batch is open, and one per waiter that is admitted to a shared key.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) limits: Limits,
     pub(crate) seed: Seed,
     pub(crate) mode: Mode,
     pub(crate) locks: Locks,
-    pub(crate) leases: Timers<u32>,
+    pub(crate) leases: Timers<GrantId>,
     pub(crate) waiters: Waiters,
+    /// The generation and lock ID of each shared key whose first waiter fits. Ordering by
+    /// generation makes the output independent of how lock IDs are allocated.
+    pub(crate) admissible: BTreeSet<(u64, u32)>,
+    pub(crate) observers: Observers,
+    /// The time of the last input that left admissions or notifications for the next one.
+    pub(crate) backlog_at: Nanos,
     pub(crate) connections: Connections,
     pub(crate) place_grace_secs: u8,
     pub(crate) max_hold_secs: u32,
+    pub(crate) max_leader_hold_secs: u32,
     pub(crate) renews: bool,
+    pub(crate) extended_records: bool,
     pub(crate) tombstones: Tombstones,
     pub(crate) pipeline: Pipeline,
     /// `None` once all tokens are exhausted.
@@ -125,10 +143,15 @@ impl Engine {
             locks: Locks::new(seed),
             leases: Timers::new(),
             waiters: Waiters::new(seed),
+            admissible: BTreeSet::new(),
+            observers: Observers::default(),
+            backlog_at: 0,
             connections: Connections::new(),
             place_grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs,
+            max_leader_hold_secs: config.max_leader_hold_secs,
             renews: config.renews,
+            extended_records: config.extended_records,
             tombstones: Tombstones::new(seed),
             pipeline: Pipeline::new(seed),
             next_token: Some(config.next_token.max(1)),
@@ -142,7 +165,7 @@ impl Engine {
     pub fn handle(&mut self, now: Nanos, input: Input<'_>) {
         match input {
             Input::Request(connection, request) => self.request(now, connection, request),
-            Input::HalfClosed(connection) => self.leave_queues(connection),
+            Input::HalfClosed(connection) => self.stop_waiting(now, connection),
             Input::Closed(connection) => self.closed(now, connection),
             Input::Detached(connection) => self.detached(now, connection),
             Input::Undelivered { token, key } => self.undelivered(now, token, key),
@@ -154,12 +177,23 @@ impl Engine {
             Input::Unknown(seq) if fault!(UnknownIsApplied) => self.committed(now, seq),
             Input::Unknown(seq) => self.lost(seq, if_unknown),
             Input::Renewals(enabled) => self.renews = enabled,
+            Input::ExtendedRecords(enabled) => self.extended_records = enabled,
             Input::WritePlaces => self.write_places(now),
             Input::WriteAllPlaces => self.write_all_places(now),
             Input::Drain => self.start_draining(),
             Input::Retire => self.retire(),
         }
+        if self.has_backlog() {
+            self.admit_waiters(now);
+            self.notify_observers();
+            self.backlog_at = now;
+        }
         self.pipeline.cut();
+    }
+
+    /// Returns whether there may be waiters to admit or observers to notify.
+    fn has_backlog(&self) -> bool {
+        !self.admissible.is_empty() || self.observers.has_changes()
     }
 
     /// Prefetches the state for the keys of upcoming requests, so that the cache misses overlap. It
@@ -209,12 +243,17 @@ impl Engine {
         self.connections.has_pending(connection)
     }
 
-    /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is set.
+    /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is set. It is already due
+    /// if the last input reached [`Limits::wakeups_per_input`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
-        let Self { waiters, leases, connections, tombstones, .. } = self;
+        self.next_timer().into_iter().chain(self.has_backlog().then_some(self.backlog_at)).min()
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Nanos> {
+        let Self { waiters, leases, connections, tombstones, observers, .. } = self;
         let deadlines = [waiters.next_deadline(), leases.next_deadline(), connections.next_deadline()];
-        (deadlines.into_iter().chain([tombstones.next_deadline()])).flatten().min()
+        (deadlines.into_iter().chain([tombstones.next_deadline(), observers.next_deadline()])).flatten().min()
     }
 
     /// Returns the next token to be issued, or `u64::MAX` if tokens are exhausted.
@@ -259,6 +298,9 @@ impl Engine {
     pub fn stats(&self) -> Stats {
         Stats {
             held: self.locks.len() as u64,
+            holders: self.locks.grant_count() as u64,
+            shares: self.locks.share_count() as u64,
+            observers: self.observers.len() as u64,
             waiters: self.waiters.len() as u64,
             places: self.waiters.replicated() as u64,
             tombstones: self.tombstones.len() as u64,

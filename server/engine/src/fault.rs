@@ -105,4 +105,34 @@ faults! {
     RenewalsShortenLeases,
     /// A renewal is acknowledged before it has committed.
     AcknowledgesRenewalBeforeCommit,
+    /// A new reader joins the holders although a writer is waiting.
+    ReadersBarge,
+    /// A share is granted if it fits its own limit, whatever the holders' limits.
+    IgnoresHolderLimits,
+    /// A writer that leaves the queue does not unblock the readers behind it.
+    NoAdmissionOnLeave,
+    /// A new leader does not admit restored waiters that fit.
+    NoAdmissionOnRestore,
+    /// Waiters are admitted while the other waiters of a closing connection are being removed.
+    AdmitsWhileClosing,
+    /// A new leader drops the replicated shares.
+    RestoreDropsShares,
+    /// Token 0 matches the exclusive grant that a shared key does not have.
+    VacantGrantMatches,
+    /// A share is found by its token alone, whatever its key.
+    IgnoresShareKey,
+    /// A late renewal extends the grant that has taken over the slot.
+    RenewsBySlot,
+    /// A new share's generation is the token of the oldest current share.
+    GenerationFollowsOldest,
+    /// An attach by the holder of a share adds a second share.
+    AttachAddsShare,
+    /// An extension creates a queue entry if there is none.
+    ExtendCreatesPlace,
+    /// A new leader counts an extended wait from the time when it was replicated.
+    RestoresOldDeadline,
+    /// The next holder inherits the declared value.
+    ValueSurvivesHandOff,
+    /// An observer gets its response without a commit.
+    ObservesWithoutCommit,
 }

@@ -2,10 +2,11 @@
 //! because it blocks request processing.
 
 use crate::engine::Engine;
-use crate::locks::Lock;
-use crate::types::{ConnId, ExpiredLease, Nanos};
+use crate::grant::GrantId;
+use crate::types::{ConnId, ExpiredLease, Nanos, Share};
 
-/// A key that is held.
+/// A key that is held. If it has several holders, the fields of a grant describe the one with the
+/// smallest token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldKey<'a> {
     /// The lock's name.
@@ -22,6 +23,29 @@ pub struct HeldKey<'a> {
     pub left: Option<Nanos>,
     /// The length of the queue.
     pub waiters: u32,
+    /// The number of holders.
+    pub holders: u32,
+    /// The smallest limit of any holder; 1 for an exclusive lock.
+    pub limit: u16,
+    /// The value that the holder has declared.
+    pub value: Option<&'a [u8]>,
+}
+
+/// One grant of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Holding {
+    /// Owner of the acquire.
+    pub owner: u64,
+    /// Fencing token.
+    pub token: u64,
+    /// The connection that received the grant, or that last renewed or verified it on this leader.
+    pub connection: Option<ConnId>,
+    /// The hold time in seconds.
+    pub held_secs: u32,
+    /// The remaining lease, or `None` if the grant has not committed yet.
+    pub left: Option<Nanos>,
+    /// `None` if the grant is exclusive.
+    pub share: Option<Share>,
 }
 
 /// A queued acquire.
@@ -33,6 +57,8 @@ pub struct Waiting {
     pub connection: Option<ConnId>,
     /// The remaining wait.
     pub left: Nanos,
+    /// The waiter's limit; 1 for an exclusive acquire.
+    pub limit: u16,
 }
 
 /// The maximum number of expired leases buffered between calls. Thousands may expire at once.
@@ -45,17 +71,12 @@ impl Engine {
     }
 
     /// Adds an expiring lease to the sample.
-    pub(crate) fn sample_expired(&mut self, now: Nanos, id: u32) {
+    pub(crate) fn sample_expired(&mut self, now: Nanos, id: GrantId) {
         if self.expired.len() < MAX_EXPIRED_SAMPLE
-            && let Some(lock) = self.locks.get(id)
+            && let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock))
+            && let Some(Holding { owner, token, connection, held_secs, .. }) = self.holding(now, id)
         {
-            self.expired.push(ExpiredLease {
-                key: (&*lock.key).into(),
-                owner: lock.owner,
-                token: lock.token,
-                connection: known(lock.connection),
-                held_secs: lock.held_secs(now),
-            });
+            self.expired.push(ExpiredLease { key: (&*lock.key).into(), owner, token, connection, held_secs });
         }
     }
 
@@ -84,18 +105,30 @@ impl Engine {
         now: Nanos,
         from: u32,
         count: u32,
-        mut visit: impl FnMut(HeldKey<'_>),
+        visit: impl FnMut(HeldKey<'_>),
     ) -> Option<u32> {
         let end = self.locks.end();
         let upto = from.saturating_add(count).min(end);
-        (from..upto).filter_map(|id| self.locks.get(id)).for_each(|lock| visit(self.view(now, lock)));
+        (from..upto).filter_map(|id| self.view(now, id)).for_each(visit);
         (upto < end).then_some(upto)
     }
 
     /// Returns one key, if it is held.
     #[must_use]
     pub fn held_key(&self, now: Nanos, key: &[u8]) -> Option<HeldKey<'_>> {
-        Some(self.view(now, self.locks.get(self.locks.find(key)?)?))
+        self.view(now, self.locks.find(key)?)
+    }
+
+    /// Returns the holders of a key in token order.
+    pub fn holders_of(&self, now: Nanos, key: &[u8]) -> impl Iterator<Item = Holding> {
+        let grants = self.locks.find(key).into_iter().flat_map(|lock| self.locks.grants_of(lock));
+        grants.filter_map(move |id| self.holding(now, id))
+    }
+
+    /// Returns the holder of a key that has this token, if any.
+    #[must_use]
+    pub fn holder_with_token(&self, now: Nanos, key: &[u8], token: u64) -> Option<Holding> {
+        self.holding(now, self.locks.find_grant(key, token)?)
     }
 
     /// Returns the waiters for a key in FIFO order.
@@ -107,21 +140,40 @@ impl Engine {
                 owner: waiter.owner,
                 connection: known(waiter.connection),
                 left: self.waiters.deadline(waiter)?.saturating_sub(now),
+                limit: waiter.limit.max(1),
             })
         })
     }
 
-    fn view<'a>(&self, now: Nanos, lock: &'a Lock) -> HeldKey<'a> {
-        let ends = lock.lease.and_then(|timer| self.leases.get(timer)).map(|(deadline, _)| deadline);
-        HeldKey {
+    fn view(&self, now: Nanos, id: u32) -> Option<HeldKey<'_>> {
+        let lock = self.locks.get(id)?;
+        let Holding { owner, token, connection, held_secs, left, .. } =
+            self.holding(now, self.locks.grants_of(id).next()?)?;
+        Some(HeldKey {
             key: &lock.key,
-            owner: lock.owner,
-            token: lock.token,
-            connection: known(lock.connection),
-            held_secs: lock.held_secs(now),
-            left: ends.map(|deadline| deadline.saturating_sub(now)),
+            owner,
+            token,
+            connection,
+            held_secs,
+            left,
             waiters: lock.waiters(),
-        }
+            holders: lock.holder_count(),
+            limit: lock.shared().map_or(1, |shared| shared.occupancy.limit()),
+            value: self.locks.value(id),
+        })
+    }
+
+    fn holding(&self, now: Nanos, id: GrantId) -> Option<Holding> {
+        let grant = self.locks.grant(id)?;
+        let ends = grant.lease.and_then(|timer| self.leases.get(timer)).map(|(deadline, _)| deadline);
+        Some(Holding {
+            owner: grant.owner,
+            token: grant.token,
+            connection: known(grant.connection),
+            held_secs: grant.held_secs(now),
+            left: ends.map(|deadline| deadline.saturating_sub(now)),
+            share: self.locks.share(id),
+        })
     }
 }
 
@@ -163,6 +215,7 @@ mod tests {
             owner: 100 + connection,
             connection: Some(ConnId(connection)),
             left: 20 * SECOND,
+            limit: 1,
         };
         assert_eq!(queue(&engine), [waiting(2), waiting(3)]);
         let release = Request::Release { token: token.unwrap(), key: b"k" };
@@ -170,6 +223,30 @@ mod tests {
         assert_eq!(engine.held_key(11 * SECOND, b"k").unwrap().connection, Some(ConnId(2)));
         assert_eq!(queue(&engine), [waiting(3)]);
         assert_eq!((engine.held_key(0, b"free"), engine.queue_of(0, b"free").count()), (None, 0));
+    }
+
+    #[test]
+    fn reports_shares_and_values() {
+        let mut engine = Engine::new(Config { extended_records: true, ..Config::default() });
+        for (owner, limit) in [(1, 9), (2, 2), (3, 5)] {
+            let (wait_secs, lease_secs, key, received, keeps_place) = (30, 60, b"k", 0, false);
+            let request =
+                Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place };
+            engine.handle(0, Input::Request(ConnId(owner), request));
+        }
+        let held = engine.held_key(0, b"k").unwrap();
+        assert_eq!((held.token, held.holders, held.limit, held.waiters, held.value), (1, 2, 2, 1, None));
+        let holders = engine.holders_of(0, b"k").collect::<Vec<_>>();
+        let shares = [(0, 9), (1, 2)].map(|(slot, limit)| Some(Share { generation: 1, slot, limit }));
+        assert!(holders.iter().map(|holder| holder.share).eq(shares));
+        assert_eq!(engine.holder_with_token(0, b"k", 2), Some(holders[1]));
+        assert!(engine.queue_of(0, b"k").map(|waiting| waiting.limit).eq([5]));
+
+        acquire(&mut engine, 0, 4, b"led");
+        engine.handle(0, Input::Request(ConnId(4), Request::Declare { token: 3, key: b"led", value: b"v" }));
+        let held = engine.held_key(0, b"led").unwrap();
+        assert_eq!((held.holders, held.limit, held.value), (1, 1, Some(b"v".as_slice())));
+        assert_eq!(engine.holder_with_token(0, b"led", 2), None);
     }
 
     #[test]

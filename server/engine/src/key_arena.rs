@@ -7,20 +7,25 @@ use crate::types::{Answer, Effect};
 const MAX_RETAINED_ENTRIES: usize = 4096;
 const RETAINED_BYTES_PER_KEY: usize = 32;
 
-/// A value that borrows a key and can be rebound to another one.
+/// An item that borrows a key, and possibly a declared value, and can be rebound to other ones.
 pub(crate) trait Keyed: Copy {
     type With<'b>;
 
     fn key(&self) -> &[u8];
 
-    fn with_key<'b>(&self, key: &'b [u8]) -> Self::With<'b>;
+    /// Empty if the item has none.
+    fn declared(&self) -> &[u8];
+
+    fn rebind<'b>(&self, key: &'b [u8], declared: &'b [u8]) -> Self::With<'b>;
 }
 
 #[derive(Debug)]
 struct Entry<T> {
     value: T,
     start: u32,
-    len: u32,
+    key_len: u16,
+    /// The length of the declared value, which follows the key.
+    declared_len: u16,
 }
 
 /// Values of `T`, each stored with an empty key and the location of its real one.
@@ -37,12 +42,16 @@ impl<T> Default for KeyArena<T> {
 }
 
 impl<T> KeyArena<T> {
-    pub(crate) fn push(&mut self, value: T, key: &[u8]) {
-        // Keys are short and batches are bounded, so the offsets always fit.
+    pub(crate) fn push(&mut self, value: T, key: &[u8], declared: &[u8]) {
+        // Keys and values are short and batches are bounded, so the offsets always fit.
         let start = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
-        let len = u32::try_from(key.len()).unwrap_or(0);
+        let key_len = u16::try_from(key.len()).unwrap_or(0);
+        let declared_len = u16::try_from(declared.len()).unwrap_or(0);
         self.bytes.extend_from_slice(key);
-        self.entries.push(Entry { value, start, len });
+        if declared_len > 0 {
+            self.bytes.extend_from_slice(declared);
+        }
+        self.entries.push(Entry { value, start, key_len, declared_len });
     }
 
     /// Returns the approximate size in bytes, both in memory and in the log.
@@ -73,6 +82,11 @@ impl<T> KeyArena<T> {
         self.entries.iter().map(|entry| (&entry.value, self.key_of(entry)))
     }
 
+    /// Like [`KeyArena::iter`], but also yields the declared values.
+    pub(crate) fn iter_with_declared(&self) -> impl Iterator<Item = (&T, &[u8], &[u8])> {
+        self.entries.iter().map(|entry| (&entry.value, self.key_of(entry), entry.declared_in(&self.bytes)))
+    }
+
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.entries.iter_mut().map(|entry| &mut entry.value)
     }
@@ -85,12 +99,13 @@ impl<T> KeyArena<T> {
     pub(crate) fn retain(&mut self, mut wanted: impl FnMut(&T, &[u8]) -> bool) {
         let Self { entries, bytes } = self;
         entries.retain(|entry| wanted(&entry.value, entry.key_in(bytes)));
-        let used: usize = self.entries.iter().map(|entry| entry.len as usize).sum();
+        let used: usize =
+            self.entries.iter().map(|it| usize::from(it.key_len) + usize::from(it.declared_len)).sum();
         if used < self.bytes.len() / 2 {
             let mut compacted = Self::default();
             for entry in std::mem::take(&mut self.entries) {
-                let key = entry.key_in(&self.bytes);
-                compacted.push(entry.value, key);
+                let (key, declared) = (entry.key_in(&self.bytes), entry.declared_in(&self.bytes));
+                compacted.push(entry.value, key, declared);
             }
             *self = compacted;
         }
@@ -104,7 +119,12 @@ impl<T> KeyArena<T> {
 impl<T> Entry<T> {
     fn key_in<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         let start = self.start as usize;
-        bytes.get(start..start + self.len as usize).unwrap_or_default()
+        bytes.get(start..start + usize::from(self.key_len)).unwrap_or_default()
+    }
+
+    fn declared_in<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+        let start = self.start as usize + usize::from(self.key_len);
+        bytes.get(start..start + usize::from(self.declared_len)).unwrap_or_default()
     }
 }
 
@@ -116,6 +136,11 @@ impl Keyed for Answer<'_> {
             Self::Granted { key, .. }
             | Self::TimedOut { key, .. }
             | Self::Busy { key, .. }
+            | Self::AcquireRejected { key, .. }
+            | Self::Extended { key, .. }
+            | Self::Declared { key, .. }
+            | Self::DeclareRejected { key, .. }
+            | Self::Observed { key, .. }
             | Self::Released { key, .. }
             | Self::Renewed { key, .. }
             | Self::NotHeld { key, .. }
@@ -129,18 +154,33 @@ impl Keyed for Answer<'_> {
         }
     }
 
-    fn with_key<'b>(&self, key: &'b [u8]) -> Answer<'b> {
+    fn declared(&self) -> &[u8] {
+        if let Self::Observed { value, .. } = *self { value } else { &[] }
+    }
+
+    fn rebind<'b>(&self, key: &'b [u8], value: &'b [u8]) -> Answer<'b> {
         match *self {
-            Self::Granted { token, owner, ends_ms, .. } => Answer::Granted { token, owner, ends_ms, key },
+            Self::Granted { token, owner, ends_ms, share, .. } => {
+                Answer::Granted { token, owner, ends_ms, share, key }
+            }
             Self::TimedOut { owner, .. } => Answer::TimedOut { owner, key },
             Self::Busy { owner, .. } => Answer::Busy { owner, key },
+            Self::AcquireRejected { owner, reason, .. } => Answer::AcquireRejected { owner, reason, key },
+            Self::Extended { owner, place, waiters, .. } => Answer::Extended { owner, place, waiters, key },
+            Self::Declared { token, .. } => Answer::Declared { token, key },
+            Self::DeclareRejected { token, reason, .. } => Answer::DeclareRejected { token, reason, key },
+            Self::Observed { id, token, holders, waiters, .. } => {
+                Answer::Observed { id, token, holders, waiters, key, value }
+            }
             Self::Released { token, .. } => Answer::Released { token, key },
             Self::Renewed { token, ends_ms, .. } => Answer::Renewed { token, ends_ms, key },
             Self::NotHeld { token, .. } => Answer::NotHeld { token, key },
             Self::Place { owner, place, waiters, .. } => Answer::Place { owner, place, waiters, key },
-            Self::Verified { token, owner, .. } => Answer::Verified { token, owner, key },
+            Self::Verified { token, owner, share, .. } => Answer::Verified { token, owner, share, key },
             Self::VerifiedBusy { owner, .. } => Answer::VerifiedBusy { owner, key },
-            Self::Claimed { token, owner, ends_ms, .. } => Answer::Claimed { token, owner, ends_ms, key },
+            Self::Claimed { token, owner, ends_ms, share, .. } => {
+                Answer::Claimed { token, owner, ends_ms, share, key }
+            }
             Self::Elsewhere { owner, .. } => Answer::Elsewhere { owner, key },
             Self::Unknown { owner, .. } => Answer::Unknown { owner, key },
             Self::NotLeader => Answer::NotLeader,
@@ -156,6 +196,9 @@ impl Keyed for Effect<'_> {
     fn key(&self) -> &[u8] {
         match *self {
             Self::Grant { key, .. }
+            | Self::Share { key, .. }
+            | Self::Declare { key, .. }
+            | Self::WaitWithLimit { key, .. }
             | Self::Release { key, .. }
             | Self::Expire { key, .. }
             | Self::HandOff { key, .. }
@@ -167,9 +210,17 @@ impl Keyed for Effect<'_> {
         }
     }
 
-    fn with_key<'b>(&self, key: &'b [u8]) -> Effect<'b> {
+    fn declared(&self) -> &[u8] {
+        if let Self::Declare { value, .. } = *self { value } else { &[] }
+    }
+
+    fn rebind<'b>(&self, key: &'b [u8], value: &'b [u8]) -> Effect<'b> {
         match *self {
             Self::Grant { owner, token, lease_secs, .. } => Effect::Grant { key, owner, token, lease_secs },
+            Self::Share { owner, token, lease_secs, generation, slot, limit, .. } => {
+                Effect::Share { key, owner, token, lease_secs, generation, slot, limit }
+            }
+            Self::Declare { token, .. } => Effect::Declare { key, token, value },
             Self::Release { token, .. } => Effect::Release { key, token },
             Self::Expire { token, .. } => Effect::Expire { key, token },
             Self::HandOff { ended, expired, owner, token, lease_secs, .. } => {
@@ -180,6 +231,9 @@ impl Keyed for Effect<'_> {
             }
             Self::Wait { owner, place, wait_secs, waited_ms, lease_secs, .. } => {
                 Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs }
+            }
+            Self::WaitWithLimit { owner, place, lease_secs, limit, .. } => {
+                Effect::WaitWithLimit { key, owner, place, lease_secs, limit }
             }
             Self::Leave { place } => Effect::Leave { place },
             Self::AddTombstone { owner, .. } => Effect::AddTombstone { key, owner },

@@ -30,7 +30,10 @@
 //! |---|---|
 //! | owner | The client-generated ID of one acquire. |
 //! | place | A waiter's queue position, or its queue entry in the log. |
-//! | hand-off | The end of one grant and the next grant of the same key, as one atomic effect. |
+//! | limit | The maximum number of holders that an acquire tolerates, itself included. |
+//! | share | A grant with a limit above 1. It has its own owner, token and lease. |
+//! | leader of a key | An exclusive holder that has declared a value. It is unrelated to the Raft leader. |
+//! | hand-off | The end of one exclusive grant and the next one of the same key, as one atomic effect. |
 //! | attach | A request that resumes an acquire on a new connection. |
 //! | claim | An attach by the current holder, which yields a new token and a new lease. |
 //! | verify | A request that determines the outcome of an acquire whose response was lost. |
@@ -40,9 +43,11 @@
 //!
 //! ```text
 //! engine.rs                     the public API
-//! decide.rs, transitions.rs     request handling; expiry, hand-off and disconnects
+//! decide.rs, transitions.rs     request handling; commits, expiry and disconnects
+//! admission.rs                  who is granted a key, and when
+//! extend.rs, election.rs        long waits; declared values and observers
 //! pipeline.rs                   batches and responses that await a commit
-//! locks.rs, queue.rs, ...       keys, waiters, connections and tombstones
+//! locks.rs, queue.rs, ...       keys, grants, waiters, observers, connections and tombstones
 //! record.rs, replica.rs, table/ the log encoding and the replicated state machine
 //! decider.rs, restore.rs        a node's engines, one per leadership epoch
 //! ```
@@ -68,7 +73,7 @@
 //! let mut answers = 0;
 //! engine.drain(|conn, answer| {
 //!     assert_eq!(conn, ConnId(1));
-//!     assert_eq!(answer, Answer::Granted { token: 1, owner: 7, ends_ms: 10_000, key: b"seat:12" });
+//!     assert_eq!(answer, Answer::Granted { token: 1, owner: 7, ends_ms: 10_000, share: None, key: b"seat:12" });
 //!     answers += 1;
 //! });
 //! assert_eq!(answers, 1);
@@ -88,6 +93,7 @@ macro_rules! fault {
     };
 }
 
+mod admission;
 mod bytes;
 mod check;
 mod claim;
@@ -95,16 +101,21 @@ mod config;
 mod connections;
 mod decide;
 mod decider;
+mod election;
 mod engine;
 mod epoch;
+mod extend;
 #[cfg(feature = "seeded-faults")]
 pub mod fault;
+mod grant;
 mod hash;
 mod inspect;
 mod invariant;
 mod key_arena;
 mod lease;
 mod locks;
+mod observers;
+mod occupancy;
 mod pipeline;
 mod queue;
 pub mod record;
@@ -123,11 +134,11 @@ pub use config::{Config, Limits};
 pub use decider::Decider;
 pub use engine::{Engine, Stats};
 pub use epoch::{BatchOutcome, Epoch};
-pub use inspect::{HeldKey, Waiting};
+pub use inspect::{HeldKey, Holding, Waiting};
 pub use pipeline::Batch;
 pub use replica::{ApplyError, Progress, Replica};
 pub use table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
-pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Request, SECOND, Seq};
+pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Rejection, Request, SECOND, Seq, Share};
 
 // Former names, retained for compatibility.
 #[doc(hidden)]

@@ -21,6 +21,7 @@ use std::collections::VecDeque;
 use hashbrown::HashTable;
 
 use crate::connections::Connections;
+use crate::grant::GrantId;
 use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::key_arena::{KeyArena, Keyed as _};
@@ -45,7 +46,7 @@ impl Batch {
 
     /// The effects, in the order in which they are to be applied.
     pub fn effects(&self) -> impl Iterator<Item = Effect<'_>> {
-        self.effects.iter().map(|(effect, key)| effect.with_key(key))
+        self.effects.iter_with_declared().map(|(effect, key, declared)| effect.rebind(key, declared))
     }
 }
 
@@ -58,13 +59,13 @@ pub(crate) struct PendingAnswer {
 }
 
 impl PendingAnswer {
-    /// Returns the lock ID and token if this response is a grant.
-    const fn grant(&self) -> Option<(u32, u64)> {
+    /// Returns the ID and token if this response is a grant.
+    const fn grant(&self) -> Option<(GrantId, u64)> {
         match (self.dependency, self.answer) {
             (
-                CommitDependency::Lease { lock, .. },
+                CommitDependency::Lease { grant, .. },
                 Answer::Granted { token, .. } | Answer::Claimed { token, .. },
-            ) => Some((lock, token)),
+            ) => Some((grant, token)),
             _ => None,
         }
     }
@@ -80,10 +81,9 @@ pub(crate) enum CommitDependency {
     Ordered,
     /// Waits for the commit.
     Commit,
-    /// Waits for the commit, which starts the lease of this lock.
+    /// Waits for the commit, which starts the lease of this grant.
     Lease {
-        /// The lock ID.
-        lock: u32,
+        grant: GrantId,
         /// The lease, in seconds.
         secs: u8,
         /// The grantee had a replicated queue entry, which remains if the batch is lost.
@@ -172,7 +172,7 @@ impl Pipeline {
     }
 
     pub(crate) fn stage(&mut self, effect: Effect<'_>) {
-        self.staged.push(effect.with_key(&[]), effect.key());
+        self.staged.push(effect.rebind(&[], &[]), effect.key(), effect.declared());
     }
 
     pub(crate) fn answer(
@@ -278,9 +278,9 @@ impl Pipeline {
         true
     }
 
-    /// Returns the lock ID and token of each committed grant whose response to this connection is
+    /// Returns the ID and token of each committed grant whose response to this connection is
     /// unsent. The scan is short if the caller drains after every commit.
-    pub(crate) fn committed_grants(&self, connection: ConnId) -> Vec<(u32, u64)> {
+    pub(crate) fn committed_grants(&self, connection: ConnId) -> Vec<(GrantId, u64)> {
         let answers =
             self.sealed.iter().filter(|batch| batch.is_settled()).flat_map(|batch| batch.answers.iter());
         answers
@@ -359,11 +359,11 @@ impl Pipeline {
         self.all().flat_map(|batch| batch.answers.iter()).map(|(pending, _)| pending.connection)
     }
 
-    /// Returns the connection, lock ID and token of each grant whose lease has not started.
-    pub(crate) fn uncommitted_grants(&self) -> impl Iterator<Item = (ConnId, u32, u64)> {
+    /// Returns the connection, ID and token of each grant whose lease has not started.
+    pub(crate) fn uncommitted_grants(&self) -> impl Iterator<Item = (ConnId, GrantId, u64)> {
         self.uncommitted().filter_map(|pending| {
-            let (lock, token) = pending.grant()?;
-            Some((pending.connection, lock, token))
+            let (id, token) = pending.grant()?;
+            Some((pending.connection, id, token))
         })
     }
 
@@ -410,8 +410,8 @@ impl PendingBatch {
 
     fn add(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
         self.independent += usize::from(dependency == CommitDependency::Independent);
-        let pending = PendingAnswer { connection, answer: answer.with_key(&[]), dependency };
-        self.answers.push(pending, answer.key());
+        let pending = PendingAnswer { connection, answer: answer.rebind(&[], &[]), dependency };
+        self.answers.push(pending, answer.key(), answer.declared());
     }
 
     /// Emits and removes the responses that match `wanted`.
@@ -422,10 +422,12 @@ impl PendingBatch {
         wanted: impl Fn(&PendingAnswer, &[u8]) -> bool,
     ) {
         let mut emitted = 0;
-        for (pending, key) in self.answers.iter().filter(|(pending, key)| wanted(pending, key)) {
+        for (pending, key, declared) in
+            self.answers.iter_with_declared().filter(|(pending, key, _)| wanted(pending, key))
+        {
             emitted += 1;
             if connections.remove_pending(pending.connection) {
-                out(pending.connection, pending.answer.with_key(key));
+                out(pending.connection, pending.answer.rebind(key, declared));
             }
         }
         if emitted == self.answers.len() {
@@ -500,13 +502,19 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         {
             Answer::Elsewhere { owner, key }
         }
-        Answer::Granted { owner, key, .. } => Answer::Busy { owner, key },
+        Answer::Granted { owner, key, .. } | Answer::Observed { id: owner, key, .. } => {
+            Answer::Busy { owner, key }
+        }
         // As far as this node knows, the previous grant is still valid.
         Answer::Claimed { owner, key, .. } | Answer::Unknown { owner, key } => {
             Answer::Elsewhere { owner, key }
         }
         Answer::TimedOut { .. }
         | Answer::Busy { .. }
+        | Answer::AcquireRejected { .. }
+        | Answer::Extended { .. }
+        | Answer::Declared { .. }
+        | Answer::DeclareRejected { .. }
         | Answer::Released { .. }
         | Answer::Renewed { .. }
         | Answer::NotHeld { .. }

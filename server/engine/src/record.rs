@@ -16,6 +16,11 @@
 //! | 8 | wait | wait (1), lease (1), elapsed milliseconds (4), owner (8), queue entry number (8) |
 //! | 9 | leave | queue entry number (8); no key |
 //! | 10 | renew | lease (1), hold time in seconds (4), token (8) |
+//! | 12 | share | lease (1), limit (2), slot (2), generation (8), owner (8), token (8) |
+//! | 13 | wait with a limit | lease (1), limit (2), owner (8), queue entry number (8) |
+//! | 14 | declare | token (8), length of the value (1), value |
+//!
+//! Kinds 2, 3 and 10 also apply to shares. Kind 11 is unassigned.
 //!
 //! ```
 //! use ticketing_engine::{Effect, record};
@@ -30,7 +35,7 @@
 //! # Ok::<_, record::BadRecord>(())
 //! ```
 
-use crate::bytes::{Reader, put_key, put_u64};
+use crate::bytes::{Reader, put_key, put_u16, put_u64, put_value};
 use crate::types::Effect;
 
 /// The format that this build writes, and the only one that it reads.
@@ -47,6 +52,10 @@ const REMOVE_TOMBSTONE: u8 = 7;
 const WAIT: u8 = 8;
 const LEAVE: u8 = 9;
 const RENEW: u8 = 10;
+/// This and later kinds require [`Input::ExtendedRecords`](crate::Input::ExtendedRecords).
+const SHARE: u8 = 12;
+const WAIT_WITH_LIMIT: u8 = 13;
+const DECLARE: u8 = 14;
 
 /// Appends the record of these effects to `out`.
 pub fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>, out: &mut Vec<u8>) {
@@ -105,6 +114,28 @@ pub fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>, out: &mut Vec<u8>) 
                 put_u64(out, token);
                 key
             }
+            Effect::Share { key, owner, token, lease_secs, generation, slot, limit } => {
+                out.extend_from_slice(&[SHARE, lease_secs]);
+                put_u16(out, limit);
+                put_u16(out, slot);
+                put_u64(out, generation);
+                put_u64(out, owner);
+                put_u64(out, token);
+                key
+            }
+            Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
+                out.extend_from_slice(&[WAIT_WITH_LIMIT, lease_secs]);
+                put_u16(out, limit);
+                put_u64(out, owner);
+                put_u64(out, place);
+                key
+            }
+            Effect::Declare { key, token, value } => {
+                out.push(DECLARE);
+                put_u64(out, token);
+                put_value(out, value);
+                key
+            }
         };
         put_key(out, key);
     }
@@ -156,6 +187,9 @@ fn next<'a>(reader: &mut Reader<'a>) -> Result<Effect<'a>, BadRecord> {
         WAIT => wait(reader),
         LEAVE => reader.u64().map(|place| Effect::Leave { place }),
         RENEW => renewal(reader),
+        SHARE => share(reader),
+        WAIT_WITH_LIMIT => wait_with_limit(reader),
+        DECLARE => declaration(reader),
         kind => return Err(BadRecord { at, cause: ErrorKind::Kind(kind) }),
     };
     effect.ok_or(truncated)
@@ -181,6 +215,22 @@ fn wait<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
 fn renewal<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
     let (lease_secs, held_secs, token) = (reader.u8()?, reader.u32()?, reader.u64()?);
     Some(Effect::Renew { key: reader.key()?, token, lease_secs, held_secs })
+}
+
+fn share<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
+    let (lease_secs, limit, slot) = (reader.u8()?, reader.u16()?, reader.u16()?);
+    let (generation, owner, token) = (reader.u64()?, reader.u64()?, reader.u64()?);
+    Some(Effect::Share { key: reader.key()?, owner, token, lease_secs, generation, slot, limit })
+}
+
+fn wait_with_limit<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
+    let (lease_secs, limit, owner, place) = (reader.u8()?, reader.u16()?, reader.u64()?, reader.u64()?);
+    Some(Effect::WaitWithLimit { key: reader.key()?, owner, place, lease_secs, limit })
+}
+
+fn declaration<'a>(reader: &mut Reader<'a>) -> Option<Effect<'a>> {
+    let (token, value) = (reader.u64()?, reader.value()?);
+    Some(Effect::Declare { key: reader.key()?, token, value })
 }
 
 fn number_and_key<'a>(reader: &mut Reader<'a>) -> Option<(u64, &'a [u8])> {

@@ -21,20 +21,25 @@ impl Engine {
     /// sides.
     pub(crate) fn renew(&mut self, now: Nanos, connection: ConnId, renewal: Renewal, key: &[u8]) {
         let Renewal { token, lease_secs, received } = renewal;
-        let held = self.locks.find(key).and_then(|id| Some((id, self.locks.get_mut(id)?)));
-        let Some((id, lock)) = held.filter(|(_, lock)| lock.token == token) else {
+        let mut found = self.locks.find_grant(key, token);
+        if fault!(RenewsBySlot) && found.is_none() {
+            found = self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).last());
+        }
+        let is_leader = found.and_then(|id| self.locks.value(self.locks.lock_of(id)?)).is_some();
+        let max_hold_secs = if is_leader { self.max_leader_hold_secs } else { self.max_hold_secs };
+        let Some((id, grant)) = found.and_then(|id| Some((id, self.locks.grant_mut(id)?))) else {
             let not_held = Answer::NotHeld { token, key };
             return self.answer(connection, not_held, CommitDependency::Commit);
         };
         // A client that presents the token has received the grant. Record its connection as the
         // holder's, since a new leader has no other.
-        lock.verified = true;
-        lock.connection = connection;
+        grant.verified = true;
+        grant.connection = connection;
 
-        let (held_secs, room_secs) = lock.hold_budget(now, self.max_hold_secs);
+        let (held_secs, room_secs) = grant.hold_budget(now, max_hold_secs);
         let secs = lease_secs.min(room_secs);
         // An uncommitted grant has no lease timer yet.
-        let timer = lock.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
+        let timer = grant.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
         let ends_at = now.saturating_add(u64::from(secs) * SECOND);
         let is_longer = |deadline| deadline < ends_at || fault!(RenewalsShortenLeases);
         match timer.filter(|&(_, deadline)| self.renews && secs > 0 && is_longer(deadline)) {
@@ -44,7 +49,7 @@ impl Engine {
             }
             Some((timer, _)) => {
                 self.leases.cancel(timer);
-                lock.lease = Some(self.leases.set(now, u16::from(secs), id));
+                grant.lease = Some(self.leases.set(now, u16::from(secs), id));
                 self.stats.renewed += 1;
                 self.pipeline.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
                 let ends_ms = ends_ms(received, now, secs);

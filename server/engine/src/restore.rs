@@ -2,10 +2,10 @@
 
 use crate::config::Config;
 use crate::engine::Engine;
+use crate::grant::{Grant, Holder};
 use crate::lease::seconds;
-use crate::locks::Holder;
-use crate::table::{QueueEntryRef, Table};
-use crate::types::{ConnId, Effect, Nanos};
+use crate::table::{LockRef, QueueEntryRef, Table};
+use crate::types::{ConnId, Effect, Nanos, Share};
 use crate::waiters::NewWaiter;
 
 impl Engine {
@@ -14,7 +14,8 @@ impl Engine {
     /// The caller must have applied an entry of its own term, so that no earlier decision can still
     /// commit. Leases and tombstones keep the start times in the table; any that have already
     /// expired are due at the first [`Tick`](crate::Input::Tick). Replicated waiters keep their
-    /// order and have a grace period from `now` in which to reattach.
+    /// order and have a grace period from `now` in which to reattach. Those with a limit also get a
+    /// new wait of 255 s, and those that fit are admitted at the first input.
     ///
     /// The first token is the greater of the table's next token and the one in `config`. The engine
     /// must use the same clock as the table.
@@ -25,19 +26,25 @@ impl Engine {
             table.last_token().checked_add(1).map(|token| token.max(config.next_token.max(1)));
 
         // Timer lists are sorted by deadline, so inserting in order makes each insertion O(1).
+        let shares = table.shares().filter(|_| !fault!(RestoreDropsShares));
+        let mut shares = shares.collect::<Vec<_>>();
+        shares.sort_unstable_by_key(|(held, _)| (held.since, held.token));
         let mut locks = table.locks().collect::<Vec<_>>();
         locks.sort_unstable_by_key(|held| (held.since, held.token));
-        engine.locks.reserve(locks.len());
+        engine.locks.reserve(table.held());
+        let mut shares = shares.into_iter().peekable();
         for held in locks {
-            let holder = Holder { connection: ConnId::FORMER, owner: held.owner, token: held.token };
-            let held_since = seconds(held.since).saturating_sub_unsigned(held.held_secs);
-            let id = engine.locks.insert(held.key, holder, held_since, held.lease_secs);
-            let secs = if fault!(ExpiresRestoredLeases) { 1 } else { held.lease_secs };
-            let lease = engine.leases.set(held.since, u16::from(secs), id);
-            if let Some(lock) = engine.locks.get_mut(id) {
-                lock.lease = Some(lease);
-                // A previous leader may have acknowledged this grant.
-                lock.verified = true;
+            while let Some((earlier, share)) =
+                shares.next_if(|(it, _)| (it.since, it.token) < (held.since, held.token))
+            {
+                engine.restore_grant(earlier, Some(share));
+            }
+            engine.restore_grant(held, None);
+        }
+        shares.for_each(|(held, share)| engine.restore_grant(held, Some(share)));
+        for (key, value) in table.values() {
+            if let Some(lock) = engine.locks.find(key) {
+                engine.locks.set_value(lock, value);
             }
         }
 
@@ -51,6 +58,20 @@ impl Engine {
         engine
     }
 
+    fn restore_grant(&mut self, held: LockRef<'_>, share: Option<Share>) {
+        let lock =
+            share.and_then(|_| self.locks.find(held.key)).unwrap_or_else(|| self.locks.insert(held.key));
+        let holder = Holder { connection: ConnId::FORMER, owner: held.owner, token: held.token };
+        let held_since = seconds(held.since).saturating_sub_unsigned(held.held_secs);
+        // A previous leader may have acknowledged this grant.
+        let grant = Grant { verified: true, ..Grant::new(holder, held_since, held.lease_secs) };
+        let Some((id, _)) = self.locks.add_grant(lock, grant, share) else { return };
+        let secs = if fault!(ExpiresRestoredLeases) { 1 } else { held.lease_secs };
+        if let Some(grant) = self.locks.grant_mut(id) {
+            grant.lease = Some(self.leases.set(held.since, u16::from(secs), id));
+        }
+    }
+
     /// Restores the replicated waiters, ahead of any that arrive at this leader.
     fn restore_waiters(&mut self, now: Nanos, table: &Table) {
         let mut places = table.places().collect::<Vec<_>>();
@@ -60,18 +81,38 @@ impl Engine {
         if fault!(NewLeaderDropsQueues) {
             places.clear();
         }
-        for QueueEntryRef { key, owner, place, wait_secs, lease_secs, since } in places {
+        let mut with_limit = Vec::new();
+        for QueueEntryRef { key, owner, place, wait_secs, lease_secs, limit, since } in places {
             let Some(lock) = self.locks.find(key) else {
                 self.pipeline.stage(Effect::Leave { place });
                 continue;
             };
             let since = if fault!(NewLeaderRestartsWaits) { now } else { since };
             let connection = ConnId::FORMER;
-            let new_waiter =
-                NewWaiter { connection, owner, received: since, wait_secs, lease_secs, keeps_place: true };
-            self.join(lock, new_waiter);
-            self.waiters.restored(owner, lock, place);
+            let new_waiter = NewWaiter {
+                connection,
+                owner,
+                received: since,
+                wait_secs,
+                lease_secs,
+                limit,
+                keeps_place: true,
+            };
+            let Some(id) = self.join(lock, new_waiter) else { continue };
+            self.waiters.restored(id, place);
+            with_limit.extend((limit > 0).then_some((id, lock)));
         }
+        // A second pass, because no wait starts before that of an earlier insertion.
+        for (id, lock) in with_limit {
+            if !fault!(RestoresOldDeadline) {
+                self.waiters.extend(id, now, u8::MAX);
+            }
+            // The waiter ahead of this one may not have been replicated.
+            if !fault!(NoAdmissionOnRestore) {
+                self.update_admissible(lock);
+            }
+        }
+        self.backlog_at = now;
         if self.waiters.len() > 0 {
             // Limits do not apply to queue entries that were already admitted.
             self.connections.entry(ConnId::FORMER).has_attached = true;

@@ -1,12 +1,12 @@
-//! State transitions: expiry, hand-off, disconnects, draining and retirement.
+//! State transitions: commits, expiry, disconnects, draining and retirement.
 //!
 //! # Lease expiry
 //! 1. `start_timers` sets the lease timer when the grant's batch commits. A new leader sets it
 //!    again from the replicated state ([`Engine::restore`]). The driver sleeps until
 //!    [`Engine::next_deadline`] and then sends [`Input::Tick`](crate::Input::Tick).
 //! 2. `tick` pops the due lease, and `end_grant` stages an [`Effect::Expire`]. If there is a
-//!    waiter, it stages an [`Effect::HandOff`] instead, so that the expiry and the next grant are
-//!    atomic.
+//!    waiter, the next grant is in the same batch, so that the two are atomic. Between exclusive
+//!    holders they are a single [`Effect::HandOff`].
 //! 3. The driver proposes the staged effects as one batch. Once the batch has committed, every node
 //!    applies it to its [`Replica`](crate::Replica). Only then is the next owner notified.
 //!
@@ -14,8 +14,8 @@
 
 use crate::connections::ConnState;
 use crate::engine::{Engine, Mode};
-use crate::lease::{ends_ms, seconds};
-use crate::locks::{Claims, Holder, Lock, Locks};
+use crate::grant::{Grant, GrantId};
+use crate::locks::{Lock, Locks};
 use crate::pipeline::{CommitDependency, PendingAnswer, if_rejected};
 use crate::queue::Queue;
 use crate::tombstones::Tombstones;
@@ -23,67 +23,6 @@ use crate::types::{Answer, ConnId, Effect, MILLISECOND, Nanos, SECOND, Seq};
 use crate::waiters::{Waiter, Waiters};
 
 impl Engine {
-    /// Ends the grant of a held key. If there is a waiter, the next grant is part of the same
-    /// effect, so the key is never free in between.
-    pub(crate) fn end_grant(&mut self, now: Nanos, id: u32, expired: bool) {
-        if self.is_out_of_tokens() {
-            self.reject_queue(id);
-        }
-        while let Some(head) = self.locks.get(id).and_then(Lock::head) {
-            let deadline = self.waiters.get(head).and_then(|waiter| self.waiters.deadline(waiter));
-            let Some(waiter) = self.leave(head) else { break };
-            if deadline.is_some_and(|deadline| deadline <= now) {
-                self.time_out_waiter(&waiter);
-                continue;
-            }
-            let Waiter { connection, owner, received, lease_secs, is_replicated, .. } = waiter;
-            let Some(token) = self.take_token() else { break };
-            self.hand_off(now, id, expired, (Holder { connection, owner, token }, lease_secs));
-            let Some(lock) = self.locks.get(id) else { break };
-            let ends_ms = ends_ms(received, now, lease_secs);
-            let answer = Answer::Granted { token, owner, ends_ms, key: &lock.key };
-            let dependency =
-                CommitDependency::Lease { lock: id, secs: lease_secs, was_replicated: is_replicated };
-            return self.pipeline.answer(&mut self.connections, connection, answer, dependency);
-        }
-        let Some(lock) = self.locks.remove(id) else { return };
-        debug_assert_eq!(lock.waiters(), 0, "a key with waiters was freed");
-        if let Some(timer) = lock.lease {
-            self.leases.cancel(timer);
-        }
-        let (key, token) = (&*lock.key, lock.token);
-        self.pipeline.stage(if expired {
-            Effect::Expire { key, token }
-        } else {
-            Effect::Release { key, token }
-        });
-    }
-
-    /// Atomically replaces the grant of a held key with a new one.
-    pub(crate) fn hand_off(
-        &mut self,
-        now: Nanos,
-        id: u32,
-        expired: bool,
-        (holder, lease_secs): (Holder, u8),
-    ) {
-        let Some(lock) = self.locks.get_mut(id) else { return };
-        let Holder { connection, owner, token } = holder;
-        let ended = std::mem::replace(&mut lock.token, token);
-        debug_assert!(ended < token, "tokens must increase");
-        (lock.connection, lock.owner, lock.held_since) = (connection, owner, seconds(now));
-        (lock.verified, lock.is_unclaimed, lock.lease_secs) = (false, false, lease_secs);
-        lock.claims = Claims::None;
-        if let Some(timer) = lock.lease.take()
-            && !fault!(KeepsTheOldLease)
-        {
-            self.leases.cancel(timer);
-        }
-        self.stats.granted += 1;
-        let key = &*lock.key;
-        self.pipeline.stage(Effect::HandOff { key, ended, expired, owner, token, lease_secs });
-    }
-
     /// Records that a batch has committed, and settles every batch that is now ready.
     pub(crate) fn committed(&mut self, now: Nanos, seq: Seq) {
         self.pipeline.commit(seq);
@@ -108,19 +47,19 @@ impl Engine {
             index += 1;
             match (pending.dependency, pending.answer) {
                 (
-                    CommitDependency::Lease { lock: id, secs, .. },
+                    CommitDependency::Lease { grant: id, secs, .. },
                     Answer::Granted { token, .. } | Answer::Claimed { token, .. },
                 ) => {
                     let state = self.connections.settle_acquire(pending.connection);
-                    let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token) else {
+                    let Some(grant) = self.locks.grant_mut(id).filter(|grant| grant.token == token) else {
                         continue;
                     };
-                    if state == ConnState::Closed && !lock.verified {
+                    if state == ConnState::Closed && !grant.verified {
                         self.revoke(now, id);
                         continue;
                     }
                     let secs = if fault!(HalvesLeases) { secs.div_ceil(2) } else { secs };
-                    lock.lease = Some(self.leases.set(now, u16::from(secs), id));
+                    grant.lease = Some(self.leases.set(now, u16::from(secs), id));
                     if state == ConnState::Detached {
                         self.keep_unclaimed(now, pending.connection, (id, token));
                     }
@@ -137,7 +76,7 @@ impl Engine {
     pub(crate) fn tick(&mut self, now: Nanos) {
         for _ in 0..self.limits.timers_per_tick {
             self.pipeline.cut();
-            let Some(deadline) = self.next_deadline().filter(|&deadline| deadline <= now) else { return };
+            let Some(deadline) = self.next_timer().filter(|&deadline| deadline <= now) else { return };
             if self.waiters.next_deadline() == Some(deadline) {
                 if let Some(waiter) = self.waiters.due(now).and_then(|id| self.leave(id)) {
                     self.time_out_waiter(&waiter);
@@ -149,32 +88,40 @@ impl Engine {
                 }
             } else if self.leases.next_deadline() == Some(deadline) {
                 let due = self.leases.pop_due(now);
-                if let Some((id, lock)) = due.and_then(|id| Some((id, self.locks.get_mut(id)?))) {
-                    lock.lease = None;
+                if let Some((id, grant)) = due.and_then(|id| Some((id, self.locks.grant_mut(id)?))) {
+                    grant.lease = None;
                     self.stats.expired += 1;
                     self.sample_expired(now, id);
                     self.end_grant(now, id, true);
                 }
-            } else if let Some(old) = self.tombstones.pop_due(now) {
+            } else if let Some(old) = self.tombstones.pop_due(deadline) {
                 self.pipeline.stage(Effect::RemoveTombstone { key: &old.key, owner: old.owner });
+            } else if let Some(id) = self.observers.due(now) {
+                self.complete_observer(id);
             }
         }
     }
 
     /// Revokes a grant whose response was never sent, so that the next waiter gets the key.
     pub(crate) fn undelivered(&mut self, now: Nanos, token: u64, key: &[u8]) {
-        if let Some(id) = self.locks.find(key)
-            && (fault!(RevokesWithoutTokenCheck)
-                || self.locks.get(id).is_some_and(|lock| lock.token == token && !lock.verified))
-        {
+        let id = if fault!(RevokesWithoutTokenCheck) {
+            self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).next())
+        } else {
+            self.find_revocable(key, token)
+        };
+        if let Some(id) = id {
             self.revoke(now, id);
         }
     }
 
+    /// Returns the key's grant with this token, unless a client may rely on it.
+    fn find_revocable(&self, key: &[u8], token: u64) -> Option<GrantId> {
+        self.locks.find_grant(key, token).filter(|&id| self.locks.grant(id).is_some_and(|it| !it.verified))
+    }
+
     /// Like `undelivered`, but for a detaching connection: the grant waits for its owner to reattach.
     pub(crate) fn unclaimed(&mut self, now: Nanos, connection: ConnId, token: u64, key: &[u8]) {
-        let Some(id) = self.locks.find(key) else { return };
-        if self.locks.get(id).is_some_and(|lock| lock.token == token && !lock.verified)
+        if let Some(id) = self.find_revocable(key, token)
             && !self.keep_unclaimed(now, connection, (id, token))
         {
             self.revoke(now, id);
@@ -182,20 +129,20 @@ impl Engine {
     }
 
     /// Holds a grant for its owner to claim. Returns false if the acquire's connection is closed.
-    fn keep_unclaimed(&mut self, now: Nanos, connection: ConnId, (id, token): (u32, u64)) -> bool {
+    fn keep_unclaimed(&mut self, now: Nanos, connection: ConnId, (id, token): (GrantId, u64)) -> bool {
         let Some(unclaimed) = self.connections.unclaimed_mut(connection) else { return false };
         if unclaimed.insert(token, id).is_some() {
             return true;
         }
-        let Some(lock) = self.locks.get_mut(id).filter(|lock| lock.token == token) else { return true };
-        lock.is_unclaimed = true;
+        let Some(grant) = self.locks.grant_mut(id).filter(|grant| grant.token == token) else { return true };
+        grant.is_unclaimed = true;
         // A short lease must not expire before its owner has had time to reattach.
         let grace = u64::from(self.place_grace_secs) * SECOND;
-        if let Some(timer) = lock.lease
+        if let Some(timer) = grant.lease
             && self.leases.get(timer).is_some_and(|(deadline, _)| deadline < now + grace)
         {
             self.leases.cancel(timer);
-            lock.lease = Some(self.leases.set(now, u16::from(self.place_grace_secs), id));
+            grant.lease = Some(self.leases.set(now, u16::from(self.place_grace_secs), id));
         }
         true
     }
@@ -203,6 +150,7 @@ impl Engine {
     /// Retains a connection's waiters and unsent grants for the grace period, so that its client
     /// can reattach.
     pub(crate) fn detached(&mut self, now: Nanos, connection: ConnId) {
+        self.drop_observers(connection);
         let unsent = self.pipeline.committed_grants(connection);
         let waits = self.connections.get(connection).is_some_and(|it| it.in_flight > 0);
         let has_unclaimed = self.connections.has_unclaimed(connection);
@@ -223,32 +171,36 @@ impl Engine {
     pub(crate) fn closed(&mut self, now: Nanos, connection: ConnId) {
         // Remove the waiters first, or a revoked key could pass to another waiter of this connection.
         if !fault!(RevokesBeforeRemovingWaiters) {
-            self.leave_queues(connection);
+            self.stop_waiting(now, connection);
         }
         let mut unsent = self.connections.take_unclaimed(connection);
         unsent.extend(self.pipeline.committed_grants(connection).into_iter().map(|(id, token)| (token, id)));
         for (token, id) in unsent {
-            let is_current = |lock: &Lock| fault!(RevokesWithoutTokenCheck) || lock.token == token;
-            if self.locks.get(id).is_some_and(|lock| is_current(lock) && !lock.verified) {
+            let is_current = |grant: &Grant| fault!(RevokesWithoutTokenCheck) || grant.token == token;
+            if self.locks.grant(id).is_some_and(|grant| is_current(grant) && !grant.verified) {
                 self.revoke(now, id);
             }
         }
         if fault!(RevokesBeforeRemovingWaiters) {
-            self.leave_queues(connection);
+            self.stop_waiting(now, connection);
         }
         self.connections.close(connection);
     }
 
-    /// Removes a connection's waiters without a response.
-    pub(crate) fn leave_queues(&mut self, connection: ConnId) {
+    /// Removes a connection's waiters and observers without a response.
+    pub(crate) fn stop_waiting(&mut self, now: Nanos, connection: ConnId) {
+        self.drop_observers(connection);
         while let Some(id) = self.connections.get(connection).map(|connection| connection.first_waiter)
             && self.leave(id).is_some()
         {
             self.connections.settle_acquire(connection);
+            if fault!(AdmitsWhileClosing) {
+                self.admit_waiters(now);
+            }
         }
     }
 
-    fn revoke(&mut self, now: Nanos, id: u32) {
+    fn revoke(&mut self, now: Nanos, id: GrantId) {
         self.stats.given_back += 1;
         self.stats.released += 1;
         self.end_grant(now, id, false);
@@ -266,6 +218,7 @@ impl Engine {
                 let rejected = waits.filter(|waiter| !is_replicated(waiter)).collect::<Vec<_>>();
                 rejected.into_iter().for_each(|waiter| self.reject_waiter(waiter));
             }
+            self.reject_observers();
         }
     }
 
@@ -291,13 +244,17 @@ impl Engine {
                 return;
             }
             let Some(waiter) = self.waiters.write_next() else { return };
-            let Waiter { owner, arrival: place, wait_secs, lease_secs, .. } = waiter;
+            let Waiter { owner, arrival: place, wait_secs, lease_secs, limit, .. } = waiter;
             let Some(deadline) = self.waiters.deadline(&waiter) else { continue };
             let Some(lock) = self.locks.get(waiter.lock) else { continue };
             let waited = now.saturating_sub(deadline.saturating_sub(u64::from(wait_secs) * SECOND));
             let waited_ms = u32::try_from(waited / MILLISECOND).unwrap_or(u32::MAX);
             let key = &*lock.key;
-            self.pipeline.stage(Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs });
+            self.pipeline.stage(if limit == 0 {
+                Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs }
+            } else {
+                Effect::WaitWithLimit { key, owner, place, lease_secs, limit }
+            });
             self.pipeline.cut();
         }
     }
@@ -314,7 +271,9 @@ impl Engine {
         for id in self.locks.ids() {
             self.reject_queue(id);
         }
+        self.reject_observers();
         self.connections.end_graces();
+        self.admissible.clear();
         self.locks = Locks::new(self.seed);
         self.leases = ticketing_timers::Timers::new();
         self.waiters = Waiters::new(self.seed);
@@ -331,7 +290,7 @@ impl Engine {
         Some(token)
     }
 
-    fn reject_queue(&mut self, lock: u32) {
+    pub(crate) fn reject_queue(&mut self, lock: u32) {
         while let Some(head) = self.locks.get(lock).and_then(Lock::head) {
             self.reject_waiter(head);
         }
@@ -347,7 +306,7 @@ impl Engine {
         self.notify_removed(&waiter, |owner, key| Answer::Busy { owner, key });
     }
 
-    fn time_out_waiter(&mut self, waiter: &Waiter) {
+    pub(crate) fn time_out_waiter(&mut self, waiter: &Waiter) {
         self.stats.timed_out += 1;
         self.notify_removed(waiter, |owner, key| Answer::TimedOut { owner, key });
     }
@@ -363,10 +322,16 @@ impl Engine {
     /// Removes a waiter from all indexes. The caller must complete its acquire.
     pub(crate) fn leave(&mut self, id: u32) -> Option<Waiter> {
         let waiter = self.waiters.remove(id, &mut self.connections)?;
-        if let Some(queue) = self.locks.get_mut(waiter.lock).and_then(|lock| lock.queue.as_deref_mut()) {
+        if let Some(lock) = self.locks.get_mut(waiter.lock)
+            && let Some(queue) = lock.queue.as_deref_mut()
+        {
             queue.remove(waiter.position);
             if queue.is_sparse() {
                 queue.compact(|id, position| self.waiters.moved(id, position));
+            }
+            // A writer that leaves may unblock the readers behind it.
+            if lock.shared().is_some() && !fault!(NoAdmissionOnLeave) {
+                self.update_admissible(waiter.lock);
             }
         }
         if waiter.is_replicated && self.mode != Mode::Retired && !fault!(LeaksQueueEntries) {

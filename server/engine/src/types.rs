@@ -21,6 +21,17 @@ impl ConnId {
 /// The sequence number of a batch. An engine numbers its batches consecutively from 1.
 pub type Seq = u64;
 
+/// What a share has in addition to its token. A share is a grant with a limit above 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// The token of the grant that started the key's current uninterrupted run of shares.
+    pub generation: u64,
+    /// The lowest number that no other holder used when the share was granted. It is below `limit`.
+    pub slot: u16,
+    /// The maximum number of holders that this one tolerates, itself included.
+    pub limit: u16,
+}
+
 /// A client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
@@ -39,16 +50,71 @@ pub enum Request<'a> {
         /// Whether the client can reattach to its queue entry, on another connection or at another leader.
         keeps_place: bool,
     },
-    /// Releases the lock.
+    /// Acquires the lock together with up to `limit - 1` other holders. Its wait can be
+    /// [extended](Self::Extend). Requires [`Input::ExtendedRecords`].
+    AcquireWithLimit {
+        /// The maximum wait in seconds. 0 never queues.
+        wait_secs: u8,
+        /// Length of the lease, in seconds, 1 to 250.
+        lease_secs: u8,
+        /// The maximum number of holders, including this one. 1 is an exclusive lock, and 0 is invalid.
+        limit: u16,
+        /// The client-generated ID of this acquire.
+        owner: u64,
+        /// The lock's name.
+        key: &'a [u8],
+        /// When the frame arrived.
+        received: Nanos,
+        /// Whether the client can reattach to its queue entry, on another connection or at another leader.
+        keeps_place: bool,
+    },
+    /// Extends the wait of an [`AcquireWithLimit`](Self::AcquireWithLimit) that is queued on this
+    /// connection. It never shortens a wait, changes a position or creates a waiter.
+    Extend {
+        /// The minimum remaining wait, in seconds from `received`.
+        wait_secs: u8,
+        /// A value above 1 replaces the limit of a waiter for a share. Otherwise it is ignored.
+        limit: u16,
+        /// Owner of the acquire.
+        owner: u64,
+        /// The lock's name.
+        key: &'a [u8],
+        /// When the frame arrived. The grant's `ends_ms` then counts from this time.
+        received: Nanos,
+    },
+    /// Attaches a value to an exclusive grant, which makes its holder the key's leader. A token can
+    /// have only one value, which ends with the grant. Requires [`Input::ExtendedRecords`].
+    Declare {
+        /// The fencing token of the grant.
+        token: u64,
+        /// The lock's name.
+        key: &'a [u8],
+        /// The value, 1 to 255 bytes.
+        value: &'a [u8],
+    },
+    /// Reads the key's declared leader, once its token differs from `seen` or the wait times out.
+    Observe {
+        /// The maximum wait in seconds. 0 is a plain read.
+        wait_secs: u8,
+        /// The client-generated ID of this request. It must be unique on its connection.
+        id: u64,
+        /// The token of the leader that the client knows, or 0 for no leader.
+        seen: u64,
+        /// The lock's name.
+        key: &'a [u8],
+        /// When the frame arrived.
+        received: Nanos,
+    },
+    /// Releases the lock, or one share of it.
     Release {
         /// The fencing token of the grant.
         token: u64,
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Removes every queued acquire with this connection, owner and key.
+    /// Rejects every queued acquire and waiting observer with this connection, owner and key.
     Cancel {
-        /// Owner of the acquire.
+        /// Owner of the acquire, or ID of the observer.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
@@ -97,14 +163,15 @@ pub enum Request<'a> {
 pub enum Input<'a> {
     /// A request from a connection.
     Request(ConnId, Request<'a>),
-    /// The client has stopped sending but is still reading. Its waiters are removed, and responses
-    /// already decided are still sent. [`Closed`](Self::Closed) follows.
+    /// The client has stopped sending but is still reading. Its waiters and observers are removed,
+    /// and responses already decided are still sent. [`Closed`](Self::Closed) follows.
     HalfClosed(ConnId),
-    /// A connection ended. Its waiters are removed, and its in-flight grants are revoked once they commit.
+    /// A connection ended. Its waiters and observers are removed, and its in-flight grants are
+    /// revoked once they commit.
     Closed(ConnId),
     /// A connection ended, and its client may reconnect. Its waiters and unsent grants remain until
     /// the client [attaches](Request::Attach) or the [grace
-    /// period](crate::Config::place_grace_secs) expires.
+    /// period](crate::Config::place_grace_secs) expires. Its observers are removed.
     Detached(ConnId),
     /// Like [`Undelivered`](Self::Undelivered), but the client may reconnect, so the grant waits
     /// for its owner.
@@ -142,6 +209,9 @@ pub enum Input<'a> {
     Unknown(Seq),
     /// Enables or disables renewals. They may be enabled only if every node can decode renewal records.
     Renewals(bool),
+    /// Enables or disables [`Request::AcquireWithLimit`] and [`Request::Declare`]. They may be
+    /// enabled only if every node can decode log records 12 to 14 and version 3 snapshots.
+    ExtendedRecords(bool),
     /// Replicates the queue entries of waiters that can reattach and were already waiting at the
     /// previous `WritePlaces`. If the leader sends this every 50 ms, each entry is replicated
     /// within 100 ms, and waits shorter than 50 ms are never replicated. One input replicates [a
@@ -150,13 +220,23 @@ pub enum Input<'a> {
     WritePlaces,
     /// Replicates the queue entries of all waiters that can reattach, regardless of age.
     WriteAllPlaces,
-    /// The server is draining. New acquires and unreplicated waiters are rejected; other requests are served.
+    /// The server is draining. New acquires, unreplicated waiters and waiting observers are
+    /// rejected; other requests are served.
     Drain,
     /// This node is not, or is no longer, the leader. Replicated waiters are redirected to the new
-    /// leader, and other waiters and further acquires are rejected. A release or verify gets
-    /// `NotLeader`, and a position query finds no waiter. Batches in flight still wait for their
-    /// outcomes.
+    /// leader, and other waiters, observers and further acquires are rejected. A release, renewal,
+    /// verify or declaration gets `NotLeader`, and a position query or an extension finds no waiter.
+    /// Batches in flight still wait for their outcomes.
     Retire,
+}
+
+/// Why a request was rejected without effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// The request needs [`Input::ExtendedRecords`], which is disabled.
+    Unsupported,
+    /// The request is invalid, or contradicts the state of the grant.
+    Conflict,
 }
 
 /// A response to a client.
@@ -168,9 +248,11 @@ pub enum Answer<'a> {
         token: u64,
         /// Owner of the acquire.
         owner: u64,
-        /// Milliseconds from the receipt of the acquire to the proposal of its
-        /// grant, rounded down, plus the lease.
+        /// Milliseconds from the receipt of the acquire, or of its latest attach or extension, to
+        /// the proposal of its grant, rounded down, plus the lease.
         ends_ms: u32,
+        /// `None` if the grant is exclusive.
+        share: Option<Share>,
         /// The lock's name.
         key: &'a [u8],
     },
@@ -181,12 +263,64 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// The acquire was rejected and will never be granted.
+    /// The acquire was rejected and will never be granted, or the observer was rejected.
     Busy {
-        /// Owner of the acquire.
+        /// Owner of the acquire, or ID of the observer.
         owner: u64,
         /// The lock's name.
         key: &'a [u8],
+    },
+    /// Response to an acquire with a limit: it is unsupported, or the limit is 0.
+    AcquireRejected {
+        /// Owner of the acquire.
+        owner: u64,
+        /// The cause.
+        reason: Rejection,
+        /// The lock's name.
+        key: &'a [u8],
+    },
+    /// Response to an extension.
+    Extended {
+        /// Owner of the acquire.
+        owner: u64,
+        /// The 1-based position, or 0 if no waiter was extended.
+        place: u32,
+        /// The length of the queue.
+        waiters: u32,
+        /// The lock's name.
+        key: &'a [u8],
+    },
+    /// Response to a declaration: the grant has this value.
+    Declared {
+        /// Token of the grant.
+        token: u64,
+        /// The lock's name.
+        key: &'a [u8],
+    },
+    /// Response to a declaration: it is unsupported, the value is invalid, the grant already has
+    /// another value, or the grant is a share.
+    DeclareRejected {
+        /// Token of the declaration.
+        token: u64,
+        /// The cause.
+        reason: Rejection,
+        /// The lock's name.
+        key: &'a [u8],
+    },
+    /// Response to an observer: the state of the key at some time during the request.
+    Observed {
+        /// ID of the request.
+        id: u64,
+        /// The token of the declared leader, or 0 if there is none.
+        token: u64,
+        /// The number of holders, whether or not one has declared a value.
+        holders: u32,
+        /// The length of the queue.
+        waiters: u32,
+        /// The lock's name.
+        key: &'a [u8],
+        /// The leader's value. Empty if there is no leader.
+        value: &'a [u8],
     },
     /// Released.
     Released {
@@ -207,7 +341,7 @@ pub enum Answer<'a> {
     },
     /// The lock is not held with that token.
     NotHeld {
-        /// Token of the release or the renewal.
+        /// Token of the release, renewal or declaration.
         token: u64,
         /// The lock's name.
         key: &'a [u8],
@@ -229,6 +363,8 @@ pub enum Answer<'a> {
         token: u64,
         /// Owner of the acquire.
         owner: u64,
+        /// `None` if the grant is exclusive.
+        share: Option<Share>,
         /// The lock's name.
         key: &'a [u8],
     },
@@ -242,6 +378,8 @@ pub enum Answer<'a> {
         /// Milliseconds from the receipt of the attach to the proposal of this grant, rounded
         /// down, plus the lease.
         ends_ms: u32,
+        /// `None` if the grant is exclusive.
+        share: Option<Share>,
         /// The lock's name.
         key: &'a [u8],
     },
@@ -267,8 +405,8 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Response to a release, renewal or verify: this node is not the leader and did nothing, so it
-    /// can send only a leader hint. An acquire gets [`Answer::Busy`] instead.
+    /// Response to a release, renewal, verify or declaration: this node is not the leader and did
+    /// nothing, so it can send only a leader hint. An acquire or observer gets [`Answer::Busy`] instead.
     NotLeader,
     /// The outcome is indeterminate, which the wire protocol signals by closing the connection.
     CloseUnknown,
@@ -290,21 +428,47 @@ pub enum Effect<'a> {
         /// Length of the lease, in seconds.
         lease_secs: u8,
     },
-    /// A held key is released and becomes free.
+    /// A share of a key that is free or has only shares is granted.
+    Share {
+        /// The lock's name.
+        key: &'a [u8],
+        /// Owner of the acquire.
+        owner: u64,
+        /// Fencing token, greater than all earlier ones.
+        token: u64,
+        /// Length of the lease, in seconds.
+        lease_secs: u8,
+        /// See [`Share::generation`].
+        generation: u64,
+        /// See [`Share::slot`].
+        slot: u16,
+        /// See [`Share::limit`].
+        limit: u16,
+    },
+    /// An exclusive grant gets a value, which ends with the grant.
+    Declare {
+        /// The lock's name.
+        key: &'a [u8],
+        /// Token of the grant.
+        token: u64,
+        /// The value, 1 to 255 bytes.
+        value: &'a [u8],
+    },
+    /// A grant is released. The key becomes free unless it has other shares.
     Release {
         /// The lock's name.
         key: &'a [u8],
         /// Token of the grant that ends.
         token: u64,
     },
-    /// A held key's lease expires and the key becomes free.
+    /// A grant's lease expires. The key becomes free unless it has other shares.
     Expire {
         /// The lock's name.
         key: &'a [u8],
         /// Token of the grant that ends.
         token: u64,
     },
-    /// A held key passes atomically to the head of its queue.
+    /// A key passes atomically from one exclusive holder to the next.
     HandOff {
         /// The lock's name.
         key: &'a [u8],
@@ -319,7 +483,7 @@ pub enum Effect<'a> {
         /// Length of its lease, in seconds.
         lease_secs: u8,
     },
-    /// The lease of a held key restarts with a new length.
+    /// The lease of a grant restarts with a new length.
     Renew {
         /// The lock's name.
         key: &'a [u8],
@@ -345,7 +509,21 @@ pub enum Effect<'a> {
         /// The requested lease, in seconds.
         lease_secs: u8,
     },
-    /// Removes a queue entry. The waiter has left, or the next effect grants it the key.
+    /// Adds the queue entry of an acquire with a limit. It has no deadline, because extensions are
+    /// not logged.
+    WaitWithLimit {
+        /// The lock's name.
+        key: &'a [u8],
+        /// Owner of the acquire.
+        owner: u64,
+        /// The entry number, greater than those of all earlier waiters.
+        place: u64,
+        /// The requested lease, in seconds.
+        lease_secs: u8,
+        /// The waiter's limit, at least 1.
+        limit: u16,
+    },
+    /// Removes a queue entry. The waiter has left, or the same batch grants it the key.
     Leave {
         /// The entry number.
         place: u64,

@@ -6,7 +6,7 @@ use crate::connections::{Connection, Connections, NONE};
 use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::store::Store;
-use crate::types::{ConnId, Nanos};
+use crate::types::{ConnId, Nanos, SECOND};
 use crate::unreplicated::UnreplicatedWaiters;
 
 /// One queued acquire.
@@ -14,7 +14,7 @@ use crate::unreplicated::UnreplicatedWaiters;
 pub(crate) struct Waiter {
     pub(crate) connection: ConnId,
     pub(crate) owner: u64,
-    /// When its frame arrived.
+    /// When its acquire arrived, or its latest attach or extension.
     pub(crate) received: Nanos,
     /// Position in the queue of its key.
     pub(crate) position: u64,
@@ -24,6 +24,8 @@ pub(crate) struct Waiter {
     pub(crate) lock: u32,
     pub(crate) wait_secs: u8,
     pub(crate) lease_secs: u8,
+    /// The requested limit, or 0 for a plain acquire, which is exclusive and cannot be extended.
+    pub(crate) limit: u16,
     /// The client can reattach to its queue entry.
     pub(crate) keeps_place: bool,
     /// The queue entry is in the log, or will be once the pending batches commit.
@@ -43,6 +45,8 @@ pub(crate) struct NewWaiter {
     pub(crate) received: Nanos,
     pub(crate) wait_secs: u8,
     pub(crate) lease_secs: u8,
+    /// See [`Waiter::limit`].
+    pub(crate) limit: u16,
     pub(crate) keeps_place: bool,
 }
 
@@ -130,15 +134,15 @@ impl Waiters {
         found.filter(move |(_, waiter)| waiter.owner == owner && waiter.lock == lock)
     }
 
-    /// Inserts a waiter. `join` adds its ID to the key's queue and returns its position.
+    /// Inserts a waiter and returns its ID. `join` adds the ID to the key's queue and returns its position.
     pub(crate) fn insert(
         &mut self,
         new_waiter: NewWaiter,
         lock: u32,
         connections: &mut Connections,
         join: impl FnOnce(u32) -> u64,
-    ) {
-        let NewWaiter { connection, owner, received, wait_secs, lease_secs, keeps_place } = new_waiter;
+    ) -> u32 {
+        let NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, keeps_place } = new_waiter;
         self.latest_received = self.latest_received.max(received);
         let id = self.store.next_id();
         let next = self.link(id, connections.entry(connection));
@@ -152,6 +156,7 @@ impl Waiters {
             lock,
             wait_secs,
             lease_secs,
+            limit,
             keeps_place,
             is_replicated: false,
             timer: self.timers.set(self.latest_received, u16::from(wait_secs), id),
@@ -165,6 +170,29 @@ impl Waiters {
             let is_present = |id, arrival| self.store.get(id).is_some_and(|waiter| waiter.arrival == arrival);
             unreplicated.push(id, waiter.arrival);
             unreplicated.prune(self.store.len(), is_present);
+        }
+        id
+    }
+
+    /// Makes a waiter wait until at least `wait_secs` after `received`.
+    ///
+    /// Its reported lease end then counts from `received`. Clients subtract a fraction of that time
+    /// for clock drift, which after a long wait would exceed the lease.
+    pub(crate) fn extend(&mut self, id: u32, received: Nanos, wait_secs: u8) {
+        let Some(waiter) = self.store.get_mut(id) else { return };
+        waiter.received = received;
+        self.latest_received = self.latest_received.max(received);
+        let wanted = self.latest_received.saturating_add(u64::from(wait_secs) * SECOND);
+        if self.timers.get(waiter.timer).is_some_and(|(deadline, _)| deadline < wanted) {
+            self.timers.cancel(waiter.timer);
+            waiter.timer = self.timers.set(self.latest_received, u16::from(wait_secs), id);
+        }
+    }
+
+    /// Replaces a waiter's limit, unless the old or the new one is exclusive.
+    pub(crate) fn change_limit(&mut self, id: u32, limit: u16) {
+        if let Some(waiter) = self.store.get_mut(id).filter(|waiter| waiter.limit > 1 && limit > 1) {
+            waiter.limit = limit;
         }
     }
 
@@ -227,12 +255,9 @@ impl Waiters {
         }
     }
 
-    /// Marks the most recently inserted waiter as restored from the log, with entry number `place`.
-    pub(crate) fn restored(&mut self, owner: u64, lock: u32, place: u64) {
-        let latest = self.next_arrival - 1;
-        let found = self.of_owner(owner, lock).find(|(_, waiter)| waiter.arrival == latest);
-        let id = found.map(|(id, _)| id);
-        if let Some(waiter) = id.and_then(|id| self.store.get_mut(id)) {
+    /// Marks a waiter as restored from the log, with entry number `place`.
+    pub(crate) fn restored(&mut self, id: u32, place: u64) {
+        if let Some(waiter) = self.store.get_mut(id) {
             (waiter.arrival, waiter.is_replicated) = (place, true);
             self.replicated += 1;
             self.next_arrival = self.next_arrival.max(place.saturating_add(1));
@@ -312,5 +337,15 @@ impl Waiters {
             (count, previous, next) = (count + 1, next, waiter.next);
         }
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiter_takes_64_bytes() {
+        assert!(size_of::<Option<Waiter>>() <= 64);
     }
 }

@@ -3,11 +3,14 @@
 mod digest;
 mod queue_entries;
 mod shards;
+mod shares;
 mod snapshot;
 mod state;
+mod views;
 mod violation;
 
 pub use self::queue_entries::QueueEntryRef;
 pub use self::snapshot::BadSnapshot;
-pub use self::state::{LockRef, Table, TombstoneRef};
+pub use self::state::Table;
+pub use self::views::{LockRef, TombstoneRef};
 pub use self::violation::Violation;

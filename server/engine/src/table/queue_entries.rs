@@ -19,8 +19,8 @@ const NAMES: usize = 2 * GROUP;
 /// The number of recent key names searched for a match. An older name is stored again.
 const RECENT: usize = 16;
 
-/// The bits for an entry's time offset within its group, a range of 18 minutes. That exceeds any
-/// wait, so it forces a new group only after a long time without a leader.
+/// The bits for an entry's time offset within its group, a range of 18 minutes. An entry outside it
+/// starts a new group, which happens only behind an extended wait or after a long time without a leader.
 const TIME_BITS: u32 = 40;
 const TIMES: u64 = 1 << TIME_BITS;
 
@@ -36,10 +36,12 @@ pub struct QueueEntryRef<'a> {
     pub owner: u64,
     /// The entry number, greater than those of all earlier waiters.
     pub place: u64,
-    /// The total wait, in seconds.
+    /// The total wait, in seconds. 255 for an acquire with a limit, whose wait a new leader restarts.
     pub wait_secs: u8,
     /// The requested lease, in seconds.
     pub lease_secs: u8,
+    /// The waiter's limit, or 0 for a plain acquire.
+    pub limit: u16,
     /// The start of the wait, or slightly later.
     pub since: Nanos,
 }
@@ -74,17 +76,19 @@ struct PackedEntry {
     lease_secs: u8,
 }
 
-/// Key names, stored back to back.
+/// Key names, stored back to back. The waiters of a key mostly have the same limit, so it is stored
+/// with the name rather than in each entry.
 #[derive(Clone, Default)]
 struct Names {
     bytes: Vec<u8>,
-    ends: Vec<usize>,
+    /// The end offset and the limit of each name.
+    ends: Vec<(u32, u16)>,
 }
 
 impl QueueEntryRef<'_> {
     /// Returns this entry's contribution to the table digest.
     pub(super) fn digest(self) -> u64 {
-        digest::of_place(self.key, self.owner, self.place, [self.wait_secs, self.lease_secs])
+        digest::of_place(self.key, self.owner, self.place, [self.wait_secs, self.lease_secs], self.limit)
     }
 }
 
@@ -192,14 +196,8 @@ impl Group {
     fn queued(&self, place: &PackedEntry) -> QueueEntryRef<'_> {
         let PackedEntry { owner, number_and_since, key, wait_secs, lease_secs } = *place;
         let since = self.earliest + number_and_since % TIMES;
-        QueueEntryRef {
-            key: self.names.get(key),
-            owner,
-            place: self.number(place),
-            wait_secs,
-            lease_secs,
-            since,
-        }
+        let (key, limit) = self.names.get(key);
+        QueueEntryRef { key, owner, place: self.number(place), wait_secs, lease_secs, limit, since }
     }
 
     const fn number(&self, place: &PackedEntry) -> u64 {
@@ -220,14 +218,14 @@ impl Group {
         if self.names.ends.len() == NAMES {
             self.drop_names();
         }
-        let QueueEntryRef { key, owner, place: number, wait_secs, lease_secs, since } = queued;
+        let QueueEntryRef { key, owner, place: number, wait_secs, lease_secs, limit, since } = queued;
         let (Ok(index) | Err(index)) = self.find(number);
         if self.entries.len() == self.entries.capacity() {
             // Most groups fill up, and none grows beyond `GROUP`.
             self.entries.reserve_exact(GROUP - self.entries.len());
         }
         let number_and_since = (number - self.first) * TIMES + (since - self.earliest);
-        let key = self.names.number(key);
+        let key = self.names.number((key, limit));
         self.entries.insert(index, PackedEntry { owner, number_and_since, key, wait_secs, lease_secs });
     }
 
@@ -241,20 +239,21 @@ impl Group {
 }
 
 impl Names {
-    fn get(&self, number: u16) -> &[u8] {
+    fn get(&self, number: u16) -> (&[u8], u16) {
         let number = usize::from(number);
-        let start = number.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.bytes[start..self.ends[number]]
+        let start = number.checked_sub(1).map_or(0, |before| self.ends[before].0);
+        let (end, limit) = self.ends[number];
+        (&self.bytes[start as usize..end as usize], limit)
     }
 
-    /// Returns the index of a name, appending it unless it is among the recent ones.
-    #[allow(clippy::cast_possible_truncation)] // There are at most `NAMES`.
-    fn number(&mut self, name: &[u8]) -> u16 {
+    /// Returns the index of a name and limit, appending it unless it is among the recent ones.
+    #[allow(clippy::cast_possible_truncation)] // There are at most `NAMES`, and keys are short.
+    fn number(&mut self, (name, limit): (&[u8], u16)) -> u16 {
         let len = self.ends.len() as u16;
         let recent = len.saturating_sub(RECENT as u16)..len;
-        recent.rev().find(|&number| self.get(number) == name).unwrap_or_else(|| {
+        recent.rev().find(|&number| self.get(number) == (name, limit)).unwrap_or_else(|| {
             self.bytes.extend_from_slice(name);
-            self.ends.push(self.bytes.len());
+            self.ends.push((self.bytes.len() as u32, limit));
             len
         })
     }
@@ -269,12 +268,21 @@ mod tests {
     use super::*;
 
     fn queued(key: &[u8], place: u64) -> QueueEntryRef<'_> {
-        QueueEntryRef { key, owner: place * 3, place, wait_secs: 9, lease_secs: 7, since: place + 1 }
+        QueueEntryRef {
+            key,
+            owner: place * 3,
+            place,
+            wait_secs: 9,
+            lease_secs: 7,
+            limit: 0,
+            since: place + 1,
+        }
     }
 
-    /// Gives about one entry in a thousand a much later or earlier time.
+    /// Gives about one entry in a thousand a much later or earlier time, and varies the limits.
     fn scattered(key: &[u8], place: u64) -> QueueEntryRef<'_> {
-        QueueEntryRef { since: place % 1_009 / 1_000 * (place % 7) * TIMES / 3 + place, ..queued(key, place) }
+        let since = place % 1_009 / 1_000 * (place % 7) * TIMES / 3 + place;
+        QueueEntryRef { since, limit: u16::from(place.is_multiple_of(5)), ..queued(key, place) }
     }
 
     #[test]

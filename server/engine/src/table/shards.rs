@@ -41,16 +41,16 @@ impl<T: Hashed> Shards<T> {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         // Checking for an empty shard is cheaper than creating its iterator.
-        self.shards.iter().filter(|shard| !shard.is_empty()).flat_map(|shard| shard.iter())
+        let shards = if self.len == 0 { &[] } else { &*self.shards };
+        shards.iter().filter(|shard| !shard.is_empty()).flat_map(|shard| shard.iter())
     }
 
     pub(super) fn check(&self) -> Result<(), &'static str> {
-        let mut count = 0;
         for value in self.iter() {
             let found = self.find(value.hash(self.seed), |it| std::ptr::eq(it, value));
             ensure(found.is_some(), "each entry of a table is found by its hash")?;
-            count += 1;
         }
+        let count: usize = self.shards.iter().map(|shard| shard.len()).sum();
         ensure(self.len == count, "a table's length is the sum of its shards")
     }
 

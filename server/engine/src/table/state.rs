@@ -7,13 +7,16 @@ use smallvec::SmallVec;
 use super::digest;
 use super::queue_entries::{QueueEntries, QueueEntryRef};
 use super::shards::{Hashed, Shards};
+use super::shares::Shares;
+use super::views::{LockRef, TombstoneRef};
 use super::violation::{Rule, Violation};
 use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::key_arena::Keyed as _;
-use crate::types::{Effect, MILLISECOND, Nanos};
+use crate::types::{Effect, MILLISECOND, Nanos, Share};
 
-/// The held locks, queue entries, tombstones and last token that result from applying the log's [`Effect`]s.
+/// The grants, values, queue entries, tombstones and last token that result from applying the log's
+/// [`Effect`]s.
 ///
 /// A node applies every committed batch, and builds an engine from the table when it becomes the
 /// leader ([`Engine::restore`](crate::Engine::restore)). Times use the node's own clock and are at
@@ -40,41 +43,16 @@ use crate::types::{Effect, MILLISECOND, Nanos};
 /// ```
 #[derive(Clone)]
 pub struct Table {
+    /// The exclusive grants.
     locks: Shards<Lock>,
+    shares: Shares,
+    values: Shards<Value>,
     tombstones: Shards<Tombstone>,
     places: QueueEntries,
     /// The greatest token issued, or 0 if there is none.
     pub(super) last_token: u64,
-    /// The sum of the digests of all locks, tombstones and queue entries.
+    /// The sum of the digests of all entries.
     digests: u64,
-}
-
-/// A borrowed view of a held lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LockRef<'a> {
-    /// The lock's name.
-    pub key: &'a [u8],
-    /// Owner of the acquire.
-    pub owner: u64,
-    /// Fencing token.
-    pub token: u64,
-    /// Length of the lease, in seconds.
-    pub lease_secs: u8,
-    /// The start of the lease.
-    pub since: Nanos,
-    /// The hold time in seconds at the start of the lease. 0 if the lock was neither renewed nor claimed.
-    pub held_secs: u32,
-}
-
-/// A borrowed view of a tombstone: a verify reported that this owner will never hold the key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TombstoneRef<'a> {
-    /// The lock's name.
-    pub key: &'a [u8],
-    /// Owner of the acquire.
-    pub owner: u64,
-    /// When the tombstone was created.
-    pub since: Nanos,
 }
 
 #[derive(Clone, Debug)]
@@ -85,6 +63,13 @@ struct Lock {
     since: Nanos,
     held_secs: u32,
     lease_secs: u8,
+}
+
+/// The value that the exclusive holder of a key has declared.
+#[derive(Clone, Debug)]
+struct Value {
+    key: SmallVec<[u8; 24]>,
+    value: Box<[u8]>,
 }
 
 #[derive(Clone, Debug)]
@@ -103,7 +88,8 @@ impl Table {
     pub fn new(hash_seed: [u64; 2]) -> Self {
         let seed = Seed(hash_seed);
         let (locks, tombstones) = (Shards::new(seed), Shards::new(seed));
-        Self { locks, tombstones, places: QueueEntries::default(), last_token: 0, digests: 0 }
+        let (shares, values) = (Shares::new(seed), Shards::new(seed));
+        Self { locks, shares, values, tombstones, places: QueueEntries::default(), last_token: 0, digests: 0 }
     }
 
     /// Applies the effects of one batch in order. Leases that start in it run from `since` on this
@@ -132,6 +118,11 @@ impl Table {
             Effect::Grant { key, owner, token, lease_secs } => {
                 self.grant(LockRef { key, owner, token, lease_secs, since, held_secs: 0 })
             }
+            Effect::Share { key, owner, token, lease_secs, generation, slot, limit } => {
+                let held = LockRef { key, owner, token, lease_secs, since, held_secs: 0 };
+                self.grant_share(held, Share { generation, slot, limit })
+            }
+            Effect::Declare { key, token, value } => self.declare(key, token, value),
             Effect::Release { key, token } | Effect::Expire { key, token } => self.end(key, token),
             Effect::HandOff { key, ended, expired: _, owner, token, lease_secs } => {
                 self.hand_off(ended, LockRef { key, owner, token, lease_secs, since, held_secs: 0 })
@@ -141,7 +132,19 @@ impl Table {
             }
             Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs } => {
                 let since = since.saturating_sub(u64::from(waited_ms) * MILLISECOND);
-                self.add_place(QueueEntryRef { key, owner, place, wait_secs, lease_secs, since });
+                self.add_place(QueueEntryRef { key, owner, place, wait_secs, lease_secs, limit: 0, since });
+                Ok(())
+            }
+            Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
+                self.add_place(QueueEntryRef {
+                    key,
+                    owner,
+                    place,
+                    wait_secs: u8::MAX,
+                    lease_secs,
+                    limit,
+                    since,
+                });
                 Ok(())
             }
             Effect::Leave { place } => {
@@ -154,7 +157,7 @@ impl Table {
         applied.map_err(|rule| rule.violated_for(effect.key()))
     }
 
-    /// Returns the lock on this key, if it is held.
+    /// Returns the exclusive grant of this key, if it has one.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<LockRef<'_>> {
         self.lock(key).map(Lock::view)
@@ -171,9 +174,19 @@ impl Table {
                 .is_some()
     }
 
-    /// Iterates over the held locks in arbitrary order.
+    /// Iterates over the exclusive grants in arbitrary order.
     pub fn locks(&self) -> impl Iterator<Item = LockRef<'_>> {
         self.locks.iter().map(Lock::view)
+    }
+
+    /// Iterates over the shares in arbitrary order.
+    pub fn shares(&self) -> impl Iterator<Item = (LockRef<'_>, Share)> {
+        self.shares.iter()
+    }
+
+    /// Iterates over the keys and values of the declared leaders in arbitrary order.
+    pub fn values(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.values.iter().map(|it| (&*it.key, &*it.value))
     }
 
     /// Iterates over the tombstones in arbitrary order.
@@ -192,10 +205,25 @@ impl Table {
         self.places.len()
     }
 
-    /// Returns the number of held locks.
+    /// Returns the number of held keys, exclusive or shared.
     #[must_use]
     pub const fn held(&self) -> usize {
+        self.locks.len() + self.shares.key_count()
+    }
+
+    /// Returns the number of exclusive grants.
+    pub(super) const fn lock_count(&self) -> usize {
         self.locks.len()
+    }
+
+    /// Returns the number of shares.
+    #[must_use]
+    pub const fn share_count(&self) -> usize {
+        self.shares.len()
+    }
+
+    pub(super) const fn value_count(&self) -> usize {
+        self.values.len()
     }
 
     /// Returns the number of tombstones.
@@ -229,26 +257,37 @@ impl Table {
     /// Returns a description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
         self.locks.check()?;
+        self.shares.check()?;
+        self.values.check()?;
         self.tombstones.check()?;
         self.places.check()?;
         ensure(
-            self.places().all(|place| self.get(place.key).is_some()),
+            self.places().all(|place| self.current_token(place.key).is_some()),
             "each queue entry is for a held key",
         )?;
-        for LockRef { key, owner, token, .. } in self.locks() {
-            ensure(self.get(key).is_some_and(|held| held.token == token), "each key is held once")?;
+        for LockRef { key, token, .. } in self.locks() {
+            let is_only = self.current_token(key) == Some(token) && self.shares.first_token(key).is_none();
+            ensure(is_only, "each key is held once")?;
+        }
+        ensure(
+            self.values().all(|(key, _)| self.get(key).is_some()),
+            "each value belongs to an exclusive grant",
+        )?;
+        for LockRef { key, owner, token, .. } in self.locks().chain(self.shares().map(|(held, _)| held)) {
             ensure(0 < token && token <= self.last_token, "the last token is the greatest")?;
             ensure(!self.has_tombstone(owner, key), "no holder has a tombstone")?;
         }
         let digests =
             self.locks.iter().map(Lock::digest).chain(self.tombstones.iter().map(Tombstone::digest));
         let digests = digests.chain(self.places().map(QueueEntryRef::digest));
+        let digests = digests.chain(self.shares().map(digest::of_share));
+        let digests = digests.chain(self.values().map(|(key, value)| digest::of_value(key, value)));
         ensure(self.digests == digests.fold(0, u64::wrapping_add), "the hash matches the entries")
     }
 
     fn grant(&mut self, held: LockRef<'_>) -> Result<(), Rule> {
-        if let Some(lock) = self.lock(held.key) {
-            return Err(Rule::AlreadyHeld { token: held.token, current: lock.token });
+        if let Some(current) = self.current_token(held.key) {
+            return Err(Rule::AlreadyHeld { token: held.token, current });
         }
         self.check_grant(held)?;
         self.last_token = held.token;
@@ -256,9 +295,53 @@ impl Table {
         Ok(())
     }
 
+    fn grant_share(&mut self, held: LockRef<'_>, share: Share) -> Result<(), Rule> {
+        self.check_grant(held)?;
+        self.add_share(held, share)?;
+        self.last_token = held.token;
+        Ok(())
+    }
+
+    pub(super) fn add_share(&mut self, held: LockRef<'_>, share: Share) -> Result<(), Rule> {
+        if let Some(lock) = self.lock(held.key) {
+            return Err(Rule::AlreadyHeld { token: held.token, current: lock.token });
+        }
+        self.shares.insert(held, share)?;
+        self.digests = self.digests.wrapping_add(digest::of_share((held, share)));
+        Ok(())
+    }
+
+    pub(super) fn declare(&mut self, key: &[u8], token: u64, value: &[u8]) -> Result<(), Rule> {
+        let hash = self.locks.seed().of_key(key);
+        if self.shares.first_token(key).is_some() || !(1..=usize::from(u8::MAX)).contains(&value.len()) {
+            return Err(Rule::InvalidValue { token });
+        }
+        self.check_current(hash, key, token)?;
+        if self.values.find(hash, |it| *it.key == *key).is_some() {
+            return Err(Rule::DuplicateValue { token });
+        }
+        self.values.insert(hash, Value { key: key.into(), value: value.into() });
+        self.digests = self.digests.wrapping_add(digest::of_value(key, value));
+        Ok(())
+    }
+
+    fn remove_value(&mut self, hash: u64, key: &[u8]) {
+        // Every release checks this, and values are rare.
+        if self.values.len() > 0
+            && let Some(removed) = self.values.remove(hash, |it| *it.key == *key)
+        {
+            self.digests = self.digests.wrapping_sub(digest::of_value(key, &removed.value));
+        }
+    }
+
     fn end(&mut self, key: &[u8], token: u64) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(key);
-        self.check_current(hash, key, token)?;
+        if let Err(not_exclusive) = self.check_current(hash, key, token) {
+            let removed = self.shares.remove(key, token).ok_or(not_exclusive)?;
+            self.digests = self.digests.wrapping_sub(digest::of_share(removed));
+            return Ok(());
+        }
+        self.remove_value(hash, key);
         if let Some(lock) = self.locks.remove(hash, |lock| *lock.key == *key) {
             self.digests = self.digests.wrapping_sub(lock.digest());
         }
@@ -269,6 +352,7 @@ impl Table {
         let hash = self.locks.seed().of_key(held.key);
         self.check_current(hash, held.key, ended)?;
         self.check_grant(held)?;
+        self.remove_value(hash, held.key);
         if let Some(lock) = self.locks.find_mut(hash, |lock| *lock.key == *held.key) {
             self.digests = self.digests.wrapping_sub(lock.digest());
             let LockRef { owner, token, lease_secs, since, held_secs, .. } = held;
@@ -287,7 +371,12 @@ impl Table {
         (since, lease_secs, held_secs): (Nanos, u8, u32),
     ) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(key);
-        self.check_current(hash, key, token)?;
+        if let Err(not_exclusive) = self.check_current(hash, key, token) {
+            let renewed = self.shares.renew(key, token, (since, lease_secs, held_secs));
+            let [before, after] = renewed.ok_or(not_exclusive)?.map(digest::of_share);
+            self.digests = self.digests.wrapping_sub(before).wrapping_add(after);
+            return Ok(());
+        }
         if let Some(lock) = self.locks.find_mut(hash, |lock| *lock.key == *key) {
             self.digests = self.digests.wrapping_sub(lock.digest());
             (lock.since, lock.lease_secs, lock.held_secs) = (since, lease_secs, held_secs);
@@ -301,8 +390,9 @@ impl Table {
         if self.has_tombstone(owner, key) {
             return Err(Rule::DuplicateTombstone { owner });
         }
-        if let Some(lock) = self.lock(key).filter(|lock| lock.owner == owner) {
-            return Err(Rule::TombstoneOfHolder { owner, current: lock.token });
+        let exclusive = self.lock(key).filter(|lock| lock.owner == owner).map(|lock| lock.token);
+        if let Some(current) = exclusive.or_else(|| self.shares.token_of(key, owner)) {
+            return Err(Rule::TombstoneOfHolder { owner, current });
         }
         self.add_tombstone(tombstone);
         Ok(())
@@ -336,9 +426,18 @@ impl Table {
         if self.has_tombstone(owner, key) { Err(Rule::OwnerHasTombstone { owner, token }) } else { Ok(()) }
     }
 
+    /// Checks that the key is held exclusively with this token.
     fn check_current(&self, hash: u64, key: &[u8], token: u64) -> Result<(), Rule> {
         let current = self.locks.find(hash, |lock| *lock.key == *key).map(|lock| lock.token);
-        if current == Some(token) { Ok(()) } else { Err(Rule::NotCurrent { token, current }) }
+        if current == Some(token) {
+            return Ok(());
+        }
+        Err(Rule::NotCurrent { token, current: current.or_else(|| self.shares.first_token(key)) })
+    }
+
+    /// Returns the smallest token with which the key is held.
+    fn current_token(&self, key: &[u8]) -> Option<u64> {
+        self.lock(key).map(|lock| lock.token).or_else(|| self.shares.first_token(key))
     }
 
     fn lock(&self, key: &[u8]) -> Option<&Lock> {
@@ -363,9 +462,11 @@ impl Table {
 /// Prints only counts, because there may be a million locks.
 impl fmt::Debug for Table {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { locks, tombstones, places, last_token, digests: _ } = self;
+        let Self { locks, shares, values, tombstones, places, last_token, digests: _ } = self;
         out.debug_struct("Table")
             .field("held", &locks.len())
+            .field("shares", &shares.len())
+            .field("values", &values.len())
             .field("tombstones", &tombstones.len())
             .field("queued", &places.len())
             .field("last_token", last_token)
@@ -391,6 +492,12 @@ impl Hashed for Lock {
     }
 }
 
+impl Hashed for Value {
+    fn hash(&self, seed: Seed) -> u64 {
+        seed.of_key(&self.key)
+    }
+}
+
 impl Tombstone {
     fn is(&self, owner: u64, key: &[u8]) -> bool {
         self.owner == owner && *self.key == *key
@@ -408,5 +515,21 @@ impl Tombstone {
 impl Hashed for Tombstone {
     fn hash(&self, seed: Seed) -> u64 {
         seed.of_tombstone(self.owner, &self.key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_takes_64_bytes() {
+        assert!(size_of::<Lock>() <= 64);
+    }
+
+    /// The size of an effect determines how many of them form a batch.
+    #[test]
+    fn an_effect_takes_48_bytes() {
+        assert!(size_of::<Effect<'_>>() <= 48);
     }
 }

@@ -20,9 +20,32 @@ pub(super) enum Rule {
     /// Tokens increase strictly.
     #[error("cannot grant token {token}: token {last} was already issued")]
     StaleToken { token: u64, last: u64 },
-    /// Only the current grant of a key can end or be renewed.
+    /// Only a current grant of a key can end or be renewed.
     #[error("token {token} is not current: {}", holder(*current))]
     NotCurrent { token: u64, current: Option<u64> },
+    /// A share's limit is above 1 and above its slot, and its generation is a token up to its own.
+    #[error(
+        "cannot grant token {token}: invalid share with generation {generation}, slot {slot}, limit {limit}"
+    )]
+    InvalidShare { token: u64, generation: u64, slot: u16, limit: u16 },
+    /// Holders never outnumber the smallest of their limits.
+    #[error("cannot grant token {token}: the limit of {limit} holders is reached")]
+    LimitReached { token: u64, limit: u16 },
+    /// Concurrent shares have one generation.
+    #[error("cannot grant token {token}: generation {generation} differs from the holders' {current}")]
+    WrongGeneration { token: u64, generation: u64, current: u64 },
+    /// Concurrent shares have distinct slots.
+    #[error("cannot grant token {token}: slot {slot} is in use")]
+    SlotInUse { token: u64, slot: u16 },
+    /// Concurrent shares have distinct owners and tokens.
+    #[error("cannot grant token {token}: this token or owner {owner} already has a share")]
+    DuplicateShare { owner: u64, token: u64 },
+    /// Only an exclusive grant can have a value.
+    #[error("cannot declare a value for token {token}: it needs an exclusive grant and 1 to 255 bytes")]
+    InvalidValue { token: u64 },
+    /// A grant's value never changes.
+    #[error("cannot declare a value for token {token}: it already has one")]
+    DuplicateValue { token: u64 },
     /// An owner with a tombstone cannot be granted the key.
     #[error("cannot grant token {token}: owner {owner} has a tombstone")]
     OwnerHasTombstone { owner: u64, token: u64 },

@@ -5,7 +5,9 @@ use proptest::test_runner::TestRunner;
 
 use crate::epoch::Seen;
 use crate::lockstep::Lockstep;
-use crate::schedule::{Schedule, leading, with_drain_or_retire, with_failovers, with_long_queues};
+use crate::schedule::{
+    Schedule, leading, with_drain_or_retire, with_failovers, with_limits, with_long_queues,
+};
 
 fn agree(schedule: &Schedule) -> Result<Seen, TestCaseError> {
     let mut lockstep = Lockstep::new(schedule);
@@ -40,19 +42,26 @@ proptest! {
     fn successive_engines_match_their_models(schedule in with_failovers()) {
         agree(&schedule)?;
     }
+
+    #[test]
+    #[ignore = "slow: runs 2,000 random schedules"]
+    fn shares_and_elections_match_the_model(schedule in with_limits()) {
+        agree(&schedule)?;
+    }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..many() })]
 
-    /// A short run of the three slow tests above.
+    /// A short run of the four slow tests above.
     #[test]
     fn sample_of_schedules_matches_the_model(
-        schedules in (leading(), with_drain_or_retire(), with_failovers()),
+        schedules in (leading(), with_drain_or_retire(), with_failovers(), with_limits()),
     ) {
         agree(&schedules.0)?;
         agree(&schedules.1)?;
         agree(&schedules.2)?;
+        agree(&schedules.3)?;
     }
 
     #[test]
@@ -63,11 +72,13 @@ proptest! {
 
 /// The tests above would prove little if their schedules missed important cases.
 #[test]
-#[ignore = "slow: runs 900 schedules"]
+#[ignore = "slow: runs 1,200 schedules"]
 fn schedules_cover_all_important_cases() {
     let mut seen = Seen::new();
     let mut runner = TestRunner::deterministic();
-    for schedules in [leading().boxed(), with_drain_or_retire().boxed(), with_failovers().boxed()] {
+    for schedules in
+        [leading().boxed(), with_drain_or_retire().boxed(), with_failovers().boxed(), with_limits().boxed()]
+    {
         for _ in 0..300 {
             let schedule = schedules.new_tree(&mut runner).unwrap().current();
             for (what, count) in agree(&schedule).unwrap() {
@@ -90,22 +101,32 @@ fn schedules_cover_all_important_cases() {
         "an older lock was handed off",
         "an older lock was released",
         "an unknown batch was applied",
+        "acquire rejected",
         "add tombstone",
         "busy",
         "claimed",
+        "claimed share",
         "close overloaded",
         "close unknown",
+        "declare",
+        "declare rejected",
+        "declared",
         "elsewhere",
         "expire",
         "expire and hand off",
+        "extended",
         "remove tombstone",
         "grant",
         "granted",
+        "granted share",
         "leave",
         "locks were restored",
+        "not extended",
         "not held",
         "not leader",
         "not renewed",
+        "observed a leader",
+        "observed no leader",
         "place",
         "queue entries were restored",
         "release",
@@ -113,12 +134,17 @@ fn schedules_cover_all_important_cases() {
         "released",
         "renew",
         "renewed",
+        "share",
+        "shares were restored",
         "timed out",
         "tombstones were restored",
         "unknown",
+        "values were restored",
         "verified",
         "verified busy",
+        "verified share",
         "wait",
+        "wait with limit",
     ];
     all.sort_unstable();
     assert_eq!(seen.keys().copied().collect::<Vec<_>>(), all, "{seen:#?}");

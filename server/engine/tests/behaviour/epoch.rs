@@ -127,12 +127,14 @@ impl Epoch {
             ));
         }
         let stats = self.engine.stats();
-        let engine = [stats.held, stats.waiters, stats.tombstones];
-        let model =
-            [self.model.held(), self.model.waiting(), self.model.tombstone_count()].map(|count| count as u64);
+        let engine =
+            [stats.held, stats.holders, stats.shares, stats.observers, stats.waiters, stats.tombstones];
+        let [held, holders, shares, observers] = self.model.held();
+        let model = [held, holders, shares, observers, self.model.waiting(), self.model.tombstone_count()];
+        let model = model.map(|count| count as u64);
         if engine != model && !self.retired {
             return Err(format!(
-                "locks, waiters, tombstones: the engine has {engine:?}, the model {model:?}"
+                "keys, grants, shares, observers, waiters, tombstones: the engine has {engine:?}, the model {model:?}"
             ));
         }
         Ok(())
@@ -143,7 +145,8 @@ impl Epoch {
         let seen = |kind| self.seen.get(kind).copied().unwrap_or(0);
         let released = seen("release") + seen("release and hand off");
         let expired = seen("expire") + seen("expire and hand off");
-        let granted = seen("grant") + seen("release and hand off") + seen("expire and hand off");
+        let granted =
+            seen("grant") + seen("share") + seen("release and hand off") + seen("expire and hand off");
         let stats = self.engine.stats();
         let counted = [stats.granted, stats.released, stats.expired];
         if !self.retired && counted != [granted, released, expired] {

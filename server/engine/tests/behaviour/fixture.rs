@@ -8,6 +8,10 @@ use crate::state_machine::StateMachine;
 
 /// The key that most scenarios use.
 pub(crate) const K: Key = b"k";
+pub(crate) const OTHER: Key = b"other";
+pub(crate) const THIRD: Key = b"third";
+/// The values that tests declare.
+pub(crate) const VALUES: [&[u8]; 2] = [b"a", b"b c"];
 /// The default lease, in seconds.
 pub(crate) const LEASE_SECS: u8 = 10;
 const BEGIN: Nanos = 1_000 * SECOND;
@@ -31,8 +35,10 @@ pub(crate) fn high_limits() -> Config {
         places_at_a_time: 1_000,
         tombstones: 1_000,
         timers_per_tick: 1_000,
+        observers: 1_000,
+        wakeups_per_input: 1_000,
     };
-    Config { limits, hash_seed: [1, 2], ..Config::default() }
+    Config { limits, hash_seed: [1, 2], extended_records: true, ..Config::default() }
 }
 
 impl<M: StateMachine> Fixture<M> {
@@ -65,6 +71,34 @@ impl<M: StateMachine> Fixture<M> {
             conn,
             Request::Acquire { wait_secs, lease_secs: LEASE_SECS, owner, key, received, keeps_place: false },
         );
+    }
+
+    pub(crate) fn acquire_with_limit(&mut self, conn: u64, key: Key, owner: u64, limit: u16, wait_secs: u8) {
+        let (lease_secs, received, keeps_place) = (LEASE_SECS, self.now, true);
+        self.send(
+            conn,
+            Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place },
+        );
+    }
+
+    pub(crate) fn extend(&mut self, conn: u64, key: Key, owner: u64, wait_secs: u8, limit: u16) {
+        self.send(conn, Request::Extend { wait_secs, limit, owner, key, received: self.now });
+    }
+
+    pub(crate) fn attach(&mut self, conn: u64, key: Key, owner: u64, lease_secs: u8) {
+        self.send(conn, Request::Attach { lease_secs, owner, key, received: self.now });
+    }
+
+    pub(crate) fn renew(&mut self, conn: u64, key: Key, token: u64, lease_secs: u8) {
+        self.send(conn, Request::Renew { lease_secs, token, key, received: self.now });
+    }
+
+    pub(crate) fn declare(&mut self, conn: u64, key: Key, token: u64, value: &'static [u8]) {
+        self.send(conn, Request::Declare { token, key, value });
+    }
+
+    pub(crate) fn observe(&mut self, conn: u64, key: Key, id: u64, seen: u64, wait_secs: u8) {
+        self.send(conn, Request::Observe { wait_secs, id, seen, key, received: self.now });
     }
 
     pub(crate) fn release(&mut self, conn: u64, key: Key, token: u64) {

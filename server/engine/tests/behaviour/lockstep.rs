@@ -74,6 +74,33 @@ impl<'a> Lockstep<'a> {
                 let acquire = Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place };
                 self.request(conn, acquire);
             }
+            Step::AcquireWithLimit { conn, key, owner, wait_secs, lease_secs, limit } => {
+                let (received, keeps_place) = (self.now, owner % 4 != 1);
+                self.request(
+                    conn,
+                    Request::AcquireWithLimit {
+                        wait_secs,
+                        lease_secs,
+                        limit,
+                        owner,
+                        key,
+                        received,
+                        keeps_place,
+                    },
+                );
+            }
+            Step::Extend { conn, key, owner, wait_secs, limit } => {
+                self.request(conn, Request::Extend { wait_secs, limit, owner, key, received: self.now });
+            }
+            Step::Declare { conn, key, token, value } => {
+                let token = self.token(key, token);
+                self.request(conn, Request::Declare { token, key, value });
+            }
+            Step::Observe { conn, key, id, seen, wait_secs, late_ns } => {
+                let (seen, received) = (self.token(key, seen), self.now - late_ns);
+                self.request(conn, Request::Observe { wait_secs, id, seen, key, received });
+            }
+            Step::EnableExtendedRecords => self.handle(self.last(), Input::ExtendedRecords(true)),
             Step::AcquireMany { conn, ref owners, wait_secs } => {
                 for owner in owners.clone() {
                     let (key, lease_secs, received) = (HOT_KEY, 250, self.now);
@@ -185,33 +212,24 @@ impl<'a> Lockstep<'a> {
         }
     }
 
-    fn handle(&mut self, number: usize, input: Input<'static>) {
+    fn handle(&mut self, number: usize, mut input: Input<'static>) {
         self.log(&format!("e{number}: {}", state_machine::input(self.now, input)));
         self.checker.see(self.now, number, input);
         let epoch = &mut self.epochs[number];
         epoch.retired |= input == Input::Retire;
         let local = |time| self.cluster.clock(epoch.node, time);
-        let input = match input {
-            Input::Request(
-                conn,
-                Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place },
-            ) => {
-                let received = local(received);
-                Input::Request(
-                    conn,
-                    Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place },
-                )
-            }
-            Input::Request(conn, Request::Attach { lease_secs, owner, key, received }) => {
-                let received = local(received);
-                Input::Request(conn, Request::Attach { lease_secs, owner, key, received })
-            }
-            Input::Request(conn, Request::Renew { lease_secs, token, key, received }) => {
-                let received = local(received);
-                Input::Request(conn, Request::Renew { lease_secs, token, key, received })
-            }
-            other => other,
-        };
+        if let Input::Request(
+            _,
+            Request::Acquire { received, .. }
+            | Request::AcquireWithLimit { received, .. }
+            | Request::Extend { received, .. }
+            | Request::Observe { received, .. }
+            | Request::Attach { received, .. }
+            | Request::Renew { received, .. },
+        ) = &mut input
+        {
+            *received = local(*received);
+        }
         epoch.handle(local(self.now), input);
     }
 
@@ -219,12 +237,14 @@ impl<'a> Lockstep<'a> {
         let model = &self.epoch().model;
         let next = model.next_token().unwrap_or(u64::MAX);
         match token {
-            Token::Current => model.current_token(key).unwrap_or(next),
+            Token::Current => model.tokens(key).next().unwrap_or(next),
+            Token::Newest => model.tokens(key).last().unwrap_or(next),
+            Token::Zero => 0,
             Token::Sent => self.checker.sent_token(key).unwrap_or(next),
             Token::Next => next,
             Token::OfAnotherKey => {
                 let others = KEYS.iter().filter(|other| **other != key);
-                others.filter_map(|other| model.current_token(other)).next().unwrap_or(next)
+                others.flat_map(|other| model.tokens(other)).next().unwrap_or(next)
             }
         }
     }
@@ -288,7 +308,7 @@ impl<'a> Lockstep<'a> {
         let does_all_at_once = self.schedule.config.limits.timers_per_tick == ALL_AT_ONCE;
         if does_all_at_once && !retired {
             let clock = self.cluster.clock(node, self.now);
-            for lock in self.cluster.model_table(node).locks.values() {
+            for (_, lock, _) in self.cluster.model_table(node).grants() {
                 self.checker.is_due(lock.token, self.now.saturating_sub(clock - lock.since));
             }
         }
@@ -327,14 +347,18 @@ impl<'a> Lockstep<'a> {
         self.checker.fail_over(self.now);
         let next = Epoch::take(&mut self.cluster, self.now, node, &self.schedule.config)?;
         self.epochs.push(next);
-        let ModelTable { locks, tombstones, places, .. } = self.cluster.model_table(node);
-        if !self.checker.holds().eq(locks.iter().map(|(&key, lock)| (key, lock.token))) {
-            return Err(format!("the restored locks differ from the applied ones: {locks:?}"));
+        let ModelTable { locks, shares, values, tombstones, places, .. } = self.cluster.model_table(node);
+        let grants = self.cluster.model_table(node).grants();
+        if !self.checker.holds().eq(grants.iter().map(|(key, lock, _)| (*key, lock.token))) {
+            return Err(format!("the restored grants differ from the applied ones: {grants:?}"));
         }
         let clock = self.cluster.clock(node, self.now);
         let has_expired = |lock: &ModelLock| lock.since + Nanos::from(lock.lease_secs) * SECOND <= clock;
         let seen =
             [!locks.is_empty(), !tombstones.is_empty(), locks.values().any(has_expired), !places.is_empty()];
+        let (has_shares, has_values) = (!shares.is_empty(), !values.is_empty());
+        self.saw("shares were restored", has_shares);
+        self.saw("values were restored", has_values);
         self.saw("locks were restored", seen[0]);
         self.saw("tombstones were restored", seen[1]);
         self.saw("a lease expired before the takeover", seen[2]);

@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use ticketing_engine::{Config, Input, Limits, Seq};
 
 use crate::cluster::NODES;
+use crate::fixture::VALUES;
 use crate::model::Key;
 
 pub(crate) const KEYS: [Key; 3] = [b"a", b"ab", b"a-key-that-is-longer-than-most"];
@@ -24,6 +25,11 @@ pub(crate) const CONNECTIONS: usize = 4;
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     Acquire { conn: usize, key: Key, owner: u64, wait_secs: u8, lease_secs: u8, late_ns: u64 },
+    AcquireWithLimit { conn: usize, key: Key, owner: u64, wait_secs: u8, lease_secs: u8, limit: u16 },
+    Extend { conn: usize, key: Key, owner: u64, wait_secs: u8, limit: u16 },
+    Declare { conn: usize, key: Key, token: Token, value: &'static [u8] },
+    Observe { conn: usize, key: Key, id: u64, seen: Token, wait_secs: u8, late_ns: u64 },
+    EnableExtendedRecords,
     // Acquires by many owners in sequence.
     AcquireMany { conn: usize, owners: Range<u64>, wait_secs: u8 },
     // Cancels by many owners in sequence.
@@ -64,8 +70,11 @@ pub(crate) enum Step {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Token {
-    /// The key's token in the speculative state.
+    /// The key's smallest token in the speculative state.
     Current,
+    /// The key's greatest token in the speculative state.
+    Newest,
+    Zero,
     /// A token for this key that was sent to a client.
     Sent,
     /// The token of the next grant.
@@ -145,11 +154,26 @@ pub(crate) fn with_drain_or_retire() -> impl Strategy<Value = Schedule> {
 
 /// Schedules with failovers, in which deposed engines keep running until they find out.
 pub(crate) fn with_failovers() -> impl Strategy<Value = Schedule> {
+    schedule(failovers(step().boxed(), 1))
+}
+
+/// Schedules with shares, extended waits, values and observers, and with failovers.
+pub(crate) fn with_limits() -> impl Strategy<Value = Schedule> {
+    let step = prop_oneof![200 => step(), 150 => step_with_limits(), 1 => Just(Step::DrainServer)].boxed();
+    let steps = prop_oneof![prop::collection::vec(step.clone(), 1..200), failovers(step, 4)];
+    (schedule(steps), prop::bool::weighted(0.9)).prop_map(|(mut schedule, is_enabled)| {
+        schedule.config.extended_records = is_enabled;
+        schedule
+    })
+}
+
+/// Mixes `step` with failovers. A greater `weight` makes them rarer.
+fn failovers(step: BoxedStrategy<Step>, weight: u32) -> impl Strategy<Value = Vec<Step>> {
     let node = 0..NODES;
     let report = prop_oneof![4 => Just(OutcomeReport::Commit), 6 => outcome(), 1 => spurious()];
     let transit_ns = prop_oneof![Just(0), 1u64..5_000_000_000];
     let one = prop_oneof![
-        60 => step(),
+        60 * weight => step.clone(),
         8 => (report, 1..4usize).prop_map(|(outcome, back)| Step::OutcomeReport { outcome, back }),
         1 => prop_oneof![outcome(), spurious()].prop_map(|outcome| Step::OutcomeReport { outcome, back: 0 }),
         1 => Just(Step::Retire),
@@ -158,13 +182,13 @@ pub(crate) fn with_failovers() -> impl Strategy<Value = Schedule> {
         3 => (node, transit_ns, any::<bool>())
             .prop_map(|(to, transit_ns, booted)| Step::SendSnapshot { to, transit_ns, booted }),
     ];
-    let part = prop_oneof![20 => one.prop_map(|step| vec![step]), 1 => failover()];
-    schedule(prop::collection::vec(part, 1..150).prop_map(|parts| parts.concat()))
+    let part = prop_oneof![10 + 10 * weight => one.prop_map(|step| vec![step]), 1 => failover(step)];
+    prop::collection::vec(part, 1..150).prop_map(|parts| parts.concat())
 }
 
 /// A failover with several batches in flight, whose outcomes are then reported to the previous engine.
-fn failover() -> impl Strategy<Value = Vec<Step>> {
-    let batch = step().prop_map(|step| [step, Step::Seal]);
+fn failover(step: BoxedStrategy<Step>) -> impl Strategy<Value = Vec<Step>> {
+    let batch = step.prop_map(|step| [step, Step::Seal]);
     let batches = prop::collection::vec(batch, 0..5);
     let fail_over = (0..NODES, 0..5usize, prop::bool::weighted(0.8))
         .prop_map(|(node, survive, reconnect)| Step::FailOver { node, survive, reconnect });
@@ -229,13 +253,16 @@ fn config() -> impl Strategy<Value = Config> {
         places_at_a_time: 100,
         tombstones: 100,
         timers_per_tick: ALL_AT_ONCE,
+        observers: 100,
+        wakeups_per_input: 100,
     });
     let counts = (1u32..5, 1u32..8, 1u32..4, 1u32..5, 0u32..4, 0u32..4);
-    let tight = (counts, 1u32..3, 1u32..3).prop_map(
+    let tight = (counts, 1u32..3, 1u32..3, (0u32..4, 1u32..3)).prop_map(
         |(
             (waiters_per_key, waiters, held, in_flight_per_connection, places, tombstones),
             timers_per_tick,
             places_at_a_time,
+            (observers, wakeups_per_input),
         )| {
             Limits {
                 waiters_per_key,
@@ -246,20 +273,25 @@ fn config() -> impl Strategy<Value = Config> {
                 places_at_a_time,
                 tombstones,
                 timers_per_tick,
+                observers,
+                wakeups_per_input,
             }
         },
     );
     let last_ones = (0u64..12).prop_map(|left| u64::MAX - left);
     let tokens = prop_oneof![4 => 0u64..4, 1 => last_ones];
     let max_hold_secs = prop_oneof![3 => Just(86_400), 1 => 1u32..8];
-    (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_hold_secs).prop_map(
-        |(limits, next_token, hash_seed, place_grace_secs, max_hold_secs)| Config {
+    let max_holds = (max_hold_secs, prop_oneof![Just(u32::MAX), 1u32..8]);
+    (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_holds).prop_map(
+        |(limits, next_token, hash_seed, place_grace_secs, (max_hold_secs, max_leader_hold_secs))| Config {
             limits,
             hash_seed,
             next_token,
             place_grace_secs,
             max_hold_secs,
+            max_leader_hold_secs,
             renews: true,
+            extended_records: false,
         },
     )
 }
@@ -314,6 +346,55 @@ fn step() -> impl Strategy<Value = Step> {
         6 => Just(Step::OutcomeReport { outcome: OutcomeReport::Commit, back: 0 }),
         5 => Just(Step::Drain),
         3 => Just(Step::CatchUp),
+    ]
+}
+
+/// Steps that favour one key, so that it often has several holders and a queue.
+fn step_with_limits() -> impl Strategy<Value = Step> {
+    let conn = 0..CONNECTIONS;
+    let key = prop_oneof![3 => Just(KEYS[0]), 1 => Just(KEYS[1])];
+    // An acquire mostly uses one connection, so that an extension finds it.
+    let client = (0u64..12, prop::bool::weighted(0.1)).prop_map(|(owner, moved)| {
+        ((usize::try_from(owner).unwrap() + usize::from(moved)) % CONNECTIONS, owner)
+    });
+    // Distinct from the owners, because a rejection does not say which kind of request it is for.
+    let id = 100u64..103;
+    let wait_secs = prop_oneof![1 => Just(0u8), 8 => 1u8..9, 2 => Just(255u8)];
+    let limit = prop_oneof![1 => Just(0u16), 4 => Just(1u16), 12 => 2u16..5, 6 => Just(u16::MAX)];
+    let token = prop_oneof![
+        4 => Just(Token::Current),
+        3 => Just(Token::Newest),
+        1 => Just(Token::Sent),
+        1 => Just(Token::Zero),
+        1 => Just(Token::OfAnotherKey),
+    ];
+    let any_key = prop::sample::select(KEYS.as_slice());
+    let value = prop::sample::select([VALUES[0], VALUES[0], VALUES[1], b""].to_vec());
+    let seen = prop_oneof![Just(Token::Current), Just(Token::Zero)];
+    let late_ns = prop_oneof![4 => Just(0u64), 1 => 1u64..2_000_000_000];
+    prop_oneof![
+        36 => (client.clone(), key.clone(), wait_secs.clone(), 1u8..9, limit.clone()).prop_map(
+            |((conn, owner), key, wait_secs, lease_secs, limit)| Step::AcquireWithLimit {
+                conn, key, owner, wait_secs, lease_secs, limit,
+            },
+        ),
+        8 => (client.clone(), key.clone(), wait_secs.clone(), limit)
+            .prop_map(|((conn, owner), key, wait_secs, limit)| Step::Extend { conn, key, owner, wait_secs, limit }),
+        8 => (conn.clone(), key.clone(), token.clone())
+            .prop_map(|(conn, key, token)| Step::Release { conn, key, token }),
+        3 => (conn.clone(), key.clone(), token.clone(), 1u8..9)
+            .prop_map(|(conn, key, token, lease_secs)| Step::Renew { conn, key, token, lease_secs, late_ns: 0 }),
+        4 => (client.clone(), key.clone(), 1u8..9)
+            .prop_map(|((conn, owner), key, lease_secs)| Step::Attach { conn, key, owner, lease_secs, late_ns: 0 }),
+        3 => (client, key).prop_map(|((conn, owner), key)| Step::Cancel { conn, key, owner }),
+        8 => (conn.clone(), any_key.clone(), token, value)
+            .prop_map(|(conn, key, token, value)| Step::Declare { conn, key, token, value }),
+        10 => (conn.clone(), any_key.clone(), id.clone(), seen, wait_secs, late_ns).prop_map(
+            |(conn, key, id, seen, wait_secs, late_ns)| Step::Observe { conn, key, id, seen, wait_secs, late_ns },
+        ),
+        2 => (conn, any_key, id).prop_map(|(conn, key, owner)| Step::Cancel { conn, key, owner }),
+        3 => Just(Step::WriteAllPlaces),
+        1 => Just(Step::EnableExtendedRecords),
     ]
 }
 

@@ -1,6 +1,6 @@
 //! The interface shared by the engine and the model, and text descriptions of inputs and outputs.
 
-use ticketing_engine::{Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Table};
+use ticketing_engine::{Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Share, Table};
 
 use crate::model::{Key, Model};
 use crate::model_table::ModelTable;
@@ -92,8 +92,8 @@ pub(crate) fn describe_effects<'a>(effects: impl Iterator<Item = Effect<'a>>) ->
 /// "c1: granted k to 7 under 3 for 10000 ms".
 pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
     let text = match answer {
-        Answer::Granted { token, owner, ends_ms, key } => {
-            format!("granted {} to {owner} under {token} for {ends_ms} ms", name(key))
+        Answer::Granted { token, owner, ends_ms, share, key } => {
+            format!("granted {} to {owner} under {token} for {ends_ms} ms{}", name(key), suffix(share))
         }
         Answer::TimedOut { owner, key } => format!("timed out {} for {owner}", name(key)),
         Answer::Busy { owner, key } => format!("busy {} for {owner}", name(key)),
@@ -105,18 +105,41 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
         Answer::Place { owner, place, waiters, key } => {
             format!("place {place} of {waiters} in {} for {owner}", name(key))
         }
-        Answer::Verified { token, owner, key } => format!("verified {} of {owner} under {token}", name(key)),
+        Answer::Verified { token, owner, share, key } => {
+            format!("verified {} of {owner} under {token}{}", name(key), suffix(share))
+        }
         Answer::VerifiedBusy { owner, key } => format!("verified {} never granted to {owner}", name(key)),
-        Answer::Claimed { token, owner, ends_ms, key } => {
-            format!("claimed {} for {owner} under {token} for {ends_ms} ms", name(key))
+        Answer::Claimed { token, owner, ends_ms, share, key } => {
+            format!("claimed {} for {owner} under {token} for {ends_ms} ms{}", name(key), suffix(share))
         }
         Answer::Elsewhere { owner, key } => format!("elsewhere {} for {owner}", name(key)),
         Answer::Unknown { owner, key } => format!("unknown {} for {owner}", name(key)),
+        Answer::AcquireRejected { owner, reason, key } => {
+            format!("rejected {} for {owner}: {reason:?}", name(key))
+        }
+        Answer::Extended { owner, place, waiters, key } => {
+            format!("extended {place} of {waiters} in {} for {owner}", name(key))
+        }
+        Answer::Declared { token, key } => format!("declared {} {token}", name(key)),
+        Answer::DeclareRejected { token, reason, key } => {
+            format!("rejected value of {} {token}: {reason:?}", name(key))
+        }
+        Answer::Observed { id, token, holders, waiters, key, value } => {
+            let (key, value) = (name(key), name(value));
+            format!("observed {key} for {id}: {token} {value:?}, {holders} hold, {waiters} wait")
+        }
         Answer::NotLeader => "not leader".to_owned(),
         Answer::CloseUnknown => "close, unknown".to_owned(),
         Answer::CloseOverloaded => "close, overloaded".to_owned(),
     };
     format!("c{conn}: {text}")
+}
+
+/// ", slot 0 of 5, generation 3" for a share.
+fn suffix(share: Option<Share>) -> String {
+    let describe =
+        |Share { generation, slot, limit }| format!(", slot {slot} of {limit}, generation {generation}");
+    share.map(describe).unwrap_or_default()
 }
 
 /// "grant k 3 to 7 for 10 s".
@@ -140,6 +163,16 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
                 "{owner} waits for {key} at {place}, {waited_ms} ms of {wait_secs} s, lease {lease_secs} s"
             )
         }
+        Effect::Share { key, owner, token, lease_secs, generation, slot, limit } => {
+            let share = suffix(Some(Share { generation, slot, limit }));
+            format!("grant {} {token} to {owner} for {lease_secs} s{share}", name(key))
+        }
+        Effect::Declare { key, token, value } => {
+            format!("declare {} {token} as {:?}", name(key), name(value))
+        }
+        Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
+            format!("{owner} waits for {} at {place} with limit {limit}, lease {lease_secs} s", name(key))
+        }
         Effect::Leave { place } => format!("{place} leaves"),
         Effect::AddTombstone { key, owner } => format!("add tombstone {owner} for {}", name(key)),
         Effect::RemoveTombstone { key, owner } => format!("remove tombstone {owner} for {}", name(key)),
@@ -162,6 +195,7 @@ pub(crate) fn input(now: Nanos, input: Input<'_>) -> String {
         Input::Refused(seq) => format!("batch {seq} is rejected"),
         Input::Unknown(seq) => format!("the outcome of batch {seq} is unknown"),
         Input::Renewals(enabled) => format!("renewals enabled: {enabled}"),
+        Input::ExtendedRecords(enabled) => format!("extended records enabled: {enabled}"),
         Input::WritePlaces => "due queue entries are replicated".to_owned(),
         Input::WriteAllPlaces => "all queue entries are replicated".to_owned(),
         Input::Drain => "the server drains".to_owned(),
@@ -183,6 +217,20 @@ fn request(now: Nanos, request: Request<'_>) -> String {
                 "acquires {} as {owner}, wait {wait_secs} s, lease {lease_secs} s{when}{place}",
                 name(key)
             )
+        }
+        Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place } => {
+            let plain = Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place };
+            format!("{}, limit {limit}", self::request(now, plain))
+        }
+        Request::Extend { wait_secs, limit, owner, key, .. } => {
+            format!("extends {owner} on {}, wait {wait_secs} s, limit {limit}", name(key))
+        }
+        Request::Declare { token, key, value } => {
+            format!("declares {} {token} as {:?}", name(key), name(value))
+        }
+        Request::Observe { wait_secs, id, seen, key, received } => {
+            let late = now.abs_diff(received);
+            format!("observes {} as {id}, seen {seen}, wait {wait_secs} s, received {late} ns ago", name(key))
         }
         Request::Release { token, key } => format!("releases {} {token}", name(key)),
         Request::Cancel { owner, key } => format!("cancels {owner} on {}", name(key)),
@@ -208,6 +256,9 @@ pub(crate) fn kind_of_effect(effect: Effect<'_>) -> &'static str {
         Effect::HandOff { expired: false, .. } => "release and hand off",
         Effect::Renew { .. } => "renew",
         Effect::Wait { .. } => "wait",
+        Effect::Share { .. } => "share",
+        Effect::Declare { .. } => "declare",
+        Effect::WaitWithLimit { .. } => "wait with limit",
         Effect::Leave { .. } => "leave",
         Effect::AddTombstone { .. } => "add tombstone",
         Effect::RemoveTombstone { .. } => "remove tombstone",
@@ -216,6 +267,16 @@ pub(crate) fn kind_of_effect(effect: Effect<'_>) -> &'static str {
 
 pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
     match answer {
+        Answer::Granted { share: Some(_), .. } => "granted share",
+        Answer::Claimed { share: Some(_), .. } => "claimed share",
+        Answer::Verified { share: Some(_), .. } => "verified share",
+        Answer::AcquireRejected { .. } => "acquire rejected",
+        Answer::Extended { place: 0, .. } => "not extended",
+        Answer::Extended { .. } => "extended",
+        Answer::Declared { .. } => "declared",
+        Answer::DeclareRejected { .. } => "declare rejected",
+        Answer::Observed { token: 0, .. } => "observed no leader",
+        Answer::Observed { .. } => "observed a leader",
         Answer::Granted { .. } => "granted",
         Answer::TimedOut { .. } => "timed out",
         Answer::Busy { .. } => "busy",

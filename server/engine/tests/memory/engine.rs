@@ -19,7 +19,7 @@ struct Server {
 impl Server {
     fn new() -> Self {
         let limits = Limits { in_flight_per_connection: 1_000_000, ..Limits::default() };
-        let config = Config { limits, place_grace_secs: 3, ..Config::default() };
+        let config = Config { limits, place_grace_secs: 3, extended_records: true, ..Config::default() };
         Self { engine: Engine::new(config), now: SECOND }
     }
 
@@ -135,6 +135,46 @@ fn many_replicated_waiters(server: &mut Server) {
     server.advance(250);
 }
 
+/// More readers than one key admits wait behind a writer, and are then admitted in bounded chunks.
+fn many_shares(server: &mut Server) {
+    let token = server.engine.next_token();
+    server.acquire(1, QUEUE, MANY);
+    for owner in 0..MANY {
+        let (wait_secs, lease_secs, limit, key, received) = (200, 10, u16::MAX, QUEUE, server.now);
+        server.ask(
+            1,
+            Request::AcquireWithLimit {
+                wait_secs,
+                lease_secs,
+                limit,
+                owner,
+                key,
+                received,
+                keeps_place: false,
+            },
+        );
+    }
+    server.release(1, QUEUE, token);
+    server.settle();
+    assert_eq!(server.engine.stats().shares, u64::from(u16::MAX));
+    server.advance(10);
+    server.close(1);
+    server.advance(10);
+}
+
+fn many_observers(server: &mut Server) {
+    let token = server.engine.next_token();
+    server.acquire(1, QUEUE, 1);
+    for id in 0..MANY / 10 {
+        server.ask(1, Request::Observe { wait_secs: 200, id, seen: 0, key: QUEUE, received: server.now });
+    }
+    server.ask(1, Request::Declare { token, key: QUEUE, value: b"leader" });
+    server.settle();
+    assert_eq!(server.engine.stats().observers, 0);
+    server.close(1);
+    server.advance(250);
+}
+
 fn many_tombstones(server: &mut Server) {
     for owner in 0..MANY {
         server.ask(1, Request::Verify { owner, key: &key_number(owner) });
@@ -240,10 +280,12 @@ fn memory_is_freed_after_use() {
         assert!(peak < MAX_RETAINED, "{peak} bytes at peak for {MANY} sequential {what}");
     }
 
-    let concurrent: [(&str, Scenario); 4] = [
+    let concurrent: [(&str, Scenario); 6] = [
         ("locks", many_concurrent_locks),
         ("waiters", many_waiters_of_one_key),
         ("replicated waiters", many_replicated_waiters),
+        ("shares", many_shares),
+        ("observers", many_observers),
         ("tombstones", many_tombstones),
     ];
     for (what, scenario) in concurrent {

@@ -139,6 +139,9 @@ impl Ledger {
                     }
                 }
                 Effect::AddTombstone { .. } | Effect::RemoveTombstone { .. } => {}
+                Effect::Share { .. } | Effect::Declare { .. } | Effect::WaitWithLimit { .. } => {
+                    self.fail("Log", format!("{epoch}: no simulated client requests {effect:?}"));
+                }
             }
         }
     }
@@ -227,7 +230,7 @@ impl Ledger {
         let running = self.running.entry(slot).or_default();
         for effect in record::decode(record).into_iter().flatten() {
             match effect {
-                Effect::Grant { token, .. } | Effect::Renew { token, .. } => {
+                Effect::Grant { token, .. } | Effect::Share { token, .. } | Effect::Renew { token, .. } => {
                     running.insert(token, now);
                 }
                 Effect::Release { token, .. } | Effect::Expire { token, .. } => {
@@ -238,6 +241,8 @@ impl Ledger {
                     running.insert(token, now);
                 }
                 Effect::Wait { .. }
+                | Effect::WaitWithLimit { .. }
+                | Effect::Declare { .. }
                 | Effect::Leave { .. }
                 | Effect::AddTombstone { .. }
                 | Effect::RemoveTombstone { .. } => {}
@@ -343,7 +348,12 @@ impl Ledger {
 /// Whether the previous release cannot read this record.
 const fn is_of_this_release(effect: Effect<'_>) -> bool {
     match effect {
-        Effect::Renew { .. } | Effect::Wait { .. } | Effect::Leave { .. } => true,
+        Effect::Renew { .. }
+        | Effect::Wait { .. }
+        | Effect::Leave { .. }
+        | Effect::Share { .. }
+        | Effect::Declare { .. }
+        | Effect::WaitWithLimit { .. } => true,
         Effect::Grant { .. }
         | Effect::Release { .. }
         | Effect::Expire { .. }
@@ -369,7 +379,13 @@ fn describe(command: &Command, counts: bool) -> String {
                     format!(" {how} {ended}, grant {token} to {owner:x} for {lease_secs} s;")
                 }
                 Effect::Renew { token, lease_secs, .. } => format!(" renew {token} for {lease_secs} s;"),
-                Effect::Wait { owner, place, .. } => format!(" {owner:x} waits at {place};"),
+                Effect::Share { owner, token, slot, .. } => {
+                    format!(" share {token} to {owner:x} in slot {slot};")
+                }
+                Effect::Declare { token, .. } => format!(" declare {token};"),
+                Effect::Wait { owner, place, .. } | Effect::WaitWithLimit { owner, place, .. } => {
+                    format!(" {owner:x} waits at {place};")
+                }
                 Effect::Leave { place } => format!(" {place} leaves;"),
                 Effect::AddTombstone { owner, .. } => format!(" tombstone {owner:x};"),
                 Effect::RemoveTombstone { owner, .. } => format!(" forget {owner:x};"),

@@ -239,6 +239,11 @@ impl Queues {
             | Answer::Verified { .. }
             | Answer::VerifiedBusy { .. }
             | Answer::Claimed { .. }
+            | Answer::AcquireRejected { .. }
+            | Answer::Extended { .. }
+            | Answer::Declared { .. }
+            | Answer::DeclareRejected { .. }
+            | Answer::Observed { .. }
             | Answer::NotLeader
             | Answer::CloseUnknown
             | Answer::CloseOverloaded => {}

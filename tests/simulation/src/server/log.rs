@@ -57,11 +57,15 @@ impl Log for NodeLog {
     ) {
         with(self.process, |ctx, node| {
             let tokens = record::decode(&record).into_iter().flatten().filter_map(|effect| match effect {
-                Effect::Grant { token, .. } | Effect::HandOff { token, .. } => Some(token),
+                Effect::Grant { token, .. } | Effect::Share { token, .. } | Effect::HandOff { token, .. } => {
+                    Some(token)
+                }
                 Effect::Release { .. }
                 | Effect::Expire { .. }
                 | Effect::Renew { .. }
+                | Effect::Declare { .. }
                 | Effect::Wait { .. }
+                | Effect::WaitWithLimit { .. }
                 | Effect::Leave { .. }
                 | Effect::AddTombstone { .. }
                 | Effect::RemoveTombstone { .. } => None,

@@ -134,6 +134,7 @@ impl Node {
             | Input::Refused(_)
             | Input::Unknown(_)
             | Input::Renewals(_)
+            | Input::ExtendedRecords(_)
             | Input::WritePlaces
             | Input::WriteAllPlaces => {}
         }
@@ -160,6 +161,10 @@ impl Node {
                 self.server.queues.attached(now, id, owner, key);
             }
             Request::Acquire { .. }
+            | Request::AcquireWithLimit { .. }
+            | Request::Extend { .. }
+            | Request::Declare { .. }
+            | Request::Observe { .. }
             | Request::Release { .. }
             | Request::Renew { .. }
             | Request::Place { .. }
@@ -185,6 +190,9 @@ impl Node {
                 None
             }
             Effect::Grant { .. }
+            | Effect::Share { .. }
+            | Effect::Declare { .. }
+            | Effect::WaitWithLimit { .. }
             | Effect::Renew { .. }
             | Effect::Leave { .. }
             | Effect::AddTombstone { .. }

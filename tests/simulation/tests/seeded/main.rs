@@ -34,6 +34,8 @@ enum Detection {
     Ledger,
     /// It has no observable effect. The engine's own check reports this invariant at the faulty step.
     Check(&'static str),
+    /// Simulated clients use no limits or values. The engine's `seeded` tests detect it.
+    EngineTests,
 }
 
 const fn expected(fault: Fault) -> Detection {
@@ -71,6 +73,21 @@ const fn expected(fault: Fault) -> Detection {
         | Fault::RenewalsShortenLeases
         | Fault::AcknowledgesRenewalBeforeCommit => Ledger,
         Fault::CountsQueueEntriesTwice => Check("the replicated queue entry count is correct"),
+        Fault::ReadersBarge
+        | Fault::IgnoresHolderLimits
+        | Fault::NoAdmissionOnLeave
+        | Fault::NoAdmissionOnRestore
+        | Fault::AdmitsWhileClosing
+        | Fault::RestoreDropsShares
+        | Fault::VacantGrantMatches
+        | Fault::IgnoresShareKey
+        | Fault::RenewsBySlot
+        | Fault::GenerationFollowsOldest
+        | Fault::AttachAddsShare
+        | Fault::ExtendCreatesPlace
+        | Fault::RestoresOldDeadline
+        | Fault::ValueSurvivesHandOff
+        | Fault::ObservesWithoutCommit => Detection::EngineTests,
     }
 }
 
@@ -105,6 +122,7 @@ fn every_fault_of_the_engine_is_caught() {
             }),
             Detection::Ledger => by_chance(),
             Detection::Check(invariant) => named_at_once(invariant),
+            Detection::EngineTests => continue,
         };
         match caught {
             Some(seen) => println!("{fault:?}: {seen}"),

@@ -149,6 +149,11 @@ impl SteppedServer {
                 | Answer::Elsewhere { .. }
                 | Answer::Unknown { .. }
                 | Answer::Renewed { .. }
+                | Answer::AcquireRejected { .. }
+                | Answer::Extended { .. }
+                | Answer::Declared { .. }
+                | Answer::DeclareRejected { .. }
+                | Answer::Observed { .. }
                 | Answer::NotLeader
                 | Answer::CloseOverloaded => {
                     panic!("{answer:?} in a scenario")

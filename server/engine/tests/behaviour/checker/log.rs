@@ -3,6 +3,7 @@
 use ticketing_engine::{Effect, Nanos, SECOND, Seq};
 
 use super::{Checker, End, Grant, HeldLock, require};
+use crate::fixture::VALUES;
 use crate::model::Key;
 use crate::state_machine::{effect, known, name};
 
@@ -18,7 +19,8 @@ impl Checker {
             format!("batch {seq} after batch {}", self.last_seq)
         });
         self.last_seq = seq;
-        let mut effects = effects.map(|effect| self.own(effect)).collect::<Vec<_>>();
+        let effects = effects.map(|effect| self.own(effect)).collect();
+        let mut effects = self.without_shares(effects);
         // The record that carries the hold time of a claim must not change its lease.
         effects.dedup_by(|next, first| match (*first, *next) {
             (
@@ -27,8 +29,9 @@ impl Checker {
             ) => (token, lease_secs) == (of, secs),
             _ => false,
         });
+        let mut previous = None;
         for &effect in &effects {
-            self.decided(seq, effect);
+            self.decided(seq, effect, previous.replace(effect));
         }
         self.in_flight.insert(seq, effects);
     }
@@ -50,7 +53,10 @@ impl Checker {
                 }
                 Effect::Release { token, .. } | Effect::Expire { token, .. } => self.discard_end(token),
                 Effect::Renew { .. }
+                | Effect::Share { .. }
+                | Effect::Declare { .. }
                 | Effect::Wait { .. }
+                | Effect::WaitWithLimit { .. }
                 | Effect::Leave { .. }
                 | Effect::AddTombstone { .. }
                 | Effect::RemoveTombstone { .. } => {}
@@ -65,6 +71,7 @@ impl Checker {
     }
 
     fn discard_grant(&mut self, token: u64) {
+        self.shares.remove(&token);
         let grant = self.grants.remove(&token);
         require(&mut self.violations, grant.is_some_and(|grant| !grant.sent), || {
             format!("REPLY: token {token} was acknowledged but lost in a failover")
@@ -81,11 +88,18 @@ impl Checker {
     }
 
     /// Runs, in log order, the checks that do not need the commit.
-    fn decided(&mut self, seq: Seq, decision: Effect<'static>) {
+    fn decided(&mut self, seq: Seq, decision: Effect<'static>, previous: Option<Effect<'static>>) {
         let batch = (self.epoch, seq);
         match decision {
             Effect::Grant { key, owner, token, lease_secs } => {
-                self.issued(token, Grant::new(key, owner, lease_secs, batch, false));
+                // A hand-off from a share takes two effects, and a share can join other holders.
+                let follows_share = matches!(
+                    previous,
+                    Some(Effect::Release { key: of, token } | Effect::Expire { key: of, token })
+                        if of == key && self.shares.contains_key(&token)
+                );
+                let handed_off = follows_share || self.shares.contains_key(&token);
+                self.issued(token, Grant::new(key, owner, lease_secs, batch, handed_off));
             }
             Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                 let is_own = self.grants.get(&ended).is_some_and(|grant| grant.owner == owner);
@@ -107,7 +121,10 @@ impl Checker {
             Effect::Release { key, token } => self.ended(token, key, false),
             Effect::Expire { key, token } => self.ended(token, key, true),
             Effect::Renew { .. }
+            | Effect::Share { .. }
+            | Effect::Declare { .. }
             | Effect::Wait { .. }
+            | Effect::WaitWithLimit { .. }
             | Effect::Leave { .. }
             | Effect::AddTombstone { .. }
             | Effect::RemoveTombstone { .. } => {}
@@ -136,7 +153,7 @@ impl Checker {
         let grant = *grant;
         let of_this_epoch = grant.batch.0 == self.epoch;
         if expired {
-            let lease_end = self.held.get(key).filter(|held| held.token == token).map(|held| held.lease_end);
+            let lease_end = self.held.get(&token).map(|held| held.lease_end);
             let tick = self.last_tick;
             require(&mut self.violations, lease_end.is_some_and(|lease_end| lease_end <= tick), || {
                 format!("LEASE: {} {token} expired at {tick}, but its lease ends at {lease_end:?}", name(key))
@@ -145,6 +162,7 @@ impl Checker {
                 || !of_this_epoch
                 || self.verifies.contains(&(grant.owner, key))
                 || self.renewals.contains_key(&(token, key))
+                || self.declarations.contains(&(token, key))
                 || self.attached.contains_key(&(grant.owner, key))
                 || self.arrivals.iter().any(|arrival| (arrival.owner, arrival.key) == (grant.owner, key))
                 || self.abandoned.get(&(grant.owner, key)).copied() >= lease_end;
@@ -169,9 +187,15 @@ impl Checker {
     pub(crate) fn applied(&mut self, now: Nanos, seq: Seq) {
         for effect in self.in_flight.remove(&seq).expect("a batch in flight") {
             self.apply(now, effect);
+            self.keys.iter().for_each(|key| self.record_leader(key));
         }
+        let unheld = self.places.values().find(|(_, key)| self.holders(key).next().is_none()).copied();
+        require(&mut self.violations, unheld.is_none(), || format!("FIFO: {unheld:?} waits for a free key"));
         let (held, tombstones) = (self.held.len(), self.tombstones.len());
-        let (max_held, max_tombstones) = (self.config.limits.held, self.config.limits.tombstones);
+        let limits = self.config.limits;
+        // Waiters for a share are admitted regardless of the limit.
+        let max_held = limits.held + if self.shares.is_empty() { 0 } else { limits.waiters };
+        let max_tombstones = limits.tombstones;
         require(&mut self.violations, held <= max_held as usize, || {
             format!("{held} held locks, the limit is {max_held}")
         });
@@ -184,24 +208,32 @@ impl Checker {
     fn apply(&mut self, now: Nanos, decision: Effect<'static>) {
         let fits = match decision {
             Effect::Grant { key, owner, token, .. } => {
-                let free = !self.held.contains_key(key);
+                self.check_admission(key, token, false);
                 self.take(now, key, owner, token);
-                free
+                true
             }
             Effect::HandOff { key, ended, owner, token, .. } => {
-                let was_held = self.held.remove(key).is_some_and(|held| held.token == ended);
+                let was_held = self.held.remove(&ended).is_some_and(|held| held.key == key);
+                self.check_admission(key, token, true);
                 self.take(now, key, owner, token);
                 was_held
             }
             Effect::Release { key, token } | Effect::Expire { key, token } => {
-                self.held.remove(key).is_some_and(|held| held.token == token)
+                self.held.remove(&token).is_some_and(|held| held.key == key)
+            }
+            Effect::Share { .. } => unreachable!("shares are rewritten as grants"),
+            Effect::Declare { key, token, value } => {
+                let held = self.held.get_mut(&token).filter(|held| held.key == key);
+                held.is_some_and(|held| held.value.replace(value).is_none())
+                    && self.declarations.contains(&(token, key))
+                    && !self.shares.contains_key(&token)
             }
             Effect::Renew { key, token, lease_secs, .. } => {
                 let lease = u64::from(lease_secs) * SECOND;
                 // The renewed lease runs from the decision, which is no earlier than the first request.
                 let lease_end = self.renewals.get(&(token, key)).map(|asked| asked + lease);
                 let grant = self.grants.get_mut(&token).filter(|grant| grant.committed);
-                let held = self.held.get_mut(key).filter(|held| held.token == token);
+                let held = self.held.get_mut(&token);
                 match (lease_end, grant, held) {
                     (Some(lease_end), Some(grant), Some(held)) => {
                         grant.lease = lease;
@@ -211,12 +243,12 @@ impl Checker {
                     _ => false,
                 }
             }
-            Effect::Wait { key, owner, place, .. } => {
-                self.held.contains_key(key) && self.places.insert(place, (owner, key)).is_none()
+            Effect::Wait { key, owner, place, .. } | Effect::WaitWithLimit { key, owner, place, .. } => {
+                self.holders(key).count() > 0 && self.places.insert(place, (owner, key)).is_none()
             }
             Effect::Leave { place } => self.places.remove(&place).is_some(),
             Effect::AddTombstone { key, owner } => {
-                let holds = self.held.get(key).is_some_and(|held| held.owner == owner);
+                let holds = self.holders(key).any(|held| held.owner == owner);
                 self.ever_tombstoned.insert((owner, key));
                 self.tombstones.insert((owner, key), now).is_none() && !holds
             }
@@ -234,24 +266,19 @@ impl Checker {
         require(&mut self.violations, !self.tombstones.contains_key(&(owner, key)), || {
             format!("{} {token} granted to {owner}, who has a tombstone", name(key))
         });
-        if let Some(reliance) = self.reliance.remove(key) {
-            require(&mut self.violations, reliance.until <= now, || {
-                format!(
-                    "EXCL: {} {token} granted at {now}, the holder of {} relies on it until {}",
-                    name(key),
-                    reliance.token,
-                    reliance.until
-                )
-            });
-        }
-        for earlier in self.grants.range_mut(..token).map(|(_, grant)| grant) {
-            if earlier.key == key && earlier.succeeded.is_none() {
-                earlier.succeeded = Some(now);
+        for (&ended, earlier) in self.grants.range_mut(..token) {
+            if earlier.key != key || earlier.succeeded.is_some() || self.held.contains_key(&ended) {
+                continue;
             }
+            earlier.succeeded = Some(now);
+            let until = self.reliance.remove(&(ended, key)).unwrap_or(0);
+            require(&mut self.violations, until <= now, || {
+                format!("EXCL: {} {token} granted at {now}, {ended} is relied on until {until}", name(key))
+            });
         }
         let grant = self.grants.get_mut(&token).expect("a sealed grant");
         grant.committed = true;
-        self.held.insert(key, HeldLock { token, owner, lease_end: now + grant.lease });
+        self.held.insert(token, HeldLock { key, token, owner, lease_end: now + grant.lease, value: None });
     }
 
     fn own(&self, effect: Effect<'_>) -> Effect<'static> {
@@ -270,6 +297,15 @@ impl Checker {
             }
             Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs } => {
                 Effect::Wait { key: own(key), owner, place, wait_secs, waited_ms, lease_secs }
+            }
+            Effect::Share { key, owner, token, lease_secs, generation, slot, limit } => {
+                Effect::Share { key: own(key), owner, token, lease_secs, generation, slot, limit }
+            }
+            Effect::Declare { key, token, value } => {
+                Effect::Declare { key: own(key), token, value: known(&VALUES, value) }
+            }
+            Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
+                Effect::WaitWithLimit { key: own(key), owner, place, lease_secs, limit }
             }
             Effect::Leave { place } => Effect::Leave { place },
             Effect::AddTombstone { key, owner } => Effect::AddTombstone { key: own(key), owner },

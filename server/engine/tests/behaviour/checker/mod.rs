@@ -4,25 +4,33 @@
 //! batches and the responses, applies the committed effects to its own table, and records a
 //! violation when a guarantee is broken:
 //!
-//! - EXCL: while a client may rely on holding a key, no other client is granted it.
+//! - EXCL: while a client may rely on a grant, no later grant of the key takes its place.
+//! - LIMIT: concurrent holders never outnumber the smallest of their limits.
+//! - SLOT, GENERATION: concurrent shares have distinct slots and one generation. Generations never
+//!   decrease, and differ across an exclusive grant.
 //! - FENCE: tokens are consecutive and increase in log order.
 //! - LEASE: no lock expires before the end of its lease, measured from the commit, and none
 //!   survives a tick after that end, measured on the leader.
 //! - LOST: a lock ends only by expiry, by release, or because no client received the grant.
 //! - ORPH: a grant that no client can ever receive does not last until its lease expires.
 //! - FIFO: acquires of a key are granted in arrival order, and no acquire slips in between two holders.
+//!   A key with waiters has a holder after every batch, and an extension never shortens a wait.
+//! - OBSERVE: an observed value was declared under that token, and was current during the request.
+//! - LEVEL: records that older nodes cannot read are written only after they have been enabled.
 //! - REPLY: every request gets exactly one response, and that response is true.
 //!
 //! One engine is the leader at a time. After a failover only the applied batches of the previous
 //! engine count, whatever else it decides. A lock granted in an earlier epoch ends only by release
 //! or expiry, because the new leader cannot know whether a client received it.
 
+mod election;
 mod log;
 mod responses;
+mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketing_engine::{Config, ConnId, Effect, Input, Nanos, Request, SECOND, Seq};
+use ticketing_engine::{Config, ConnId, Effect, Input, Nanos, Request, SECOND, Seq, Share};
 
 use crate::model::Key;
 
@@ -33,7 +41,7 @@ enum RequestId {
         owner: u64,
         key: Key,
     },
-    /// A release or a renewal. `NotHeld` can be the response to either.
+    /// A release, renewal or declaration. `NotHeld` can be the response to any of them.
     UnderToken {
         token: u64,
         key: Key,
@@ -47,6 +55,10 @@ enum RequestId {
         key: Key,
     },
     Attach {
+        owner: u64,
+        key: Key,
+    },
+    Extend {
         owner: u64,
         key: Key,
     },
@@ -65,6 +77,8 @@ struct Arrival {
     batch: BatchId,
     /// Its connection had another pending acquire with the same owner and key, so a response is ambiguous.
     twin: bool,
+    /// The receipt time and deadline of an extension that has had no response yet.
+    extension: Option<(Nanos, Nanos)>,
 }
 
 /// An epoch and a sequence number within it.
@@ -85,7 +99,7 @@ struct Grant {
     verified: bool,
     release_sent: bool,
     ended: Option<End>,
-    /// When a later grant of the same key committed.
+    /// When the first grant of the same key committed after this one had ended.
     succeeded: Option<Nanos>,
 }
 
@@ -101,16 +115,11 @@ enum End {
 
 #[derive(Clone, Copy, Debug)]
 struct HeldLock {
+    key: Key,
     token: u64,
     owner: u64,
     lease_end: Nanos,
-}
-
-/// A grant on which a client may rely until `until`.
-#[derive(Clone, Copy, Debug)]
-struct Reliance {
-    token: u64,
-    until: Nanos,
+    value: Option<&'static [u8]>,
 }
 
 #[derive(Debug)]
@@ -123,9 +132,15 @@ pub(crate) struct Checker {
     last_seq: Seq,
     last_tick: Nanos,
     retired: bool,
+    /// Extended records have been enabled at some time.
+    extended_records: bool,
 
-    /// The committed state.
-    held: BTreeMap<Key, HeldLock>,
+    /// The committed grants, by token.
+    held: BTreeMap<u64, HeldLock>,
+    /// The token and value of each key's successive leaders; token 0 while it has none.
+    leaders: BTreeMap<Key, Vec<(u64, &'static [u8])>>,
+    /// The index in `leaders` at the start of an observer's oldest pending request.
+    observing_since: BTreeMap<(ConnId, u64, Key), usize>,
     /// The commit time of each tombstone.
     tombstones: BTreeMap<(u64, Key), Nanos>,
     ever_tombstoned: BTreeSet<(u64, Key)>,
@@ -134,7 +149,12 @@ pub(crate) struct Checker {
     in_flight: BTreeMap<Seq, Vec<Effect<'static>>>,
 
     grants: BTreeMap<u64, Grant>,
-    reliance: BTreeMap<Key, Reliance>,
+    /// The owner and terms of each token that is a share.
+    shares: BTreeMap<u64, (u64, Share)>,
+    /// The time until which a client may rely on each token.
+    reliance: BTreeMap<(u64, Key), Nanos>,
+    /// Tokens for which a value was requested.
+    declarations: BTreeSet<(u64, Key)>,
     /// Tokens whose release was requested from the current leader.
     release_requested: BTreeSet<(u64, Key)>,
     /// Tokens whose release was requested from any node. The client no longer relies on them.
@@ -183,13 +203,18 @@ impl Checker {
             last_seq: 0,
             last_tick: 0,
             retired: false,
+            extended_records: config.extended_records,
             held: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            observing_since: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             ever_tombstoned: BTreeSet::new(),
             places: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             grants: BTreeMap::new(),
+            shares: BTreeMap::new(),
             reliance: BTreeMap::new(),
+            declarations: BTreeSet::new(),
             release_requested: BTreeSet::new(),
             given_up: BTreeSet::new(),
             undelivered: BTreeSet::new(),
@@ -222,9 +247,13 @@ impl Checker {
         self.grants.iter().rev().find(|(_, grant)| grant.key == key && grant.sent).map(|(&token, _)| token)
     }
 
-    /// Returns the keys and tokens held in the committed state.
+    /// Returns the keys and tokens held in the committed state, in token order.
     pub(crate) fn holds(&self) -> impl Iterator<Item = (Key, u64)> {
-        self.held.iter().map(|(&key, held)| (key, held.token))
+        self.held.values().map(|held| (held.key, held.token))
+    }
+
+    fn holders(&self, key: Key) -> impl Iterator<Item = &HeldLock> {
+        self.held.values().filter(move |held| held.key == key)
     }
 
     /// Checks that this token's lease, which the leader measures from `since`, is not overdue.
@@ -290,6 +319,7 @@ impl Checker {
             Input::Refused(seq) | Input::Unknown(seq) if leading => {
                 self.retired |= self.in_flight.contains_key(&seq);
             }
+            Input::ExtendedRecords(enabled) => self.extended_records |= enabled,
             Input::Retire if leading => self.retired = true,
             _ => {}
         }
@@ -297,7 +327,8 @@ impl Checker {
 
     fn asked(&mut self, now: Nanos, conn: ConnId, request: Request<'static>, leading: bool) {
         let asked = match request {
-            Request::Acquire { wait_secs, owner, key, received, .. } => {
+            Request::Acquire { wait_secs, owner, key, received, .. }
+            | Request::AcquireWithLimit { wait_secs, owner, key, received, .. } => {
                 let twins = self.arrivals.iter_mut().filter(|other| other.is_from(conn, owner, key));
                 let twins = twins.map(|other| other.twin = true).count();
                 let mut attaches =
@@ -307,7 +338,17 @@ impl Checker {
                 let wait_end = received + u64::from(wait_secs) * SECOND;
                 self.arrived += 1;
                 let (number, batch) = (self.arrived, (self.epoch, self.last_seq + 1));
-                self.arrivals.push(Arrival { conn, owner, key, received, wait_end, number, batch, twin });
+                self.arrivals.push(Arrival {
+                    conn,
+                    owner,
+                    key,
+                    received,
+                    wait_end,
+                    number,
+                    batch,
+                    twin,
+                    extension: None,
+                });
                 RequestId::Acquire { owner, key }
             }
             Request::Release { token, key } => {
@@ -332,6 +373,21 @@ impl Checker {
                 self.renewed_on.insert((conn, token, key), (!self.is_open(conn, asked)).then_some(received));
                 asked
             }
+            Request::Extend { wait_secs, owner, key, received, .. } => {
+                let asked = RequestId::Extend { owner, key };
+                // Only the first of several pending extensions can be matched with its response.
+                if !self.is_open(conn, asked)
+                    && let Some(arrival) = self.arrivals.iter_mut().find(|it| it.is_from(conn, owner, key))
+                {
+                    arrival.extension = Some((received, received + u64::from(wait_secs) * SECOND));
+                }
+                asked
+            }
+            Request::Declare { token, key, .. } => {
+                self.declarations.insert((token, key));
+                RequestId::UnderToken { token, key }
+            }
+            Request::Observe { id, key, .. } => self.observe(conn, id, key),
             Request::Cancel { .. } => return,
         };
         *self.open.entry((conn, asked)).or_default() += 1;
@@ -340,9 +396,8 @@ impl Checker {
     /// Records an attach. The waiter keeps its position and stops relying on any earlier grant.
     fn reattach(&mut self, conn: ConnId, owner: u64, key: Key, received: Nanos) {
         let is_own = |token| self.grants.get(&token).is_some_and(|grant: &Grant| grant.owner == owner);
-        if let Some(reliance) = self.reliance.get(key).copied().filter(|reliance| is_own(reliance.token)) {
-            self.stop_relying(reliance.token, key);
-        }
+        let own = self.reliance.extract_if(.., |&(token, of), _| of == key && is_own(token));
+        self.given_up.extend(own.map(|(grant, _)| grant));
         let own = self.grants.iter().rfind(|(_, grant)| (grant.owner, grant.key) == (owner, key));
         let last = own.map_or(0, |(&token, _)| token);
         self.attached.insert((owner, key), last);
@@ -366,9 +421,7 @@ impl Checker {
 
     fn stop_relying(&mut self, token: u64, key: Key) {
         self.given_up.insert((token, key));
-        if self.reliance.get(key).is_some_and(|reliance| reliance.token == token) {
-            self.reliance.remove(key);
-        }
+        self.reliance.remove(&(token, key));
     }
 
     fn violation(&mut self, violation: impl Into<String>) {

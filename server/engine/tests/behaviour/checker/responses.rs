@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ticketing_engine::{Answer, ConnId, Nanos};
 
-use super::{Arrival, Checker, End, Grant, Reliance, RequestId, require};
+use super::{Arrival, Checker, End, Grant, RequestId, require};
 use crate::model::Key;
 use crate::state_machine::{known, name};
 
@@ -17,13 +17,15 @@ impl Checker {
         }
         let own = |key| known(self.keys, key);
         match answer {
-            Answer::Granted { token, owner, ends_ms, key } => {
+            Answer::Granted { token, owner, ends_ms, share, key } => {
                 let key = own(key);
+                self.check_share(token, share);
                 let arrival = self.answered_acquire(to, owner, key);
                 self.check_granted(now, to, (owner, key, token), ends_ms, arrival);
             }
-            Answer::Claimed { token, owner, ends_ms, key } => {
+            Answer::Claimed { token, owner, ends_ms, share, key } => {
                 let key = own(key);
+                self.check_share(token, share);
                 self.answered(to, RequestId::Attach { owner, key });
                 let received = self.attaches.get(&(to, owner, key)).copied().flatten();
                 if let (Some(grant), Some(received)) =
@@ -49,7 +51,7 @@ impl Checker {
                     );
                 }
             }
-            Answer::Busy { owner, key } => {
+            Answer::Busy { owner, key } | Answer::AcquireRejected { owner, key, .. } => {
                 self.answered_acquire(to, owner, own(key));
             }
             Answer::Released { token, key } => {
@@ -64,7 +66,7 @@ impl Checker {
                         .violation(format!("REPLY: {} {token} was falsely reported as released", name(key))),
                 }
             }
-            Answer::NotHeld { token, key } => {
+            Answer::NotHeld { token, key } | Answer::DeclareRejected { token, key, .. } => {
                 self.answered(to, RequestId::UnderToken { token, key: own(key) });
             }
             Answer::Renewed { token, ends_ms, key } => {
@@ -81,8 +83,9 @@ impl Checker {
                     format!("REPLY: place {place} of {waiters}")
                 });
             }
-            Answer::Verified { token, owner, key } => {
+            Answer::Verified { token, owner, share, key } => {
                 let key = own(key);
+                self.check_share(token, share);
                 self.answered(to, RequestId::Verify { owner, key });
                 self.check_verified(owner, key, token);
             }
@@ -92,6 +95,27 @@ impl Checker {
                 require(&mut self.violations, self.ever_tombstoned.contains(&(owner, key)), || {
                     format!("REPLY: negative verify of {owner} for {} without a tombstone", name(key))
                 });
+            }
+            Answer::Extended { owner, place, key, .. } => {
+                let key = own(key);
+                self.answered(to, RequestId::Extend { owner, key });
+                if let Some(arrival) = self.arrivals.iter_mut().find(|it| it.is_from(to, owner, key))
+                    && let Some((received, wait_end)) = arrival.extension.take()
+                    && place > 0
+                {
+                    // The client now counts its lease from the extension.
+                    (arrival.received, arrival.wait_end) = (received, arrival.wait_end.max(wait_end));
+                }
+            }
+            Answer::Declared { token, key } => {
+                let key = own(key);
+                self.answered(to, RequestId::UnderToken { token, key });
+                self.check_declared(key, token);
+            }
+            Answer::Observed { id, token, key, value, .. } => {
+                let key = own(key);
+                self.answered(to, RequestId::Acquire { owner: id, key });
+                self.check_observed(to, id, key, (token, value));
             }
             Answer::NotLeader => *self.not_leader.entry(to).or_default() += 1,
             Answer::CloseUnknown | Answer::CloseOverloaded => *self.closes_sent.entry(to).or_default() += 1,
@@ -164,7 +188,7 @@ impl Checker {
                 )
             }),
             None => {
-                self.reliance.insert(key, Reliance { token, until });
+                self.reliance.insert((token, key), until);
             }
         }
     }

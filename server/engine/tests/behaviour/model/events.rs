@@ -10,7 +10,7 @@ impl Model {
     pub(super) fn close(&mut self, now: Nanos, conn: ConnId) {
         self.closed.insert(conn);
         self.detached.remove(&conn);
-        self.remove_waiters(|waiter| waiter.conn == conn);
+        self.stop_waiting(conn);
         // A committed grant whose response has not been drained counts as undelivered, like one in flight.
         let mut unsent = self.unsent();
         unsent.extend(
@@ -22,6 +22,7 @@ impl Model {
 
     /// Detaches a connection whose client may reconnect.
     pub(super) fn detach(&mut self, now: Nanos, conn: ConnId) {
+        self.drop_observers(conn);
         let unsent = self.pipeline.undelivered(&BTreeSet::from([conn]));
         let has_places = self.pending_acquires(conn) > 0
             || !unsent.is_empty()
@@ -42,15 +43,15 @@ impl Model {
         if !self.unclaimed.insert((conn, token, key)) {
             return;
         }
-        if let Some(lock) = self.locks.get_mut(key).filter(|lock| lock.token == token) {
+        if let Some(lock) = self.lock_mut(key, token) {
             lock.reported_secs = None;
         }
         let grace = u64::from(self.grace_secs) * SECOND;
         let is_short =
-            |lock: &Lock| lock.token == token && lock.lease.is_some_and(|lease| lease.due < now + grace);
-        if self.locks.get(key).is_some_and(is_short) {
+            |lock: &Lock| lock.key == key && lock.lease.is_some_and(|lease| lease.due < now + grace);
+        if self.locks.get(&token).is_some_and(is_short) {
             let lease = self.timer(now, Kind::Lease, u16::from(self.grace_secs));
-            self.locks.get_mut(key).unwrap().lease = Some(lease);
+            self.lock_mut(key, token).unwrap().lease = Some(lease);
         }
     }
 
@@ -64,7 +65,7 @@ impl Model {
     }
 
     pub(super) fn is_revocable(&self, token: u64, key: Key) -> bool {
-        self.locks.get(key).is_some_and(|lock| lock.token == token && !lock.verified)
+        self.locks.get(&token).is_some_and(|lock| lock.key == key && !lock.verified)
     }
 
     pub(super) fn undelivered(&mut self, now: Nanos, token: u64, key: Key) {
@@ -75,7 +76,7 @@ impl Model {
     fn revoke(&mut self, now: Nanos, grants: Vec<(u64, Key)>) {
         for (token, key) in grants {
             if self.is_revocable(token, key) && !self.retired {
-                self.end(now, key, false);
+                self.end(now, token, false);
             }
         }
     }
@@ -96,12 +97,16 @@ impl Model {
                     );
                 }
                 Kind::Lease => {
-                    let (&key, _) = self.locks.iter().find(|(_, lock)| lock.lease == Some(timer)).unwrap();
-                    self.end(now, key, true);
+                    let (&token, _) = self.locks.iter().find(|(_, lock)| lock.lease == Some(timer)).unwrap();
+                    self.end(now, token, true);
                 }
                 Kind::Grace => {
                     let (&conn, _) = self.detached.iter().find(|(_, grace)| **grace == timer).unwrap();
                     self.close(now, conn);
+                }
+                Kind::Observer => {
+                    let (&id, _) = self.observers.iter().find(|(_, it)| it.wait == timer).unwrap();
+                    self.complete_observer(id);
                 }
                 Kind::Tombstone => {
                     let index = self.tombstones.iter().position(|tomb| tomb.age == Some(timer)).unwrap();
@@ -126,11 +131,10 @@ impl Model {
         for effect in effects {
             match effect {
                 Effect::Grant { key, token, lease_secs, .. }
+                | Effect::Share { key, token, lease_secs, .. }
                 | Effect::HandOff { key, token, lease_secs, .. } => {
                     let lease = self.timer(now, Kind::Lease, u16::from(lease_secs));
-                    if let Some(lock) = self.locks.get_mut(key)
-                        && lock.token == token
-                    {
+                    if let Some(lock) = self.lock_mut(key, token) {
                         lock.lease = Some(lease);
                     }
                     let of = unsent.iter().find(|(_, unsent, _)| *unsent == token).map(|&(conn, ..)| conn);
@@ -146,7 +150,9 @@ impl Model {
                 Effect::Release { .. }
                 | Effect::Expire { .. }
                 | Effect::Renew { .. }
+                | Effect::Declare { .. }
                 | Effect::Wait { .. }
+                | Effect::WaitWithLimit { .. }
                 | Effect::Leave { .. }
                 | Effect::RemoveTombstone { .. } => {}
             }
@@ -185,7 +191,11 @@ impl Model {
                 places.push(*waiter);
             }
         }
-        for Waiter { owner, key, lease_secs, wait, arrival: place, .. } in places {
+        for Waiter { owner, key, lease_secs, limit, wait, arrival: place, .. } in places {
+            if limit > 0 {
+                self.effect(Effect::WaitWithLimit { key, owner, place, lease_secs, limit });
+                continue;
+            }
             let waited_ms =
                 u32::try_from((now - (wait.due - u64::from(wait.secs) * SECOND)) / 1_000_000).unwrap();
             let wait_secs = wait.secs.try_into().unwrap();
@@ -197,6 +207,7 @@ impl Model {
         if !self.drained && !self.retired {
             self.drained = true;
             self.reject_all(|waiter| !waiter.is_replicated);
+            self.reject_observers(|_, _, _| true);
         }
     }
 
@@ -207,6 +218,7 @@ impl Model {
         self.retired = true;
         self.pipeline.abandon(rejection(self.was_replicated.clone()));
         self.reject_all(|_| true);
+        self.reject_observers(|_, _, _| true);
         self.detached.clear();
     }
 }

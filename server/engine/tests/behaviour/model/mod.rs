@@ -1,6 +1,6 @@
 //! An executable specification of the lock engine, written for clarity rather than speed.
 //!
-//! It has one list of waiters, one map of locks and one list of tombstones, and answers every query
+//! It has one list of waiters, one map of grants and one list of tombstones, and answers every query
 //! by a full scan. It was written from the rules and not from the engine, so that the two are
 //! unlikely to share a bug.
 //!
@@ -8,6 +8,8 @@
 //! between two seals form a batch, and a response that asserts something about the table (a gated
 //! response) waits for that batch to commit.
 
+mod admission;
+mod election;
 mod events;
 mod pipeline;
 mod requests;
@@ -15,7 +17,7 @@ mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketing_engine::{Answer, Config, ConnId, Effect, Input, Limits, Nanos, SECOND, Seq};
+use ticketing_engine::{Answer, Config, ConnId, Effect, Input, Limits, Nanos, SECOND, Seq, Share};
 
 pub(crate) use self::pipeline::Response;
 use self::pipeline::{Pipeline, SendWhen};
@@ -41,12 +43,17 @@ enum Kind {
     Grace,
     Lease,
     Tombstone,
+    Observer,
 }
 
+/// An exclusive grant or a share.
 #[derive(Clone, Copy, Debug)]
 struct Lock {
+    key: Key,
     owner: u64,
     token: u64,
+    share: Option<Share>,
+    value: Option<&'static [u8]>,
     /// Set when the grant commits.
     lease: Option<Timer>,
     /// In seconds.
@@ -62,10 +69,13 @@ struct Lock {
 }
 
 impl Lock {
-    fn new(now: Nanos, owner: u64, token: u64, lease_secs: u8) -> Self {
+    fn new(now: Nanos, (key, owner, token): (Key, u64, u64), lease_secs: u8, share: Option<Share>) -> Self {
         Self {
+            key,
             owner,
             token,
+            share,
+            value: None,
             lease: None,
             held_since: (now / SECOND).cast_signed(),
             is_claim: false,
@@ -87,6 +97,8 @@ struct Waiter {
     owner: u64,
     key: Key,
     lease_secs: u8,
+    /// 0 for a plain acquire.
+    limit: u16,
     received: Nanos,
     wait: Timer,
     /// The arrival number across all keys.
@@ -104,15 +116,25 @@ struct Tombstone {
     age: Option<Timer>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Observer {
+    key: Key,
+    seen: u64,
+    wait: Timer,
+}
+
 #[derive(Debug)]
 pub(crate) struct Model {
     limits: Limits,
     /// `None` once all tokens are exhausted.
     next_token: Option<u64>,
-    locks: BTreeMap<Key, Lock>,
+    /// By token.
+    locks: BTreeMap<u64, Lock>,
     /// All waiters of all keys, in order of arrival.
     waiters: Vec<Waiter>,
     tombstones: Vec<Tombstone>,
+    /// By connection and ID.
+    observers: BTreeMap<(ConnId, u64), Observer>,
     pipeline: Pipeline,
     /// Connections that can no longer receive responses.
     closed: BTreeSet<ConnId>,
@@ -122,7 +144,9 @@ pub(crate) struct Model {
     unclaimed: BTreeSet<(ConnId, u64, Key)>,
     grace_secs: u8,
     max_hold_secs: u64,
+    max_leader_hold_secs: u64,
     renews: bool,
+    extended_records: bool,
     next_arrival: u64,
     /// Waiters with a smaller arrival number are replicated, oldest first.
     old_before: u64,
@@ -130,8 +154,11 @@ pub(crate) struct Model {
     young_from: u64,
     /// Tokens granted to replicated waiters.
     was_replicated: BTreeSet<u64>,
-    /// The latest receipt of an acquire that queued.
+    /// The latest receipt of an acquire that queued, or of an extension.
     latest_received: Nanos,
+    /// The latest receipt of an observer that waited.
+    latest_observed: Nanos,
+    latest_input: Nanos,
     timers_set: u64,
     drained: bool,
     retired: bool,
@@ -145,18 +172,23 @@ impl Model {
             locks: BTreeMap::new(),
             waiters: Vec::new(),
             tombstones: Vec::new(),
+            observers: BTreeMap::new(),
             pipeline: Pipeline::new(),
             closed: BTreeSet::new(),
             detached: BTreeMap::new(),
             unclaimed: BTreeSet::new(),
             grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs.into(),
+            max_leader_hold_secs: config.max_leader_hold_secs.into(),
             renews: config.renews,
+            extended_records: config.extended_records,
             next_arrival: 1,
             old_before: 0,
             young_from: 0,
             was_replicated: BTreeSet::new(),
             latest_received: 0,
+            latest_observed: 0,
+            latest_input: 0,
             timers_set: 0,
             drained: false,
             retired: false,
@@ -166,7 +198,7 @@ impl Model {
     pub(crate) fn handle(&mut self, now: Nanos, input: Input<'static>) {
         match input {
             Input::Request(conn, request) => self.request(now, conn, request),
-            Input::HalfClosed(conn) => drop(self.remove_waiters(|waiter| waiter.conn == conn)),
+            Input::HalfClosed(conn) => self.stop_waiting(conn),
             Input::Closed(conn) => self.close(now, conn),
             Input::Detached(conn) => self.detach(now, conn),
             Input::Unclaimed { connection, token, key } => {
@@ -180,11 +212,15 @@ impl Model {
             Input::Refused(seq) => self.lost(seq, rejection(self.was_replicated.clone())),
             Input::Unknown(seq) => self.lost(seq, |_, _| Answer::CloseUnknown),
             Input::Renewals(enabled) => self.renews = enabled,
+            Input::ExtendedRecords(enabled) => self.extended_records = enabled,
             Input::WritePlaces => self.write_places(now, false),
             Input::WriteAllPlaces => self.write_places(now, true),
             Input::Drain => self.drain_server(),
             Input::Retire => self.retire(),
         }
+        self.admit(now);
+        self.notify();
+        self.latest_input = now;
     }
 
     pub(crate) fn seal(&mut self) -> Option<(Seq, Vec<Effect<'static>>)> {
@@ -196,7 +232,9 @@ impl Model {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
-        if self.retired { None } else { self.earliest_timer().map(|timer| timer.due) }
+        let backlog = (self.admissible().is_some() || self.outdated().is_some()).then_some(self.latest_input);
+        let timer = self.earliest_timer().map(|timer| timer.due);
+        timer.into_iter().chain(backlog).min().filter(|_| !self.retired)
     }
 
     /// `None`: exhausted.
@@ -204,13 +242,16 @@ impl Model {
         self.next_token
     }
 
-    /// Returns the key's token in the speculative state.
-    pub(crate) fn current_token(&self, key: Key) -> Option<u64> {
-        self.locks.get(key).map(|lock| lock.token)
+    /// Returns the key's tokens in the speculative state, in ascending order.
+    pub(crate) fn tokens(&self, key: Key) -> impl Iterator<Item = u64> {
+        self.holders(key).map(|lock| lock.token)
     }
 
-    pub(crate) fn held(&self) -> usize {
-        self.locks.len()
+    /// Returns the numbers of held keys, grants, shares and observers.
+    pub(crate) fn held(&self) -> [usize; 4] {
+        let keys = self.locks.values().map(|lock| lock.key).collect::<BTreeSet<_>>();
+        let shares = self.locks.values().filter(|lock| lock.share.is_some());
+        [keys.len(), self.locks.len(), shares.count(), self.observers.len()]
     }
 
     pub(crate) fn waiting(&self) -> usize {
@@ -232,44 +273,21 @@ impl Model {
 
 /// Building blocks for requests and events.
 impl Model {
-    /// Ends the key's grant and hands the key to the next waiter in the same step.
-    fn end(&mut self, now: Nanos, key: Key, expired: bool) {
-        let ended = self.locks.remove(key).unwrap().token;
-        if self.out_of_tokens() {
-            // Reject all waiters, including those that have timed out.
-            self.reject(|waiter| waiter.key == key, Self::respond);
-        }
-        while let Some(&Waiter { conn, owner, lease_secs, received, wait, arrival, is_replicated, .. }) =
-            self.waiters.iter().find(|waiter| waiter.key == key)
-        {
-            self.remove_waiters(|waiter| waiter.arrival == arrival);
-            if wait.due <= now {
-                self.respond(conn, key, Answer::TimedOut { owner, key });
-            } else {
-                let token = self.take_token();
-                self.was_replicated.extend(is_replicated.then_some(token));
-                self.effect(Effect::HandOff { key, ended, expired, owner, token, lease_secs });
-                self.grant(now, conn, (owner, key, token), (received, lease_secs));
-                return;
-            }
-        }
-        self.effect(if expired {
-            Effect::Expire { key, token: ended }
-        } else {
-            Effect::Release { key, token: ended }
-        });
+    fn holders(&self, key: Key) -> impl Iterator<Item = &Lock> {
+        self.locks.values().filter(move |lock| lock.key == key)
     }
 
-    fn grant(
-        &mut self,
-        now: Nanos,
-        conn: ConnId,
-        (owner, key, token): (u64, Key, u64),
-        (received, lease_secs): (Nanos, u8),
-    ) {
-        self.locks.insert(key, Lock::new(now, owner, token, lease_secs));
-        let ends_ms = ends_ms(now, received, lease_secs);
-        self.respond_after_commit(conn, key, Answer::Granted { token, owner, ends_ms, key });
+    fn lock_mut(&mut self, key: Key, token: u64) -> Option<&mut Lock> {
+        self.locks.get_mut(&token).filter(|lock| lock.key == key)
+    }
+
+    fn lock_of(&self, owner: u64, key: Key) -> Option<Lock> {
+        self.holders(key).find(|lock| lock.owner == owner).copied()
+    }
+
+    fn stop_waiting(&mut self, conn: ConnId) {
+        self.remove_waiters(|waiter| waiter.conn == conn);
+        self.drop_observers(conn);
     }
 
     /// Removes the matching waiters and rejects each.
@@ -309,26 +327,26 @@ impl Model {
         self.tombstones.iter().any(|tomb| tomb.owner == owner && tomb.key == key)
     }
 
-    fn has_room(&self, conn: ConnId, owner: u64, key: Key) -> bool {
+    fn has_room(&self, conn: ConnId, (owner, key): (u64, Key), limit: u16, queues: bool) -> bool {
         let within = |count: usize, limit: u32| count < limit as usize;
         let limits = &self.limits;
         within(self.pending_acquires(conn), limits.in_flight_per_connection)
-            && if self.locks.contains_key(key) {
-                within(self.queue(key).count(), limits.waiters_per_key)
+            && (queues && limit <= 1 || within(self.locks.len(), limits.held))
+            && (!queues
+                || within(self.queue(key).count(), limits.waiters_per_key)
                     && within(self.waiters.len(), limits.waiters)
                     && within(
                         self.queue(key).filter(|waiter| waiter.owner == owner).count(),
                         Limits::SAME_OWNER,
-                    )
-            } else {
-                within(self.locks.len(), limits.held)
-            }
+                    ))
     }
 
-    /// Acquires of a connection that wait, or whose grant has not committed yet.
+    /// Acquires of a connection that wait, or whose grant has not committed yet, and its observers.
     fn pending_acquires(&self, conn: ConnId) -> usize {
         let queued = self.waiters.iter().filter(|waiter| waiter.conn == conn).count();
-        queued + self.pipeline.grants_in_flight(conn)
+        queued
+            + self.observers.keys().filter(|(of, _)| *of == conn).count()
+            + self.pipeline.grants_in_flight(conn)
     }
 
     const fn out_of_tokens(&self) -> bool {
@@ -350,7 +368,8 @@ impl Model {
         let waits = self.waiters.iter().map(|waiter| waiter.wait);
         let leases = self.locks.values().filter_map(|lock| lock.lease);
         let ages = self.tombstones.iter().filter_map(|tomb| tomb.age);
-        waits.chain(leases).chain(self.detached.values().copied()).chain(ages).min()
+        let observers = self.observers.values().map(|observer| observer.wait);
+        waits.chain(observers).chain(leases).chain(self.detached.values().copied()).chain(ages).min()
     }
 
     fn effect(&mut self, effect: Effect<'static>) {
@@ -386,7 +405,7 @@ fn rejection(was_replicated: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> 
         Answer::Granted { owner, token, .. } if was_replicated.contains(&token) => {
             Answer::Elsewhere { owner, key }
         }
-        Answer::Granted { owner, .. } => Answer::Busy { owner, key },
+        Answer::Granted { owner, .. } | Answer::Observed { id: owner, .. } => Answer::Busy { owner, key },
         Answer::Claimed { owner, .. } | Answer::Unknown { owner, .. } => Answer::Elsewhere { owner, key },
         _ => Answer::NotLeader,
     }

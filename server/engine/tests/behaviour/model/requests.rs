@@ -1,6 +1,6 @@
 //! Client requests.
 
-use ticketing_engine::{Answer, ConnId, Effect, Nanos, Request, SECOND};
+use ticketing_engine::{Answer, ConnId, Effect, Nanos, Rejection, Request, SECOND, Share};
 
 use super::{Key, Kind, Lock, Model, Tombstone, Waiter, ends_ms};
 
@@ -8,13 +8,36 @@ impl Model {
     pub(super) fn request(&mut self, now: Nanos, conn: ConnId, request: Request<'static>) {
         match request {
             Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place } => {
-                self.acquire(now, conn, (owner, key), (wait_secs, lease_secs, received), keeps_place);
+                self.acquire(now, conn, (owner, key), (wait_secs, lease_secs, received), (0, keeps_place));
+            }
+            Request::AcquireWithLimit { owner, key, limit, .. }
+                if !self.retired && (!self.extended_records || limit == 0) =>
+            {
+                let reason = if self.extended_records { Rejection::Conflict } else { Rejection::Unsupported };
+                self.respond_in_order(conn, key, Answer::AcquireRejected { owner, reason, key });
+            }
+            Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place } => {
+                self.acquire(
+                    now,
+                    conn,
+                    (owner, key),
+                    (wait_secs, lease_secs, received),
+                    (limit, keeps_place),
+                );
+            }
+            Request::Extend { wait_secs, limit, owner, key, received } => {
+                self.extend(conn, (owner, key), (wait_secs, received), limit);
+            }
+            Request::Declare { token, key, value } => self.declare(conn, token, key, value),
+            Request::Observe { wait_secs, id, seen, key, received } => {
+                self.observe(now, conn, (id, seen, key), (wait_secs, received));
             }
             Request::Release { token, key } => self.release(now, conn, token, key),
             Request::Cancel { owner, key } => {
                 let is_match =
                     |waiter: &Waiter| (waiter.conn, waiter.owner, waiter.key) == (conn, owner, key);
                 self.reject(is_match, Self::respond_in_order);
+                self.reject_observers(|of, id, observed| (of, id, observed) == (conn, owner, key));
             }
             Request::Renew { lease_secs, token, key, received } => {
                 self.renew(now, conn, (token, key), (lease_secs, received));
@@ -40,7 +63,7 @@ impl Model {
         if self.has_tombstone(owner, key) {
             return self.respond_in_order(conn, key, Answer::Busy { owner, key });
         }
-        if let Some(&old) = self.locks.get(key).filter(|lock| lock.owner == owner && !self.out_of_tokens()) {
+        if let Some(old) = self.lock_of(owner, key).filter(|_| !self.out_of_tokens()) {
             // A lease that a client may have received must not be shortened.
             let verified = old.verified || old.reported_secs.is_some();
             let left = old.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
@@ -55,18 +78,29 @@ impl Model {
                 return self.respond_after_commit(conn, key, Answer::Unknown { owner, key });
             }
             let (ended, token) = (old.token, self.take_token());
-            self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs: secs });
+            let share = old.share;
+            if let Some(Share { generation, slot, limit }) = share {
+                self.effect(Effect::Release { key, token: ended });
+                self.effect(Effect::Share { key, owner, token, lease_secs: secs, generation, slot, limit });
+            } else {
+                self.effect(Effect::HandOff { key, ended, expired: false, owner, token, lease_secs: secs });
+            }
             if held > 0 && self.renews {
                 let held_secs = held.try_into().unwrap();
                 self.effect(Effect::Renew { key, token, lease_secs: secs, held_secs });
             }
-            let new = Lock::new(now, owner, token, secs);
+            let new = Lock::new(now, (key, owner, token), secs, share);
             let held_since = if starts_hold { new.held_since } else { old.held_since };
-            self.locks.insert(key, Lock { held_since, is_claim: true, is_capped, verified, ..new });
+            self.locks.remove(&ended);
+            self.locks.insert(token, Lock { held_since, is_claim: true, is_capped, verified, ..new });
             let ends_ms = ends_ms(now, received, lease_secs.min(secs));
-            return self.respond_after_commit(conn, key, Answer::Claimed { token, owner, ends_ms, key });
+            return self.respond_after_commit(
+                conn,
+                key,
+                Answer::Claimed { token, owner, ends_ms, share, key },
+            );
         }
-        let holds = self.locks.get(key).is_some_and(|lock| lock.owner == owner);
+        let holds = self.lock_of(owner, key).is_some();
         let is_match = |waiter: &&mut Waiter| !holds && (waiter.owner, waiter.key) == (owner, key);
         let Some(waiter) = self.waiters.iter_mut().find(is_match) else {
             return self.respond_after_commit(conn, key, Answer::Unknown { owner, key });
@@ -87,22 +121,22 @@ impl Model {
         conn: ConnId,
         (owner, key): (u64, Key),
         (wait_secs, lease_secs, received): (u8, u8, Nanos),
-        keeps_place: bool,
+        (limit, keeps_place): (u16, bool),
     ) {
         let busy = Answer::Busy { owner, key };
         let timed_out = Answer::TimedOut { owner, key };
-        let held = self.locks.contains_key(key);
+        let queues = self.queue(key).count() > 0 || !self.fits(key, limit);
+        let is_present = self.lock_of(owner, key).is_some() || self.queue(key).any(|it| it.owner == owner);
 
-        if self.retired || self.has_tombstone(owner, key) {
+        if self.retired || self.has_tombstone(owner, key) || limit > 1 && is_present {
             self.respond_in_order(conn, key, busy);
-        } else if held && wait_secs == 0 {
+        } else if queues && wait_secs == 0 {
             self.respond_in_order(conn, key, timed_out);
-        } else if self.drained || self.out_of_tokens() || !self.has_room(conn, owner, key) {
+        } else if self.drained || self.out_of_tokens() || !self.has_room(conn, (owner, key), limit, queues) {
             self.respond_in_order(conn, key, busy);
-        } else if !held {
+        } else if !queues {
             let token = self.take_token();
-            self.effect(Effect::Grant { key, owner, token, lease_secs });
-            self.grant(now, conn, (owner, key, token), (received, lease_secs));
+            self.grant(now, conn, (key, owner, token), (received, lease_secs, limit));
         } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
             self.respond_in_order(conn, key, timed_out);
         } else {
@@ -117,6 +151,7 @@ impl Model {
                 owner,
                 key,
                 lease_secs,
+                limit,
                 received,
                 wait,
                 arrival,
@@ -126,12 +161,42 @@ impl Model {
         }
     }
 
+    fn extend(
+        &mut self,
+        conn: ConnId,
+        (owner, key): (u64, Key),
+        (wait_secs, received): (u8, Nanos),
+        limit: u16,
+    ) {
+        let is_match = |it: &Waiter| (it.conn, it.owner, it.key) == (conn, owner, key) && it.limit > 0;
+        let place = self.queue(key).position(is_match).map_or(0, |index| index + 1);
+        if let Some(index) = self.waiters.iter().position(is_match) {
+            self.extend_wait(index, wait_secs, received);
+            let waiter = &mut self.waiters[index];
+            if waiter.limit > 1 && limit > 1 {
+                waiter.limit = limit;
+            }
+        }
+        let [place, waiters] = [place, self.queue(key).count()].map(|it| it.try_into().unwrap());
+        self.respond_in_order(conn, key, Answer::Extended { owner, place, waiters, key });
+    }
+
+    pub(super) fn extend_wait(&mut self, index: usize, wait_secs: u8, received: Nanos) {
+        self.latest_received = self.latest_received.max(received);
+        let wait = self.timer(self.latest_received, Kind::Wait, wait_secs.into());
+        let waiter = &mut self.waiters[index];
+        waiter.received = received;
+        if wait.due > waiter.wait.due {
+            waiter.wait = wait;
+        }
+    }
+
     fn release(&mut self, now: Nanos, conn: ConnId, token: u64, key: Key) {
         if self.retired {
             self.respond(conn, key, Answer::NotLeader);
-        } else if self.current_token(key) == Some(token) {
+        } else if self.lock_mut(key, token).is_some() {
             self.respond_after_commit(conn, key, Answer::Released { token, key });
-            self.end(now, key, false);
+            self.end(now, token, false);
         } else {
             self.respond_after_commit(conn, key, Answer::NotHeld { token, key });
         }
@@ -147,19 +212,19 @@ impl Model {
         if self.retired {
             return self.respond(conn, key, Answer::NotLeader);
         }
-        if self.current_token(key) != Some(token) {
+        let Some(lock) = self.lock_mut(key, token) else {
             return self.respond_after_commit(conn, key, Answer::NotHeld { token, key });
-        }
-        let lock = self.locks.get_mut(key).unwrap();
+        };
         lock.verified = true;
-        let held = lock.held(now);
-        let secs = u64::from(lease_secs).min(self.max_hold_secs.saturating_sub(held));
+        let (lock, held) = (*lock, lock.held(now));
+        let max_hold_secs = if lock.value.is_some() { self.max_leader_hold_secs } else { self.max_hold_secs };
+        let secs = u64::from(lease_secs).min(max_hold_secs.saturating_sub(held));
         let is_longer = lock.lease.is_some_and(|lease| lease.due < now + secs * SECOND);
         if !self.renews || secs == 0 || !is_longer {
             return self.respond_in_order(conn, key, Answer::Renewed { token, ends_ms: 0, key });
         }
         let lease = self.timer(now, Kind::Lease, secs.try_into().unwrap());
-        self.locks.get_mut(key).unwrap().lease = Some(lease);
+        self.lock_mut(key, token).unwrap().lease = Some(lease);
         let (lease_secs, held_secs) = (secs.try_into().unwrap(), held.try_into().unwrap());
         self.effect(Effect::Renew { key, token, lease_secs, held_secs });
         let ends_ms = ends_ms(now, received, lease_secs);
@@ -178,12 +243,9 @@ impl Model {
             self.respond(conn, key, Answer::NotLeader);
             return;
         }
-        if let Some(lock) = self.locks.get_mut(key)
-            && lock.owner == owner
-        {
-            lock.verified = true;
-            let token = lock.token;
-            self.respond_after_commit(conn, key, Answer::Verified { token, owner, key });
+        if let Some(Lock { token, share, .. }) = self.lock_of(owner, key) {
+            self.lock_mut(key, token).unwrap().verified = true;
+            self.respond_after_commit(conn, key, Answer::Verified { token, owner, share, key });
             return;
         }
         self.reject(|waiter| waiter.owner == owner && waiter.key == key, Self::respond_in_order);

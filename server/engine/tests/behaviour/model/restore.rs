@@ -14,15 +14,16 @@ impl Model {
         let next = model_table.last_token.checked_add(1);
         model.next_token = next.map(|next| next.max(config.next_token.max(1)));
 
-        let mut locks = model_table.locks.iter().collect::<Vec<_>>();
-        locks.sort_by_key(|(_, lock)| (lock.since, lock.token));
-        for (&key, lock) in locks {
+        let mut locks = model_table.grants();
+        locks.sort_by_key(|(_, lock, _)| (lock.since, lock.token));
+        for (key, lock, share) in locks {
             let lease = Some(model.timer(lock.since, Kind::Lease, u16::from(lock.lease_secs)));
             let (owner, token) = (lock.owner, lock.token);
             // A previous leader may have acknowledged this grant.
-            let mut restored = Lock::new(lock.since, owner, token, lock.lease_secs);
+            let mut restored = Lock::new(lock.since, (key, owner, token), lock.lease_secs, share);
             restored.held_since -= i64::from(lock.held_secs);
-            model.locks.insert(key, Lock { lease, verified: true, ..restored });
+            let value = model_table.values.get(key).copied();
+            model.locks.insert(token, Lock { lease, value, verified: true, ..restored });
         }
 
         let mut tombstones = model_table.tombstones.iter().collect::<Vec<_>>();
@@ -32,7 +33,9 @@ impl Model {
             model.tombstones.push(Tombstone { owner, key, by: None, age });
         }
 
-        for (&arrival, &ModelQueueEntry { key, owner, wait_secs, lease_secs, since }) in &model_table.places {
+        for (&arrival, &ModelQueueEntry { key, owner, wait_secs, lease_secs, limit, since }) in
+            &model_table.places
+        {
             model.latest_received = model.latest_received.max(since);
             let wait = model.timer(model.latest_received, Kind::Wait, wait_secs.into());
             model.waiters.push(Waiter {
@@ -40,6 +43,7 @@ impl Model {
                 owner,
                 key,
                 lease_secs,
+                limit,
                 received: since,
                 wait,
                 arrival,
@@ -48,6 +52,12 @@ impl Model {
             });
             model.next_arrival = arrival + 1;
         }
+        for index in 0..model.waiters.len() {
+            if model.waiters[index].limit > 0 {
+                model.extend_wait(index, 255, now);
+            }
+        }
+        model.latest_input = now;
         if !model_table.places.is_empty() {
             model.closed.insert(FORMER);
             let grace = model.timer(now, Kind::Grace, u16::from(config.place_grace_secs.max(1)));

@@ -3,8 +3,7 @@
 
 use ticketing_engine::SECOND;
 
-use crate::fixture::{Fixture, K, LEASE_SECS, high_limits};
-use crate::model::Key;
+use crate::fixture::{Fixture, K, LEASE_SECS, OTHER, THIRD, high_limits};
 use crate::state_machine::StateMachine;
 
 macro_rules! scenarios {
@@ -18,19 +17,20 @@ macro_rules! scenarios {
     };
 }
 
+mod election;
 mod epoch;
 mod hold_time;
 mod limits;
+mod long_waits;
 mod lost;
 mod queue;
 mod reattach;
 mod renewal;
+mod shares;
 mod takeover;
 mod time;
 
 const LEASE: u64 = LEASE_SECS as u64 * SECOND;
-pub(crate) const OTHER: Key = b"other";
-pub(crate) const THIRD: Key = b"third";
 
 fn one_holds_and_three_wait<M: StateMachine>() -> Fixture<M> {
     let mut fixture = Fixture::<M>::new(&high_limits());

@@ -2,6 +2,7 @@
 
 mod records;
 mod rules;
+mod shares;
 mod snapshots;
 
 fn hex(bytes: &[u8]) -> String {

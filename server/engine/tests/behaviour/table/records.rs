@@ -10,7 +10,7 @@ const KEY: &[u8] = b"seat:12";
 const ARABIC: &[u8] = "قفل".as_bytes();
 
 /// Other nodes and other builds depend on exactly these bytes. Changing one requires a new version.
-const GOLDEN: [(Effect<'static>, &str); 10] = [
+const GOLDEN: [(Effect<'static>, &str); 13] = [
     (
         Effect::Grant { key: KEY, owner: 7, token: TOKEN, lease_secs: 10 },
         "010a0700000000000000080706050403020107000000736561743a3132",
@@ -56,6 +56,26 @@ const GOLDEN: [(Effect<'static>, &str); 10] = [
     (
         Effect::Renew { key: KEY, token: TOKEN, lease_secs: 250, held_secs: 0x0102_0304 },
         "0afa04030201080706050403020107000000736561743a3132",
+    ),
+    (
+        Effect::Share {
+            key: KEY,
+            owner: 7,
+            token: TOKEN,
+            lease_secs: 10,
+            generation: 9,
+            slot: 0x0102,
+            limit: 0x0304,
+        },
+        "0c0a0403020109000000000000000700000000000000080706050403020107000000736561743a3132",
+    ),
+    (
+        Effect::WaitWithLimit { key: KEY, owner: 7, place: TOKEN, lease_secs: 10, limit: 0x0304 },
+        "0d0a04030700000000000000080706050403020107000000736561743a3132",
+    ),
+    (
+        Effect::Declare { key: KEY, token: TOKEN, value: b"a b" },
+        "0e08070605040302010361206207000000736561743a3132",
     ),
 ];
 
@@ -116,6 +136,7 @@ struct Fields {
 impl Fields {
     fn effect(&self) -> Effect<'_> {
         let Self { kind, ref key, numbers: [owner, token, ended], lease_secs } = *self;
+        let (slot, limit) = (u16::from(lease_secs) << 3, u16::from(lease_secs) << 8);
         match kind {
             0 => Effect::Grant { key, owner, token, lease_secs },
             1 => Effect::Release { key, token },
@@ -129,13 +150,16 @@ impl Fields {
                 Effect::Wait { key, owner, place: token, wait_secs, waited_ms, lease_secs }
             }
             8 => Effect::Leave { place: token },
+            9 => Effect::Share { key, owner, token, lease_secs, generation: ended, slot, limit },
+            10 => Effect::WaitWithLimit { key, owner, place: token, lease_secs, limit },
+            11 => Effect::Declare { key, token, value: &key[..key.len() / 2] },
             _ => Effect::RemoveTombstone { key, owner },
         }
     }
 }
 
 fn effects() -> impl Strategy<Value = Vec<Fields>> {
-    let fields = (0usize..10, prop::collection::vec(any::<u8>(), 0..300), any::<[u64; 3]>(), any::<u8>())
+    let fields = (0usize..13, prop::collection::vec(any::<u8>(), 0..300), any::<[u64; 3]>(), any::<u8>())
         .prop_map(|(kind, key, numbers, lease_secs)| Fields { kind, key, numbers, lease_secs });
     prop::collection::vec(fields, 0..20)
 }
@@ -158,7 +182,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_decode_or_fail(
-        mut bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0u8..12], 0..400),
+        mut bytes in prop::collection::vec(prop_oneof![any::<u8>(), 0u8..16], 0..400),
         is_of_this_version in any::<bool>(),
     ) {
         if is_of_this_version {

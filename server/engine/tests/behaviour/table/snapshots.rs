@@ -176,8 +176,8 @@ fn invalid_snapshots_report_offset_and_cause() {
     holder_tombstone.extend_from_slice(b"\x07\0\0\0seat:12");
     let cases = [
         (Vec::new(), "snapshot, byte 0: unexpected end of data"),
-        (with(0, &[3]), "snapshot, byte 0: unsupported version 3 (this build supports 1 and 2)"),
-        (with(0, &[0]), "snapshot, byte 0: unsupported version 0 (this build supports 1 and 2)"),
+        (with(0, &[4]), "snapshot, byte 0: unsupported version 4 (this build supports 1 to 3)"),
+        (with(0, &[0]), "snapshot, byte 0: unsupported version 0 (this build supports 1 to 3)"),
         (vec![1], "snapshot, byte 0: checksum mismatch"),
         (write(&table(), 1)[..50].to_vec(), "snapshot, byte 46: checksum mismatch"),
         (with_checksum(good[..30].to_vec()), "snapshot, byte 0: unexpected end of data"),
