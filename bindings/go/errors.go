@@ -50,6 +50,7 @@ const (
 	LossNotHeld            LossReason = "not_held"            // The server no longer has the grant.
 	LossClosed             LossReason = "closed"              // The client was closed.
 	LossLeaseExpiring      LossReason = "lease_expiring"      // The lease is about to expire, and is not auto-renewed.
+	LossRevoked            LossReason = "revoked"             // An operator released the lock by force.
 )
 
 // Statuses of the C ABI that are not error kinds.

@@ -96,7 +96,7 @@ func rejectNUL(name, value string) error {
 // AcquireOption configures an acquire. A duration that is out of range is [ErrInvalidInput], and is never clamped.
 type AcquireOption func(*acquisition)
 
-// Wait sets the maximum time in the queue: 0 (try once) to 255 s, rounded up to whole seconds. The default is 30 s.
+// Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s.
 // The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
 	return func(a *acquisition) { a.options.Wait = d.Seconds() }

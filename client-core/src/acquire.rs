@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use ticketing_protocol::Extensions;
+use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -19,7 +20,7 @@ use crate::clock::SECOND;
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
 use crate::error::{Cause, IndeterminateAcquire, TicketError};
-use crate::input::{AcquireParams, Invalid, check_key};
+use crate::input::{AcquireParams, Invalid, check_key, check_limit};
 use crate::options::AcquireOptions;
 use crate::placement::{Placement, SentTo};
 use crate::quota::{Permit, QuotaClass};
@@ -33,6 +34,10 @@ const MIN_SESSION_WAIT: u64 = SECOND;
 /// Delay before retrying a server that is not the leader or does not know the acquire, which may still be in
 /// flight.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// How early a server may end a long wait that still counts as a timeout: more than the clock drift over the
+/// wait of one frame.
+const TIMEOUT_TOLERANCE: u64 = 2 * SECOND;
 
 /// A pending acquire: a future that resolves to a [`Ticket`].
 ///
@@ -110,8 +115,15 @@ struct Reattach {
 
 impl Acquire {
     pub(crate) fn new(broker_ref: Arc<BrokerRef>, key: &str, options: &AcquireOptions) -> Self {
-        let checked = check_key(key).and_then(|()| AcquireParams::check(options));
-        let (key, params, step) = match checked {
+        Self::with_params(broker_ref, key, AcquireParams::check(options))
+    }
+
+    pub(crate) fn with_params(
+        broker_ref: Arc<BrokerRef>,
+        key: &str,
+        params: Result<AcquireParams, Invalid>,
+    ) -> Self {
+        let (key, params, step) = match check_key(key).and(params) {
             Ok(params) => (key, params, Step::Begin),
             // An invalid key can be arbitrarily large and is never sent, so do not copy it.
             Err(invalid) => ("", AcquireParams::NONE, Step::Invalid(Some(invalid.into()))),
@@ -133,19 +145,68 @@ impl Acquire {
         }
     }
 
+    /// Makes the key a semaphore: the acquire is granted together with other holders, up to `limit` including
+    /// itself. The default of 1 is an exclusive lock. Call this before the first poll.
+    ///
+    /// The queue stays FIFO, so a waiter that does not fit blocks those behind it. If holders disagree, the
+    /// smallest limit applies. Each holder has its own token and lease, and a [`Share`](crate::Share) for
+    /// fencing. Acquiring several permits one after another can deadlock.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let lease = std::time::Duration::from_secs(60);
+    /// let first = broker.try_acquire("builds", lease).limit(2).await?;
+    /// let second = broker.try_acquire("builds", lease).limit(2).await?;
+    /// assert_eq!((first.slot(), second.slot()), (0, 1));
+    /// assert!(broker.try_acquire("builds", lease).limit(2).await.unwrap_err().is_timeout());
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// The acquire fails with `InvalidInput` if `limit` is 0 or it has already started. It fails with
+    /// `Unsupported` if the server cannot share a key, and never falls back to an exclusive lock.
+    pub fn limit(mut self, limit: u16) -> Self {
+        let invalid = match check_limit(limit.into(), 1) {
+            _ if matches!(self.step, Step::Invalid(_)) => return self,
+            Ok(_) if !matches!(self.step, Step::Begin) => Invalid::AlreadyStarted,
+            Ok(limit) => {
+                self.params.limit = limit;
+                if limit > 1 {
+                    self.params.extensions = self.params.extensions.union(Extensions::SHARES);
+                }
+                if let Some(sent_to) = self.sent_to.get() {
+                    sent_to.lock().limit = limit;
+                }
+                return self;
+            }
+            Err(invalid) => invalid,
+        };
+        // Dropping `self` cancels a request that has started.
+        Self::with_params(Arc::clone(&self.broker_ref), &self.key, Err(invalid))
+    }
+
+    /// Requests a shared (read) lock: the highest [limit](Self::limit), 65,535. Readers exclude only an
+    /// exclusive holder (a writer), and a reader that arrives after a waiting writer queues behind it.
+    pub fn shared(self) -> Self {
+        self.limit(UNLIMITED_HOLDERS)
+    }
+
     /// Returns the unique owner ID of this acquire. It also appears in tickets, errors and tracing events.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.owner
     }
 
-    /// Returns a handle that any task can use to query the queue position of this acquire.
+    /// Returns a handle that any task can use to query the queue position of this acquire, or to change its
+    /// limit.
     #[must_use]
     pub fn placement(&self) -> Placement {
-        let sent_to = Arc::clone(self.sent_to.get_or_init(Arc::default));
-        if let Some(handle) = &self.handle {
-            sent_to.set(handle);
-        }
+        let sent_to =
+            Arc::clone(self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit)));
         Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.owner, sent_to)
     }
 
@@ -181,30 +242,31 @@ impl Acquire {
             route.pick(shared.next_batch(&route)).cloned()
         };
         match handle {
-            Some(handle) => self.submit(handle),
+            Some(handle) => self.submit(handle)?,
             None => self.wait(Duration::ZERO),
         }
         Ok(())
     }
 
-    fn submit(&mut self, handle: Arc<SessionHandle>) {
+    fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
+        Cause::require(&handle, self.params.extensions)?;
         // The fallback is not expected to run: every path to this point restores the permit.
         let permit = self
             .permit
             .take()
             .unwrap_or_else(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
         let (caller, response) = Caller::new(permit);
-        let AcquireParams { wait_secs, lease_secs, .. } = self.params;
-        let kind = match self.lost {
-            None => Kind::Acquire { owner: self.owner, wait_secs, lease_secs },
-            Some(_) => Kind::Attach { owner: self.owner, lease_secs },
-        };
-        let request = Request { key: Arc::clone(&self.key), kind, until: self.until };
-        match handle.send(Command::Submit(request, caller)) {
+        // Held across the send, so that a concurrent change of the limit is either part of this request or
+        // follows it on this session.
+        let mut target = self.sent_to.get().map(|sent_to| sent_to.lock());
+        if let Some(target) = &mut target {
+            self.params.limit = target.limit;
+            target.session = Some(Arc::clone(&handle));
+        }
+        let sent = handle.send(Command::Submit(self.request(), caller));
+        drop(target);
+        match sent {
             Ok(()) => {
-                if let Some(sent_to) = self.sent_to.get() {
-                    sent_to.set(&handle);
-                }
                 self.handle = Some(handle);
                 self.step = Step::Sent(response);
             }
@@ -215,6 +277,24 @@ impl Acquire {
             }
             Err(_) => {}
         }
+        Ok(())
+    }
+
+    fn request(&self) -> Request {
+        let (owner, lease_secs) = (self.owner, self.params.lease_secs);
+        let limit = self.params.is_extended().then_some(self.params.limit);
+        let wait_secs = u8::try_from(self.params.wait_secs).unwrap_or(u8::MAX);
+        let kind = match self.lost {
+            None => Kind::Acquire { owner, wait_secs, lease_secs, limit },
+            Some(_) => Kind::Attach { owner, lease_secs, limit },
+        };
+        Request::new(Arc::clone(&self.key), kind, self.until)
+    }
+
+    /// Whether this acquire can resume on a session. One that lacks its extensions would report a share as an
+    /// exclusive grant.
+    fn can_reattach(&self, handle: &SessionHandle) -> bool {
+        handle.server_info.extensions.has(Extensions::PLACES.union(self.params.extensions))
     }
 
     fn wait(&mut self, pause: Duration) {
@@ -241,7 +321,13 @@ impl Acquire {
                 let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
                 Ticket::accept(hold, Arc::clone(&self.broker_ref), self.owner, domain, ends_at, self.params)
             }
+            Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
             Response::TimedOut => Err(Cause::Timeout),
+            // A rejected attach leaves the original request unresolved.
+            Response::Rejected(_) if self.lost.is_some() => {
+                Err(self.no_session_error(NoSession::Timeout(None)))
+            }
+            Response::Rejected(code) => Err(code.into()),
             // Shutdown may have cancelled the waiter.
             Response::Busy if closing() => Err(Cause::Closed),
             Response::Busy => Err(Cause::Busy),
@@ -278,6 +364,8 @@ impl Acquire {
             | Response::NotRenewed
             | Response::Released
             | Response::NotHeld
+            | Response::Declared
+            | Response::Observed(_)
             | Response::Stalled(_)
             | Response::Place { .. } => Err(self.runtime_shutdown()),
         })
@@ -296,7 +384,7 @@ impl Acquire {
             }
             UnansweredReason::Overdue | UnansweredReason::Moved => false,
         };
-        if !is_session_lost || !self.handle.as_deref().is_some_and(supports_reattach) {
+        if !is_session_lost || !self.handle.as_deref().is_some_and(|handle| self.can_reattach(handle)) {
             return Some(self.indeterminate(unanswered));
         }
         let is_unknown = before.is_some_and(|lost| lost.is_unknown);
@@ -335,6 +423,11 @@ impl Acquire {
     fn wait_elapsed(&self) -> bool {
         let waited = self.broker_ref.0.now().saturating_sub(self.started_at);
         self.params.wait_secs > 0 && waited >= u64::from(self.params.wait_secs) * SECOND
+    }
+
+    /// Whether a long wait has a significant part left.
+    fn is_cut_short(&self) -> bool {
+        self.params.is_long() && self.broker_ref.0.now().saturating_add(TIMEOUT_TOLERANCE) < self.until
     }
 
     /// Returns the error for when no session is available.
@@ -379,7 +472,7 @@ impl Acquire {
                 Step::Begin => self.begin()?,
                 Step::Choose => self.choose()?,
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
-                    Ok(handle) if self.lost.is_none() || supports_reattach(&handle) => self.submit(handle),
+                    Ok(handle) if self.lost.is_none() || self.can_reattach(&handle) => self.submit(handle)?,
                     // The new leader runs an older version that cannot reattach.
                     Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Timeout(None)))),
                     Err(no_session) => return Poll::Ready(Err(self.no_session_error(no_session))),
@@ -410,10 +503,6 @@ impl Acquire {
             }
         }
     }
-}
-
-fn supports_reattach(handle: &SessionHandle) -> bool {
-    handle.server_info.extensions.has(Extensions::PLACES)
 }
 
 impl Future for Acquire {

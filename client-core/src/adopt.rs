@@ -8,10 +8,11 @@ use ticketing_protocol::limits::LEASE_SECS;
 
 use crate::broker::{BrokerRef, Phase};
 use crate::error::{Cause, TicketError};
-use crate::grant::Grant;
+use crate::grant::ExtendedGrant;
 use crate::held_locks::Lock;
 use crate::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
-use crate::lease::{Lease, LeaseState};
+use crate::lease::Lease;
+use crate::lease_state::LeaseState;
 use crate::quota::RELEASE_TIMEOUT;
 use crate::ticket::Ticket;
 
@@ -19,24 +20,23 @@ use crate::ticket::Ticket;
 /// lock is still detached. The tickets are in key order.
 pub(crate) async fn adopt(
     broker_ref: &Arc<BrokerRef>,
-    grants: &[Grant],
+    mut grants: Vec<ExtendedGrant>,
     lease: Duration,
 ) -> Result<(Vec<Ticket>, u8), TicketError> {
     let lease_secs = check_lease(lease)?;
-    let mut grants: Vec<&Grant> = grants.iter().collect();
-    grants.sort_by_key(|grant| (&grant.key, grant.token));
-    grants.dedup_by_key(|grant| (&grant.key, grant.token));
+    grants.sort_by(|a, b| (&a.grant.key, a.grant.token).cmp(&(&b.grant.key, b.grant.token)));
+    grants.dedup_by(|a, b| (&a.grant.key, a.grant.token) == (&b.grant.key, b.grant.token));
     if !MULTI_LOCK_KEYS.contains(&grants.len()) {
         return Err(Invalid::KeyCount("grants", grants.len()).into());
     }
-    grants.iter().try_for_each(|grant| check_key(&grant.key))?;
+    grants.iter().try_for_each(|extended| check_key(&extended.grant.key))?;
 
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
     let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
     let domain = session.map_err(Cause::from)?.server_info.domain;
     let mut leases = Vec::with_capacity(grants.len());
-    for grant in &grants {
+    for ExtendedGrant { grant, .. } in &grants {
         let key = grant.key.as_str().into();
         // The same token may belong to another holder in this domain.
         if let Some(expected) = grant.domain.filter(|_| grant.domain != domain) {
@@ -48,8 +48,8 @@ pub(crate) async fn adopt(
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 
     let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
-    let own = |(Lease { key, token, state, .. }, grant): (Lease, &Grant)| {
-        let lease = (Lock { key, token }, state, shared.now());
+    let own = |(Lease { key, token, state, .. }, ExtendedGrant { grant, share }): (Lease, ExtendedGrant)| {
+        let lease = (Lock { key, token }, share, state, shared.now());
         Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
     };
     Ok((leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?, lease_secs))

@@ -20,7 +20,10 @@
 use std::time::Duration;
 
 use crate::embed::{Embedded, block_on};
-use crate::{AcquireOptions, ConnectionStatus, Domain, Grant, Secret, TicketError, TlsOptions};
+use crate::{
+    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, ExtendedGrant, Grant, KeyStatus, Leader,
+    Secret, Share, TicketError, TlsOptions,
+};
 
 /// The blocking counterpart of the async [`TicketBroker`](crate::TicketBroker). It acquires and releases
 /// locks, and manages its own connections.
@@ -48,6 +51,25 @@ pub struct Tickets(crate::Tickets);
 /// A handle that reports the loss of a lock. See [`Ticket::keep`] and [`Ticket::enter`].
 #[derive(Clone, Debug)]
 pub struct Kept(crate::Kept);
+
+/// An acquire that has not started. See [`TicketBroker::request`].
+#[derive(Debug)]
+#[must_use = "an acquire does nothing before wait()"]
+pub struct Acquire(crate::Acquire);
+
+/// Queries the queue position of an acquire, or changes its limit, from any thread.
+#[derive(Clone, Debug)]
+pub struct Placement(crate::Placement);
+
+/// The leadership of an election. Dropping it resigns in the background. See [`TicketBroker::campaign`].
+#[derive(Debug)]
+#[must_use = "dropping the leadership resigns immediately"]
+pub struct Leadership(crate::Leadership);
+
+/// An endless iterator over the leaders of an election. See [`Watch::next`](crate::Watch::next).
+#[derive(Debug)]
+#[must_use = "a watch does nothing until `next` is called"]
+pub struct Watch(crate::Watch);
 
 /// The resolved outcome of an indeterminate acquire.
 #[derive(Debug)]
@@ -156,6 +178,22 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_with(key, options)).map(Ticket)
     }
 
+    /// Prepares an acquire that can be shared, or observed from another thread.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # use ticketing::{AcquireOptions, blocking::TicketBroker};
+    /// # let broker = TicketBroker::connect([address])?;
+    /// let permit = broker.request("builds", AcquireOptions::default()).limit(4).wait()?;
+    /// println!("building in slot {}", permit.slot());
+    /// permit.release()?;
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// ```
+    pub fn request(&self, key: &str, options: AcquireOptions) -> Acquire {
+        Acquire(self.0.broker().acquire_with(key, options))
+    }
+
     /// Acquires 1 to 32 locks, all or nothing, without deadlocks.
     ///
     /// ```
@@ -200,7 +238,11 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
-    pub fn adopt(&self, grant: &Grant, lease: Duration) -> Result<Ticket, TicketError> {
+    pub fn adopt<G: Clone + Into<ExtendedGrant>>(
+        &self,
+        grant: &G,
+        lease: Duration,
+    ) -> Result<Ticket, TicketError> {
         block_on(self.0.broker().adopt(grant, lease)).map(Ticket)
     }
 
@@ -208,7 +250,11 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
-    pub fn adopt_all(&self, grants: &[Grant], lease: Duration) -> Result<Tickets, TicketError> {
+    pub fn adopt_all<G: Clone + Into<ExtendedGrant>>(
+        &self,
+        grants: &[G],
+        lease: Duration,
+    ) -> Result<Tickets, TicketError> {
         block_on(self.0.broker().adopt_all(grants, lease)).map(Tickets)
     }
 
@@ -218,6 +264,48 @@ impl TicketBroker {
     /// See [`TicketBroker::release`](crate::TicketBroker::release).
     pub fn release(&self, key: &str, token: u64) -> Result<(), TicketError> {
         block_on(self.0.broker().release(key, token))
+    }
+
+    /// Waits until this candidate is the leader of the election `name`, and publishes `value`.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::campaign`](crate::TicketBroker::campaign).
+    pub fn campaign(&self, name: &str, value: &str) -> Result<Leadership, TicketError> {
+        block_on(self.0.broker().campaign(name, value)).map(Leadership)
+    }
+
+    /// Campaigns with the given options.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::campaign_with`](crate::TicketBroker::campaign_with).
+    pub fn campaign_with(
+        &self,
+        name: &str,
+        value: &str,
+        options: CampaignOptions,
+    ) -> Result<Leadership, TicketError> {
+        block_on(self.0.broker().campaign_with(name, value, options)).map(Leadership)
+    }
+
+    /// Returns the leader of the election `name`, if there is one.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::status`](crate::TicketBroker::status).
+    pub fn leader(&self, name: &str) -> Result<Option<Leader>, TicketError> {
+        block_on(self.0.broker().leader(name))
+    }
+
+    /// Follows the leader of the election `name`.
+    pub fn watch(&self, name: &str) -> Watch {
+        Watch(self.0.broker().watch(name))
+    }
+
+    /// Returns the number of holders and waiters of any key, and its leader.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::status`](crate::TicketBroker::status).
+    pub fn status(&self, key: &str) -> Result<KeyStatus, TicketError> {
+        block_on(self.0.broker().status(key))
     }
 
     /// Resolves an `Indeterminate` acquire.
@@ -252,6 +340,92 @@ impl TicketBroker {
     }
 }
 
+impl Acquire {
+    /// Allows up to `limit` holders, including this one. See [`Acquire::limit`](crate::Acquire::limit).
+    pub fn limit(self, limit: u16) -> Self {
+        Self(self.0.limit(limit))
+    }
+
+    /// Requests a shared (read) lock. See [`Acquire::shared`](crate::Acquire::shared).
+    pub fn shared(self) -> Self {
+        Self(self.0.shared())
+    }
+
+    /// Returns a handle that another thread can use while this one waits.
+    #[must_use]
+    pub fn placement(&self) -> Placement {
+        Placement(self.0.placement())
+    }
+
+    /// Sends the request and waits for the lock.
+    ///
+    /// # Errors
+    /// See the async [`acquire`](crate::TicketBroker::acquire).
+    pub fn wait(self) -> Result<Ticket, TicketError> {
+        block_on(self.0).map(Ticket)
+    }
+}
+
+impl Placement {
+    /// Queries the server for the current queue position.
+    ///
+    /// # Errors
+    /// See [`Placement::place`](crate::Placement::place).
+    pub fn place(&self) -> Result<crate::Place, TicketError> {
+        block_on(self.0.place())
+    }
+
+    /// Changes the limit of a shared acquire, and returns its queue position.
+    ///
+    /// # Errors
+    /// See [`Placement::set_limit`](crate::Placement::set_limit).
+    pub fn set_limit(&self, limit: u16) -> Result<crate::Place, TicketError> {
+        block_on(self.0.set_limit(limit))
+    }
+}
+
+impl Leadership {
+    /// The fencing token. It is greater than that of every earlier leader.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.0.token()
+    }
+
+    /// Returns the underlying lock as plain data, for fencing.
+    #[must_use]
+    pub fn to_grant(&self) -> ExtendedGrant {
+        self.0.ticket().to_grant()
+    }
+
+    /// Returns a handle with which any thread can check or wait for the loss.
+    #[must_use]
+    pub fn monitor(&self) -> Kept {
+        Kept(self.0.monitor())
+    }
+
+    /// Blocks until the leadership is lost, and returns why. See [`Leadership::lost`](crate::Leadership::lost).
+    #[must_use]
+    pub fn lost(&self) -> crate::LossReason {
+        block_on(self.0.lost())
+    }
+
+    /// Resigns, so that the next candidate is elected.
+    ///
+    /// # Errors
+    /// See [`Leadership::resign`](crate::Leadership::resign).
+    pub fn resign(self) -> Result<(), TicketError> {
+        block_on(self.0.resign())
+    }
+}
+
+impl Iterator for Watch {
+    type Item = Result<Option<Leader>, TicketError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(block_on(self.0.next()))
+    }
+}
+
 impl Ticket {
     /// The lock key.
     #[must_use]
@@ -263,6 +437,24 @@ impl Ticket {
     #[must_use]
     pub fn token(&self) -> u64 {
         self.0.token()
+    }
+
+    /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.0.generation()
+    }
+
+    /// The [slot](Share::slot) of a share, and otherwise 0.
+    #[must_use]
+    pub fn slot(&self) -> u16 {
+        self.0.slot()
+    }
+
+    /// The share, or `None` for an exclusive lock.
+    #[must_use]
+    pub fn share(&self) -> Option<Share> {
+        self.0.share()
     }
 
     /// The owner ID of the acquire, as sent to the server.
@@ -357,6 +549,18 @@ impl Ticket {
     pub fn detach(self) -> Grant {
         self.0.detach()
     }
+
+    /// Like [`detach`](Ticket::detach), and preserves the share.
+    #[must_use]
+    pub fn detach_extended(self) -> ExtendedGrant {
+        self.0.detach_extended()
+    }
+
+    /// Returns the lock as plain data, without detaching it.
+    #[must_use]
+    pub fn to_grant(&self) -> ExtendedGrant {
+        self.0.to_grant()
+    }
 }
 
 impl Tickets {
@@ -437,6 +641,12 @@ impl Tickets {
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         self.0.detach()
+    }
+
+    /// Like [`detach`](Tickets::detach), and preserves the shares of adopted grants.
+    #[must_use]
+    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
+        self.0.detach_extended()
     }
 }
 

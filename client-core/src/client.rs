@@ -9,12 +9,15 @@ use crate::acquire::Acquire;
 use crate::adopt::adopt;
 use crate::broker::{BrokerRef, ConnectionStatus, Phase, Shared};
 use crate::clock::nanos;
+use crate::election::{Leadership, campaign};
 use crate::error::{Cause, TicketError};
-use crate::grant::Grant;
+use crate::grant::ExtendedGrant;
 use crate::held_locks::Lock;
 use crate::input::{Invalid, check_key};
+use crate::key_status::{KeyStatus, Leader};
 use crate::multi_lock::{AcquireAll, Tickets};
-use crate::options::AcquireOptions;
+use crate::observe::{Watch, observe};
+use crate::options::{AcquireOptions, CampaignOptions};
 use crate::quota::QuotaClass;
 use crate::release::ExplicitRelease;
 use crate::ticket::Ticket;
@@ -49,10 +52,11 @@ use crate::ticket::Ticket;
 pub struct TicketBroker(pub(crate) Arc<BrokerRef>);
 
 impl TicketBroker {
-    /// Waits up to `wait` (at most 255 s; 0 is a try-lock) in the queue of `key`, then holds the lock for at
-    /// most `lease` (1 s to 250 s).
+    /// Waits up to `wait` (at most 24 hours; 0 is a try-lock) in the queue of `key`, then holds the lock for
+    /// at most `lease` (1 s to 250 s).
     ///
-    /// Locks are not reentrant: the holder queues like any other client.
+    /// The lock is exclusive, unless the result is made [`shared`](Acquire::shared) or given a
+    /// [`limit`](Acquire::limit). Locks are not reentrant: the holder queues like any other client.
     ///
     /// # Errors
     /// - `Timeout`, `Busy`, `NotConnected`: the lock was not acquired.
@@ -60,6 +64,7 @@ impl TicketBroker {
     ///   resolve it with [`TicketError::verify`].
     /// - `InsufficientLease`: the grant arrived too late to be usable, and was released.
     /// - `InvalidInput`, `ClientCapacity`, `Closed`: nothing was sent.
+    /// - `Unsupported`: the wait exceeds 255 s or the lock is shared, and the servers are not yet upgraded.
     /// - `Auth`, `Tls`, `WrongDomain`: every connection fails for that reason.
     pub fn acquire(&self, key: &str, wait: Duration, lease: Duration) -> Acquire {
         self.acquire_with(key, AcquireOptions { wait, lease, min_remaining: None })
@@ -138,7 +143,8 @@ impl TicketBroker {
     }
 
     /// Takes over a [detached](Ticket::detach) lock, whichever client acquired it. The server confirms the
-    /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change.
+    /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change. `grant` is a
+    /// [`Grant`](crate::Grant), or an [`ExtendedGrant`], whose share the ticket takes over.
     ///
     /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that. A grant
     /// carries no exclusive claim, so hand it to only one process.
@@ -167,8 +173,12 @@ impl TicketBroker {
     /// - `NotHeld`: the lease has expired, the lock was released, or the grant was never issued.
     /// - `WrongDomain`: the grant comes from another fencing domain.
     /// - The other errors of [`Ticket::renew`].
-    pub async fn adopt(&self, grant: &Grant, lease: Duration) -> Result<Ticket, TicketError> {
-        let (mut tickets, _) = adopt(&self.0, std::slice::from_ref(grant), lease).await?;
+    pub async fn adopt<G: Clone + Into<ExtendedGrant>>(
+        &self,
+        grant: &G,
+        lease: Duration,
+    ) -> Result<Ticket, TicketError> {
+        let (mut tickets, _) = adopt(&self.0, vec![grant.clone().into()], lease).await?;
         tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
     }
 
@@ -176,13 +186,18 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`adopt`](TicketBroker::adopt).
-    pub async fn adopt_all(&self, grants: &[Grant], lease: Duration) -> Result<Tickets, TicketError> {
+    pub async fn adopt_all<G: Clone + Into<ExtendedGrant>>(
+        &self,
+        grants: &[G],
+        lease: Duration,
+    ) -> Result<Tickets, TicketError> {
+        let grants = grants.iter().cloned().map(Into::into).collect();
         let (tickets, lease_secs) = adopt(&self.0, grants, lease).await?;
         Ok(Tickets::new(tickets, Arc::clone(&self.0), lease_secs))
     }
 
     /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a
-    /// [`Grant`]; a ticket releases its own lock.
+    /// [`Grant`](crate::Grant); a ticket releases its own lock.
     ///
     /// # Errors
     /// The errors of [`Ticket::release`], and `InvalidInput`. After `ClientCapacity`
@@ -195,6 +210,76 @@ impl TicketBroker {
         };
         let span = tracing::debug_span!("release", key = &*key, token);
         ExplicitRelease::new(&self.0.0, permit, Lock { key, token }).instrument(span).await
+    }
+
+    /// Waits until this candidate is the leader of the election `name`, and publishes `value`, such as its
+    /// address. Candidates are elected in FIFO order. Drop the future to withdraw.
+    ///
+    /// An election is the exclusive lock with the key `name`. `value` is not empty, has no line breaks, and has
+    /// at most 160 bytes together with `name`. The candidate keeps its queue position across failovers. After
+    /// a transient error, such as a longer outage, it joins the back of the queue with a new acquire.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # async fn schedule(_token: u64) {}
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let leadership = broker.campaign("scheduler", "10.0.0.5:8080").await?;
+    /// tokio::select! {
+    ///     () = schedule(leadership.token()) => {}
+    ///     reason = leadership.lost() => println!("no longer the leader: {reason}"),
+    /// }
+    /// leadership.resign().await?;
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// - `Unsupported`: the servers are not yet upgraded, or have renewal disabled.
+    /// - `InvalidInput`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+    pub async fn campaign(&self, name: &str, value: &str) -> Result<Leadership, TicketError> {
+        self.campaign_with(name, value, CampaignOptions::default()).await
+    }
+
+    /// Campaigns with the given options.
+    ///
+    /// # Errors
+    /// See [`campaign`](TicketBroker::campaign). When a limited wait ends, the error is that of the last
+    /// attempt, usually `Timeout`.
+    pub async fn campaign_with(
+        &self,
+        name: &str,
+        value: &str,
+        options: CampaignOptions,
+    ) -> Result<Leadership, TicketError> {
+        Leadership::enter(campaign(&self.0, name, value, options).await?)
+    }
+
+    /// Returns the leader of the election `name`, if there is one.
+    ///
+    /// # Errors
+    /// See [`status`](TicketBroker::status).
+    pub async fn leader(&self, name: &str) -> Result<Option<Leader>, TicketError> {
+        Ok(self.status(name).await?.leader)
+    }
+
+    /// Follows the leader of the election `name`. Nothing is sent before [`Watch::next`].
+    pub fn watch(&self, name: &str) -> Watch {
+        Watch::new(Arc::clone(&self.0), name.to_owned())
+    }
+
+    /// Returns the number of holders and waiters of any key, and its leader. The read is linearizable, but the
+    /// result can be outdated on arrival: only a lock and its fencing token protect data.
+    ///
+    /// # Errors
+    /// - `NotConnected`: no leader of the cluster responded within 5 s.
+    /// - `Busy`: the server is at its limit of observers or pending requests.
+    /// - `Unsupported`: the server lacks protocol extension 5.
+    /// - `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
+    pub async fn status(&self, key: &str) -> Result<KeyStatus, TicketError> {
+        observe(&self.0.0, key, None).await
     }
 
     /// Waits until a connection is ready to serve acquires.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ticketing_protocol::handshake::Domain;
+use ticketing_protocol::{Extensions, RejectCode};
 
 use crate::broker::{BrokerRef, NoSession};
 use crate::connection::{Claim, SessionHandle};
@@ -81,6 +82,10 @@ pub(crate) enum Cause {
     Busy,
     #[error("queue position lost in a leader change; the lock was not acquired; retry")]
     PositionLost,
+    #[error(
+        "the server ended the wait early because it was not extended in time; the lock was not acquired; retry"
+    )]
+    WaitNotExtended,
     #[error("timed out waiting for a usable connection; nothing was sent")]
     NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
@@ -126,6 +131,8 @@ pub(crate) enum Cause {
     NotRenewed,
     #[error("renewal not confirmed within 5 s; the previous expiry stands")]
     RenewalUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error("the leader's value was not confirmed within 5 s; the lock was released")]
+    DeclarationUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
     #[error("cannot connect to any server")]
     Refused(#[source] Arc<At<ConnectionError>>),
     #[error("TLS setup failed")]
@@ -143,14 +150,42 @@ pub(crate) enum Cause {
          disabled (--max-hold 0)"
     )]
     RenewalUnsupported,
+    #[error(
+        "server does not support shared locks or waits above 255 s (protocol extension 4): it runs an older \
+         version"
+    )]
+    SharesUnsupported,
+    #[error(
+        "server does not support elections or status queries (protocol extension 5): it runs an older version \
+         or has renewal disabled (--max-hold 0)"
+    )]
+    ElectionsUnsupported,
+    #[error(
+        "shared locks, waits above 255 s and elections require feature level 4: upgrade every node, then run \
+         `ticketing-server finish-upgrade`"
+    )]
+    UpgradeUnfinished,
 }
 
 impl Cause {
+    /// Checks that a server has the extensions that shares, long waits or elections require.
+    pub(crate) const fn require(handle: &SessionHandle, required: Extensions) -> Result<(), Self> {
+        if handle.server_info.extensions.has(required) {
+            Ok(())
+        } else if required.has(Extensions::ELECTIONS) {
+            Err(Self::ElectionsUnsupported)
+        } else {
+            Err(Self::SharesUnsupported)
+        }
+    }
+
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Timeout => ErrorKind::Timeout,
-            Self::Busy | Self::PositionLost | Self::NotRenewed => ErrorKind::Busy,
-            Self::NotConnected(_) | Self::RenewalUnconfirmed(_) => ErrorKind::NotConnected,
+            Self::Busy | Self::PositionLost | Self::WaitNotExtended | Self::NotRenewed => ErrorKind::Busy,
+            Self::NotConnected(_) | Self::RenewalUnconfirmed(_) | Self::DeclarationUnconfirmed(_) => {
+                ErrorKind::NotConnected
+            }
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
             Self::InsufficientLease { .. } => ErrorKind::InsufficientLease,
             Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
@@ -161,8 +196,17 @@ impl Cause {
             Self::Invalid(_) => ErrorKind::InvalidInput,
             Self::ClientCapacity(_) => ErrorKind::ClientCapacity,
             Self::Closed => ErrorKind::Closed,
-            Self::Unsupported | Self::RenewalUnsupported => ErrorKind::Unsupported,
+            Self::Unsupported
+            | Self::RenewalUnsupported
+            | Self::SharesUnsupported
+            | Self::ElectionsUnsupported
+            | Self::UpgradeUnfinished => ErrorKind::Unsupported,
         }
+    }
+
+    /// Builds an error with the key of a query.
+    pub(crate) fn for_key(self, key: &Arc<str>) -> TicketError {
+        TicketError(Box::new(Inner { key: Some(Arc::clone(key)), ..Inner::of(self) }))
     }
 
     /// Builds an error with the key and owner of an acquire.
@@ -196,6 +240,16 @@ impl From<NoSession> for Cause {
             NoSession::Closed => Self::Closed,
             NoSession::Refused(error) => Self::Refused(error),
             NoSession::Timeout(error) => Self::NotConnected(error),
+        }
+    }
+}
+
+impl From<RejectCode> for Cause {
+    fn from(code: RejectCode) -> Self {
+        match code {
+            RejectCode::UPGRADE_UNFINISHED => Self::UpgradeUnfinished,
+            RejectCode::CONFLICT => Self::Invalid(Invalid::ConflictingValue),
+            _ => Self::Busy,
         }
     }
 }

@@ -35,7 +35,7 @@ pub enum ErrorKind {
     ClientCapacity,
     /// The client is closed.
     Closed,
-    /// The server lacks a required protocol extension.
+    /// The server lacks a required protocol extension, or its cluster has not finished an upgrade.
     Unsupported,
 }
 

@@ -1,4 +1,5 @@
-//! Registry of the locks held by a client's tickets, so that shutdown can release them.
+//! Registry of the locks held by a client's tickets, so that shutdown can release them and revocation
+//! notices can find them.
 //!
 //! Every acquire and release on every thread goes through the registry. To avoid contention, each thread
 //! registers its tickets in its own shard, whose mutex stays uncontended and in that core's cache: about
@@ -8,6 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use slab::Slab;
+
+use crate::lease_state::LeaseState;
+use crate::loss_reason::LossReason;
 
 /// With more threads than this, threads share shards.
 const SHARDS: usize = 16;
@@ -42,6 +46,7 @@ struct Locks {
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(crate) lock: Lock,
+    lease: Arc<LeaseState>,
     /// The end of the minimum hold, or 0.
     pub(crate) not_before: u64,
     /// Whether a critical section is running under the lock.
@@ -64,10 +69,10 @@ pub(crate) struct Entry {
 
 impl HeldLocks {
     /// Registers a lock. Returns `None` after shutdown has started.
-    pub(crate) fn register(&self, lock: Lock) -> Option<Entry> {
+    pub(crate) fn register(&self, lock: Lock, lease: Arc<LeaseState>) -> Option<Entry> {
         let shard = SHARD.with(|shard| *shard);
         let mut locks = self.shards.get(shard)?.lock();
-        let hold = Hold { lock, not_before: 0, is_running: false };
+        let hold = Hold { lock, lease, not_before: 0, is_running: false };
         (!locks.is_closed).then(|| Entry { shard, index: locks.holds.insert(hold) })
     }
 
@@ -79,6 +84,21 @@ impl HeldLocks {
     /// Removes a lock for release. Returns `None` if shutdown has taken it.
     pub(crate) fn take(&self, entry: &Entry) -> Option<Hold> {
         self.shards.get(entry.shard)?.lock().holds.try_remove(entry.index)
+    }
+
+    /// Ends the leases of the locks with these tokens. Revocations are rare, so this scans the registry instead
+    /// of making every acquire maintain an index.
+    pub(crate) fn revoke(&self, mut tokens: Vec<u64>) {
+        tokens.sort_unstable();
+        let mut leases = Vec::new();
+        for shard in &self.shards {
+            let locks = shard.lock();
+            let revoked =
+                locks.holds.iter().filter(|(_, hold)| tokens.binary_search(&hold.lock.token).is_ok());
+            leases.extend(revoked.map(|(_, hold)| Arc::clone(&hold.lease)));
+        }
+        // Outside the mutexes, because this wakes the holders.
+        leases.iter().for_each(|lease| lease.end(LossReason::Revoked));
     }
 
     /// Closes the registry and removes the locks that match. Their tickets no longer own them.
@@ -118,8 +138,8 @@ mod tests {
 
     use super::*;
 
-    fn lock(token: u64) -> Lock {
-        Lock { key: "k".into(), token }
+    fn register(held: &HeldLocks, token: u64) -> Option<Entry> {
+        held.register(Lock { key: "k".into(), token }, LeaseState::new(1))
     }
 
     /// Threads register and remove locks concurrently with shutdown.
@@ -136,7 +156,7 @@ mod tests {
                         scope.spawn(move || {
                             let mut entries = Vec::new();
                             for token in thread * EACH..(thread + 1) * EACH {
-                                let Some(entry) = held.register(lock(token)) else { break };
+                                let Some(entry) = register(held, token) else { break };
                                 registered.fetch_add(1, Ordering::Relaxed);
                                 entries.push(entry);
                             }
@@ -154,7 +174,7 @@ mod tests {
             tokens.sort_unstable();
             tokens.dedup();
             assert_eq!((tokens.len(), taken.len()), (registered.into_inner(), tokens.len()));
-            assert!(held.is_closed() && held.register(lock(0)).is_none() && held.close(|_| true).is_empty());
+            assert!(held.is_closed() && register(&held, 0).is_none() && held.close(|_| true).is_empty());
         }
     }
 }

@@ -4,8 +4,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS};
-use ticketing_protocol::{InvalidKey, Key};
+use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS, UNLIMITED_HOLDERS};
+use ticketing_protocol::{Extensions, InvalidKey, InvalidValue, Key, Value};
 
 use crate::address::BadAddress;
 use crate::clock::nanos;
@@ -24,8 +24,18 @@ pub(crate) enum Invalid {
         if .0.is_zero() { "" } else { "; use keep to hold a lock for longer" }
     )]
     Lease(Duration),
-    #[error("invalid wait of {} s: must be at most {MAX_WAIT_SECS} s", .0.as_secs_f64())]
+    #[error("invalid wait of {} s: must be at most {MAX_LONG_WAIT_SECS} s (24 hours)", .0.as_secs_f64())]
     Wait(Duration),
+    #[error("invalid limit of {limit}: must be {min} to {UNLIMITED_HOLDERS}")]
+    Limit { limit: i64, min: u16 },
+    #[error("cannot set the limit of an acquire that has started; use its placement")]
+    AlreadyStarted,
+    #[error("cannot change the limit of an exclusive acquire")]
+    NotShared,
+    #[error("invalid value: {0}")]
+    Value(InvalidValue),
+    #[error("the server rejected the value: the grant is shared, or already has another value")]
+    ConflictingValue,
     #[error(
         "invalid minimum remaining time of {} for a lease of {}: must be less than {}",
         secs(.min_remaining), secs(.lease), secs(.max)
@@ -72,23 +82,31 @@ pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=32;
 /// The length limit of a key list, including duplicates.
 pub const MAX_KEY_LIST: usize = 4096;
 
+/// The longest wait. One frame carries at most [`MAX_WAIT_SECS`].
+const MAX_LONG_WAIT_SECS: u32 = 24 * 3600;
+
 /// Validated acquire options, in wire units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AcquireParams {
-    pub(crate) wait_secs: u8,
+    pub(crate) wait_secs: u32,
     pub(crate) lease_secs: u8,
+    /// The maximum number of holders; 1 for an exclusive lock.
+    pub(crate) limit: u16,
+    /// The extensions that the server must support. With any, the acquire is sent as `S`.
+    pub(crate) extensions: Extensions,
     /// In nanoseconds.
     pub(crate) min_remaining: u64,
 }
 
 impl AcquireParams {
     /// Placeholder for an acquire that failed validation.
-    pub(crate) const NONE: Self = Self { wait_secs: 0, lease_secs: 0, min_remaining: 0 };
+    pub(crate) const NONE: Self =
+        Self { wait_secs: 0, lease_secs: 0, limit: 1, extensions: Extensions::NONE, min_remaining: 0 };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
         let AcquireOptions { wait, lease, min_remaining } = *options;
-        // One byte on the wire; every value is valid.
-        let wait_secs = whole_secs(wait).ok_or(Invalid::Wait(wait))?;
+        let wait_secs =
+            whole_secs::<u32>(wait).filter(|&secs| secs <= MAX_LONG_WAIT_SECS).ok_or(Invalid::Wait(wait))?;
         let lease_secs = check_lease(lease)?;
         let min_remaining = min_remaining.unwrap_or_default();
         // The usable part of a new lease at zero latency.
@@ -96,27 +114,48 @@ impl AcquireParams {
         if min_remaining >= max {
             return Err(Invalid::MinRemaining { min_remaining, lease, max });
         }
-        Ok(Self { wait_secs, lease_secs, min_remaining: nanos(min_remaining) })
+        let params = Self { wait_secs, lease_secs, min_remaining: nanos(min_remaining), ..Self::NONE };
+        Ok(if params.is_long() { Self { extensions: Extensions::SHARES, ..params } } else { params })
     }
+
+    /// Whether the wait exceeds what one frame carries.
+    pub(crate) fn is_long(&self) -> bool {
+        self.wait_secs > u32::from(MAX_WAIT_SECS)
+    }
+
+    pub(crate) fn is_extended(&self) -> bool {
+        self.extensions != Extensions::NONE
+    }
+}
+
+/// Validates a limit of at least `min` holders.
+pub(crate) fn check_limit(limit: i64, min: u16) -> Result<u16, Invalid> {
+    u16::try_from(limit).ok().filter(|&limit| limit >= min).ok_or(Invalid::Limit { limit, min })
+}
+
+/// Validates the key and the value of a campaign.
+pub(crate) fn check_value(key: &str, value: &str) -> Result<(), Invalid> {
+    Value::new(Key::new(key).map_err(Invalid::Key)?, value).map(drop).map_err(Invalid::Value)
 }
 
 /// Validates a lease and converts it to whole seconds.
 pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
-    whole_secs(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
+    whole_secs::<u8>(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
 }
 
 /// Validates a minimum hold, and returns the lease in seconds that covers it.
 pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
-    whole_secs(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or(Invalid::MinHold(hold))
+    whole_secs::<u8>(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or(Invalid::MinHold(hold))
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), Invalid> {
     Key::new(key).map(drop).map_err(Invalid::Key)
 }
 
-fn whole_secs(duration: Duration) -> Option<u8> {
+/// Rounds up to whole seconds. `None` if they do not fit.
+pub(crate) fn whole_secs<T: TryFrom<u64>>(duration: Duration) -> Option<T> {
     let up = u64::from(duration.subsec_nanos() > 0);
-    duration.as_secs().checked_add(up).and_then(|secs| u8::try_from(secs).ok())
+    duration.as_secs().checked_add(up).and_then(|secs| T::try_from(secs).ok())
 }
 
 /// Formats a duration in seconds, with millisecond precision.
@@ -129,7 +168,7 @@ pub(crate) fn secs(duration: &Duration) -> String {
 mod tests {
     use super::*;
 
-    fn params(wait: f64, lease: f64) -> Result<(u8, u8), Invalid> {
+    fn params(wait: f64, lease: f64) -> Result<(u32, u8), Invalid> {
         let options = AcquireOptions {
             wait: Duration::from_secs_f64(wait),
             lease: Duration::from_secs_f64(lease),
@@ -145,6 +184,7 @@ mod tests {
             (0.001, 0.5, (1, 1)),
             (254.5, 249.1, (255, 250)),
             (255.0, 250.0, (255, 250)),
+            (86_399.5, 1.0, (86_400, 1)),
             (1.000_000_001, 1.000_000_001, (2, 2)),
         ] {
             assert_eq!(params(wait, lease).unwrap(), expected);
@@ -156,7 +196,7 @@ mod tests {
         for lease in [0.0, 250.1, 251.0, 256.0, 1e9] {
             assert!(matches!(params(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
         }
-        for wait in [255.1, 256.0, 1e9] {
+        for wait in [86_400.1, 86_401.0, 1e9, 4_294_967_296.0] {
             assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
         }
         let message = params(1.0, 250.000_000_1).unwrap_err().to_string();

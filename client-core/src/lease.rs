@@ -1,16 +1,14 @@
-//! The client's view of one lease, and single renewals.
+//! Lease timing, and single renewals.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::sync::Notify;
 
 use crate::broker::Shared;
 use crate::clock::MILLISECOND;
 use crate::connection::Response;
 use crate::error::{Cause, TicketError};
 use crate::held_locks::Lock;
+use crate::lease_state::LeaseState;
 use crate::loss_reason::LossReason;
 use crate::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::retry::{NoResponse, Retry};
@@ -35,82 +33,23 @@ pub(crate) const fn usable(lease_secs: u8) -> u64 {
     lease_secs as u64 * USABLE_LEASE_PER_MILLE * MILLISECOND
 }
 
-/// The state that a ticket shares with its renewals and monitors.
-#[derive(Debug)]
-pub(crate) struct LeaseState {
-    /// The holder's estimate of the expiry, in nanoseconds on the client's clock. Renewals only extend it.
-    /// 0 means not held and is final, so a delayed response cannot revive the lock.
-    expiry: AtomicU64,
-    revoked: Notify,
-    reasons: Mutex<Reasons>,
-}
-
-#[derive(Debug)]
-struct Reasons {
-    /// What currently prevents an extension.
-    obstacle: LossReason,
-    /// The loss that the holder was notified of, other than a close.
-    declared: Option<LossReason>,
-}
-
 impl LeaseState {
-    pub(crate) fn new(expiry: u64) -> Arc<Self> {
-        let reasons = Mutex::new(Reasons { obstacle: LossReason::LeaseExpiring, declared: None });
-        Arc::new(Self { expiry: AtomicU64::new(expiry), revoked: Notify::new(), reasons })
-    }
-
-    pub(crate) fn expiry(&self) -> u64 {
-        self.expiry.load(Ordering::Acquire)
-    }
-
-    /// Why the lease will be lost unless it is extended again.
-    pub(crate) fn obstacle(&self) -> LossReason {
-        if self.expiry() == 0 { LossReason::NotHeld } else { self.reasons().obstacle }
-    }
-
-    pub(crate) fn set_obstacle(&self, obstacle: LossReason) {
-        self.reasons().obstacle = obstacle;
-    }
-
-    pub(crate) fn declared_loss(&self) -> Option<LossReason> {
-        self.reasons().declared
-    }
-
-    pub(crate) fn declare_loss(&self, reason: LossReason) {
-        self.reasons().declared = Some(reason);
-    }
-
     /// Returns when at most `notice` of the lease remains. The caller must stop polling once the client
     /// is closed, because delays then return immediately.
     pub(crate) async fn near_expiry(&self, shared: &Shared, notice: Duration) {
         loop {
-            // Created before the check, so that it cannot miss a revocation.
-            let revoked = self.revoked.notified();
+            // Created before the check, so that it cannot miss the end.
+            let ended = self.ended();
             let left = shared.left(self.expiry()).saturating_sub(notice);
             if left.is_zero() {
                 return;
             }
             tokio::select! {
                 biased;
-                () = revoked => {}
+                () = ended => {}
                 () = shared.pause(left.min(CLOCK_CHECK_INTERVAL)) => tokio::task::yield_now().await,
             }
         }
-    }
-
-    fn extend_to(&self, to: u64) {
-        let later = |at: u64| (at != 0).then_some(at.max(to));
-        // Fails only if the lock is no longer held.
-        let _ = self.expiry.fetch_update(Ordering::AcqRel, Ordering::Acquire, later);
-    }
-
-    fn revoke(&self) {
-        self.expiry.store(0, Ordering::Release);
-        self.revoked.notify_waiters();
-    }
-
-    fn reasons(&self) -> MutexGuard<'_, Reasons> {
-        self.reasons.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -168,7 +107,7 @@ impl Lease {
             }
             Ok(Response::NotRenewed) => Err(Cause::NotRenewed),
             Ok(Response::NotHeld) => {
-                self.state.revoke();
+                self.state.end(LossReason::NotHeld);
                 Err(Cause::NotHeld)
             }
             // No other response is valid for a renewal.

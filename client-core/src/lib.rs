@@ -20,8 +20,10 @@
 //! * [`TicketBroker`] is the client. It connects to all servers in the background, reconnects automatically,
 //!   and multiplexes concurrent requests.
 //! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`] queries its queue position.
+//!   [`Acquire::shared`] and [`Acquire::limit`] request a read lock or a semaphore permit.
 //! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.
 //! * [`Tickets`] is a set of locks acquired together, without deadlocks.
+//! * [`Leadership`] is a won election. [`Watch`] follows its [`Leader`], and [`KeyStatus`] describes any key.
 //! * [`Grant`] is a held lock as data, which another process can adopt. [`key_for`] maps any name to a key.
 //! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
 //! * `fencing` enforces fencing tokens in your database. Each database has a Cargo feature
@@ -49,9 +51,12 @@ mod fork;
 mod held_locks;
 mod input;
 mod key;
+mod key_status;
+mod lease_state;
 mod loss_reason;
 mod options;
 mod quota;
+mod share;
 mod threads;
 mod tls;
 
@@ -65,6 +70,7 @@ mod broker;
 
 // Client operations.
 mod error;
+mod observe;
 mod orphan;
 mod placement;
 mod retry;
@@ -80,6 +86,7 @@ mod adopt;
 mod ticket;
 mod verify;
 
+mod election;
 mod multi_lock;
 
 mod client;
@@ -100,18 +107,22 @@ pub use acquire::Acquire;
 pub use broker::ConnectionStatus;
 pub use builder::Builder;
 pub use client::TicketBroker;
+pub use election::Leadership;
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
-pub use grant::Grant;
+pub use grant::{ExtendedGrant, Grant};
 pub use key::key_for;
+pub use key_status::{KeyStatus, Leader};
 pub use loss_reason::LossReason;
 pub use monitor::Kept;
 pub use multi_lock::{AcquireAll, Tickets};
+pub use observe::Watch;
 /// Legacy alias of [`Secret`].
 #[doc(hidden)]
 pub use options::Secret as Token;
-pub use options::{AcquireOptions, Secret, TlsOptions};
+pub use options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
 pub use placement::{Place, Placement};
+pub use share::Share;
 pub use ticket::Ticket;
 pub use ticketing_protocol::handshake::Domain;
 pub use verify::Verdict;

@@ -12,12 +12,15 @@ pub enum LossReason {
     RenewalRejected,
     /// No renewal was confirmed in time: the server was unreachable, or this process was paused.
     RenewalUnconfirmed,
-    /// The server no longer has this grant, for example after a forced release.
+    /// The server no longer has this grant, for example because another client released it by its token.
     NotHeld,
     /// The client was closed.
     Closed,
     /// The lease is about to expire, and is not auto-renewed.
     LeaseExpiring,
+    /// An operator released the lock by force, and another client may already hold it. A holder that misses
+    /// the server's notice gets [`NotHeld`](Self::NotHeld) at its next renewal instead.
+    Revoked,
 }
 
 impl LossReason {
@@ -31,6 +34,7 @@ impl LossReason {
             Self::NotHeld => "not_held",
             Self::Closed => "closed",
             Self::LeaseExpiring => "lease_expiring",
+            Self::Revoked => "revoked",
         }
     }
 }
@@ -43,6 +47,7 @@ impl fmt::Display for LossReason {
             Self::RenewalUnconfirmed => "no renewal was confirmed in time",
             Self::NotHeld => "the server reported that the lock is no longer held",
             Self::Closed => "the client was closed",
+            Self::Revoked => "an operator released the lock by force",
             Self::LeaseExpiring => {
                 "the lease is expiring and is not auto-renewed; use keep or a longer lease"
             }

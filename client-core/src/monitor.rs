@@ -12,7 +12,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::SetOnce;
 
 use crate::broker::{Phase, Shared};
-use crate::lease::{Lease, LeaseState, loss_notice};
+use crate::lease::{Lease, loss_notice};
+use crate::lease_state::LeaseState;
 use crate::loss_reason::LossReason;
 
 /// A handle that reports the loss of a lock. See [`Ticket::keep`](crate::Ticket::keep) and
@@ -57,7 +58,7 @@ impl Kept {
     ///
     /// A lock is lost when another client may soon acquire it; [`loss_reason`](Kept::loss_reason) says why.
     /// This returns before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. Stop the
-    /// protected work when it does.
+    /// protected work when it does. A [forced release](LossReason::Revoked) has no advance notice.
     pub async fn lost(&self) -> bool {
         let Monitor { shared, leases, notice, outcome, .. } = &**self.0;
         while !self.is_lost() && !outcome.initialized() {

@@ -20,7 +20,7 @@ use crate::acquire::Acquire;
 use crate::broker::BrokerRef;
 use crate::clock::SECOND;
 use crate::error::{Cause, TicketError};
-use crate::grant::Grant;
+use crate::grant::{ExtendedGrant, Grant};
 use crate::input::{AcquireParams, Invalid, MAX_KEY_LIST, MULTI_LOCK_KEYS, check_lease, check_min_hold};
 use crate::monitor::Kept;
 use crate::options::AcquireOptions;
@@ -349,6 +349,13 @@ impl Tickets {
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         self.into_tickets().map(Ticket::detach).collect()
+    }
+
+    /// Like [`detach`](Tickets::detach), and preserves the shares of
+    /// [adopted](crate::TicketBroker::adopt_all) grants.
+    #[must_use]
+    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
+        self.into_tickets().map(Ticket::detach_extended).collect()
     }
 }
 

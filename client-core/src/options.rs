@@ -1,4 +1,4 @@
-//! Client credentials, TLS options and acquire options.
+//! Client credentials, TLS options and the options of acquires and campaigns.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -16,8 +16,8 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquireOptions {
-    /// How long to wait for the lock, up to 255 s. 0 is a try-lock that never queues. Fractions of a second
-    /// are rounded up. Default: 30 s.
+    /// How long to wait for the lock, up to 24 hours. 0 is a try-lock that never queues. More than 255 s
+    /// requires protocol extension 4. Fractions of a second are rounded up. Default: 30 s.
     pub wait: Duration,
     /// The lease TTL, 1 s to 250 s, after which the server releases the lock. Make it longer than the slowest
     /// run of the critical section. Fractions of a second are rounded up. Default: 60 s.
@@ -31,6 +31,46 @@ pub struct AcquireOptions {
 impl Default for AcquireOptions {
     fn default() -> Self {
         Self { wait: Duration::from_secs(30), lease: Duration::from_secs(60), min_remaining: None }
+    }
+}
+
+/// Options for a [campaign](crate::TicketBroker::campaign_with).
+///
+/// ```
+/// use std::time::Duration;
+/// use ticketing::CampaignOptions;
+///
+/// let options = CampaignOptions::default().with_wait(Duration::from_secs(60));
+/// assert_eq!(options.lease, Duration::from_secs(10));
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CampaignOptions {
+    /// How long to wait for the leadership, up to 24 hours. 0 tries once. Default: until elected.
+    pub wait: Option<Duration>,
+    /// The auto-renewed lease, 1 s to 250 s. A crashed leader is replaced within this time. Default: 10 s.
+    pub lease: Duration,
+}
+
+impl Default for CampaignOptions {
+    fn default() -> Self {
+        Self { wait: None, lease: Duration::from_secs(10) }
+    }
+}
+
+impl CampaignOptions {
+    /// Limits the [wait](Self::wait).
+    #[must_use]
+    pub const fn with_wait(mut self, wait: Duration) -> Self {
+        self.wait = Some(wait);
+        self
+    }
+
+    /// Sets the [lease](Self::lease).
+    #[must_use]
+    pub const fn with_lease(mut self, lease: Duration) -> Self {
+        self.lease = lease;
+        self
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) async fn resolve(shared: Arc<Shared>, orphan: Orphan) {
         }
         let (caller, response) = Caller::new(shared.quotas.admit_unbounded(QuotaClass::Late));
         let kind = Kind::Verify { owner, lease_secs: 0, sent_at: 0 };
-        let request = Request { key: Arc::clone(&key), kind, until };
+        let request = Request::new(Arc::clone(&key), kind, until);
         // Dropping a grant releases it.
         if handle.send(Command::Submit(request, caller)).is_ok()
             && matches!(response.await, Ok(Response::Granted { .. } | Response::Busy))

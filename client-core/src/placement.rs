@@ -1,6 +1,6 @@
-//! Queue position queries for a pending acquire.
+//! Queue position queries and limit changes for a pending acquire.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ticketing_protocol::Extensions;
 
@@ -8,6 +8,7 @@ use crate::broker::{Phase, Route, Shared};
 use crate::clock::SECOND;
 use crate::connection::{Caller, Command, Response, SessionHandle};
 use crate::error::{Cause, TicketError};
+use crate::input::{Invalid, check_limit};
 use crate::quota::QuotaClass;
 use crate::session::{Kind, Request, UnansweredReason};
 
@@ -23,7 +24,8 @@ pub struct Place {
     pub waiters: u32,
 }
 
-/// Queries the queue position of one acquire. Created by [`Acquire::placement`](crate::Acquire::placement).
+/// Queries the queue position of one acquire, or changes its limit. Created by
+/// [`Acquire::placement`](crate::Acquire::placement).
 #[derive(Clone, Debug)]
 pub struct Placement {
     shared: Arc<Shared>,
@@ -32,17 +34,25 @@ pub struct Placement {
     sent_to: Arc<SentTo>,
 }
 
-/// The session that the acquire was sent on. A query on any other session could overtake the acquire.
-#[derive(Debug, Default)]
-pub(crate) struct SentTo(Mutex<Option<Arc<SessionHandle>>>);
+/// The state that an acquire shares with its [`Placement`] handles.
+#[derive(Debug)]
+pub(crate) struct SentTo(Mutex<Target>);
+
+#[derive(Debug)]
+pub(crate) struct Target {
+    /// The session that the acquire was sent on. A query on any other session could overtake the acquire.
+    pub(crate) session: Option<Arc<SessionHandle>>,
+    /// The limit with which the acquire is next sent or reattached.
+    pub(crate) limit: u16,
+}
 
 impl SentTo {
-    pub(crate) fn set(&self, handle: &Arc<SessionHandle>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(handle));
+    pub(crate) fn new(session: Option<Arc<SessionHandle>>, limit: u16) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Target { session, limit })))
     }
 
-    fn session(&self) -> Option<Arc<SessionHandle>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Target> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -58,14 +68,39 @@ impl Placement {
     /// - `NotConnected`: no response within 5 s.
     /// - `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub async fn place(&self) -> Result<Place, TicketError> {
-        self.query().await.map_err(|cause| cause.for_acquire(&self.key, self.owner))
+        let place = self.query(Kind::Place { owner: self.owner }).await;
+        place.map_err(|cause| cause.for_acquire(&self.key, self.owner))
     }
 
-    async fn query(&self) -> Result<Place, Cause> {
+    /// Changes the [limit](crate::Acquire::limit) of a shared acquire to 2 or more, and returns its queue
+    /// position, which is unaffected. The new limit also survives a failover.
+    ///
+    /// An increase takes effect once the holders with a lower limit have left. A grant that is already decided
+    /// keeps the previous limit.
+    ///
+    /// # Errors
+    /// - `InvalidInput`: `limit` is below 2, or the acquire is exclusive.
+    /// - The errors of [`place`](Self::place). The limit may still change, at the latest on a reconnect.
+    pub async fn set_limit(&self, limit: u16) -> Result<Place, TicketError> {
+        self.store_limit(limit)?;
+        let place = self.query(Kind::Extend { owner: self.owner, wait_secs: 0, limit }).await;
+        place.map_err(|cause| cause.for_acquire(&self.key, self.owner))
+    }
+
+    fn store_limit(&self, limit: u16) -> Result<(), Invalid> {
+        let mut target = self.sent_to.lock();
+        if target.limit == 1 {
+            return Err(Invalid::NotShared);
+        }
+        target.limit = check_limit(limit.into(), 2)?;
+        Ok(())
+    }
+
+    async fn query(&self, kind: Kind) -> Result<Place, Cause> {
         let until = self.shared.now().saturating_add(PLACE_TIMEOUT);
         let full = || Cause::ClientCapacity(self.shared.quotas.max_pending());
         let mut permit = self.shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
-        let mut session = self.sent_to.session();
+        let mut session = self.sent_to.lock().session.clone();
         loop {
             let handle = match session.take() {
                 Some(handle) => handle,
@@ -74,13 +109,16 @@ impl Placement {
             if !handle.server_info.extensions.has(Extensions::FIRST) {
                 return Err(Cause::Unsupported);
             }
+            if matches!(kind, Kind::Extend { .. }) {
+                Cause::require(&handle, Extensions::SHARES)?;
+            }
             let (caller, response) = Caller::new(permit);
-            let kind = Kind::Place { owner: self.owner };
-            let request = Request { key: Arc::clone(&self.key), kind, until };
+            let request = Request::new(Arc::clone(&self.key), kind, until);
             let error = match handle.send(Command::Submit(request, caller)) {
                 Err(_closed) => None,
                 Ok(()) => match response.await {
                     Ok(Response::Place { place, waiters }) => return Ok(Place { place, waiters }),
+                    Ok(Response::Rejected(code)) => return Err(code.into()),
                     Ok(Response::Unanswered(unanswered)) => match unanswered.why {
                         UnansweredReason::Lost(error) => Some(error),
                         UnansweredReason::Overdue | UnansweredReason::Moved => None,
@@ -97,6 +135,7 @@ impl Placement {
                         | Response::NotHeld,
                     )
                     | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
+                    | Ok(Response::Declared | Response::Observed(_))
                     | Err(_) => None,
                 },
             };

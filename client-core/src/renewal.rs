@@ -47,6 +47,18 @@ impl Monitors {
             return Err(Cause::Closed);
         }
         let warning = check_server(shared, lease_secs, up_to)?;
+        self.start_renewal(shared, leases, lease_secs, up_to, warning)
+    }
+
+    /// Like [`keep`](Self::keep), without checking the client or the server.
+    pub(crate) fn start_renewal(
+        &self,
+        shared: &Arc<Shared>,
+        leases: Vec<Lease>,
+        lease_secs: u8,
+        up_to: Duration,
+        warning: Option<String>,
+    ) -> Result<Kept, Cause> {
         let monitor = MonitorGuard::new(shared, &leases, lease_secs, warning);
         let kept = monitor.0.clone();
         if let Err(unused) = self.renewal.set(monitor) {

@@ -1,4 +1,4 @@
-//! Retries a release or renewal on any session until an absolute deadline.
+//! Retries a release, renewal or declaration on any session until an absolute deadline.
 //!
 //! These requests are safe to send twice because they carry the token. If a response is slow, the request is
 //! also sent on another session with the leader, because its own connection may have stalled.
@@ -27,6 +27,7 @@ pub(crate) struct Retry {
     shared: Arc<Shared>,
     key: Arc<str>,
     kind: Kind,
+    value: Option<Arc<str>>,
     until: u64,
     permit: Option<Permit>,
     step: Step,
@@ -80,6 +81,18 @@ impl Retry {
         Self::new(shared, key, Kind::Renew { token, lease_secs }, permit, until)
     }
 
+    /// Publishes the value of an elected leader.
+    pub(crate) fn declaration(
+        shared: &Arc<Shared>,
+        lock: Lock,
+        value: Arc<str>,
+        permit: Permit,
+        until: u64,
+    ) -> Self {
+        let Lock { key, token } = lock;
+        Self { value: Some(value), ..Self::new(shared, key, Kind::Declare { token }, permit, until) }
+    }
+
     /// Releases a lock.
     pub(crate) fn release(shared: &Arc<Shared>, lock: Lock, permit: Permit, until: u64) -> Self {
         let Lock { key, token } = lock;
@@ -92,6 +105,7 @@ impl Retry {
             shared,
             key,
             kind,
+            value: None,
             until,
             permit: Some(permit),
             step: Step::Choose,
@@ -116,19 +130,21 @@ impl Retry {
 
     /// Returns the last client phase in which the request may be sent, and the extensions that it requires.
     const fn requirements(&self) -> (Phase, Extensions) {
-        if self.is_renewal() {
-            (Phase::Open, Extensions::RENEWALS)
-        } else {
+        if self.is_release() {
             (Phase::Draining, Extensions::NONE)
+        } else if self.value.is_some() {
+            (Phase::Open, Extensions::ELECTIONS)
+        } else {
+            (Phase::Open, Extensions::RENEWALS)
         }
     }
 
     const fn class(&self) -> QuotaClass {
-        if self.is_renewal() { QuotaClass::Renewal } else { QuotaClass::Release }
+        if self.is_release() { QuotaClass::Release } else { QuotaClass::Renewal }
     }
 
-    const fn is_renewal(&self) -> bool {
-        matches!(self.kind, Kind::Renew { .. })
+    const fn is_release(&self) -> bool {
+        matches!(self.kind, Kind::Release { .. })
     }
 
     /// Sends the request, or waits for a session.
@@ -141,7 +157,8 @@ impl Retry {
             let permit =
                 self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_unbounded(self.class()));
             let (caller, response) = Caller::new(permit);
-            let request = Request { key: Arc::clone(&self.key), kind: self.kind, until: self.until };
+            let (key, value) = (Arc::clone(&self.key), self.value.clone());
+            let request = Request { key, kind: self.kind, until: self.until, value };
             match handle.send(Command::Submit(request, caller)) {
                 Ok(()) => {
                     self.step = Step::Sent(Attempt { session: handle, response });
@@ -288,7 +305,7 @@ impl Future for Retry {
         }
         let outcome = match ready!(self.poll_attempts(cx)) {
             // A stalled release may be the reason why the lock is not held, so wait for its response.
-            Ok(Response::NotHeld) if !self.is_renewal() => {
+            Ok(Response::NotHeld) if self.is_release() => {
                 self.saw_not_held = true;
                 Ok(Response::NotHeld)
             }

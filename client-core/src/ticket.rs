@@ -13,15 +13,17 @@ use crate::broker::BrokerRef;
 use crate::clock::nanos;
 use crate::connection::GrantGuard;
 use crate::error::{Cause, TicketError};
-use crate::grant::Grant;
+use crate::grant::{ExtendedGrant, Grant};
 use crate::held_locks::{Entry, Hold, Lock};
 use crate::input::{AcquireParams, check_lease, check_min_hold};
-use crate::lease::{Lease, LeaseState, loss_notice};
+use crate::lease::{Lease, loss_notice};
+use crate::lease_state::LeaseState;
 use crate::loss_reason::LossReason;
 use crate::monitor::Kept;
 use crate::quota::QuotaClass;
 use crate::release::{ExplicitRelease, release_at};
 use crate::renewal::Monitors;
+use crate::share::Share;
 
 /// A handle to a held lock.
 ///
@@ -61,6 +63,7 @@ use crate::renewal::Monitors;
 pub struct Ticket {
     key: Arc<str>,
     token: u64,
+    share: Option<Share>,
     /// The lock's entry in the client's registry. `None` once the ticket no longer owns the lock.
     entry: Option<Entry>,
     /// Keeps the client's tasks alive until `drop` has queued the release.
@@ -87,25 +90,28 @@ impl Ticket {
     ) -> Result<Self, Cause> {
         let now = broker_ref.0.now();
         check_remaining(Duration::from_nanos(ends_at.saturating_sub(now)), params.min_remaining)?;
-        let lease = (hold.lock(), LeaseState::new(ends_at), now);
+        let lease = (hold.lock(), hold.share, LeaseState::new(ends_at), now);
         let ticket = Self::register(lease, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         hold.take();
         Ok(ticket)
     }
 
-    /// Takes ownership of a lock, given its lease and the time of its grant. `None` if the client is closed.
+    /// Takes ownership of a lock, given its share, its lease and the time of its grant. `None` if the client is
+    /// closed.
     pub(crate) fn register(
-        (Lock { key, token }, lease, granted_at): (Lock, Arc<LeaseState>, u64),
+        (Lock { key, token }, share, lease, granted_at): (Lock, Option<Share>, Arc<LeaseState>, u64),
         broker_ref: Arc<BrokerRef>,
         owner: u64,
         domain: Option<Domain>,
         params: AcquireParams,
     ) -> Option<Self> {
-        let entry = Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token })?);
+        let entry =
+            Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token }, Arc::clone(&lease))?);
         let (is_entered, monitors) = Default::default();
         Some(Self {
             key,
             token,
+            share,
             entry,
             broker_ref,
             owner,
@@ -194,6 +200,13 @@ impl Ticket {
         self.update(|hold| hold.not_before = self.granted_at.saturating_add(nanos(duration)))
     }
 
+    /// Auto-renews the lease of an elected leader, to which the server's maximum hold time does not apply.
+    pub(crate) fn keep_indefinitely(&self) -> Result<Kept, TicketError> {
+        let (shared, lease_secs) = (&self.broker_ref.0, self.params.lease_secs);
+        let kept = self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX, None);
+        kept.map_err(|cause| self.error(cause))
+    }
+
     pub(crate) fn shared_key(&self) -> Arc<str> {
         Arc::clone(&self.key)
     }
@@ -209,6 +222,24 @@ impl Ticket {
     #[must_use]
     pub fn token(&self) -> u64 {
         self.token
+    }
+
+    /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.share.map_or(self.token, |share| share.generation)
+    }
+
+    /// The [slot](Share::slot) of a share, and otherwise 0.
+    #[must_use]
+    pub fn slot(&self) -> u16 {
+        self.share.map_or(0, |share| share.slot)
+    }
+
+    /// The share, or `None` for an exclusive lock.
+    #[must_use]
+    pub fn share(&self) -> Option<Share> {
+        self.share
     }
 
     /// The owner ID of the acquire, as sent to the server.
@@ -382,16 +413,29 @@ impl Ticket {
 
     /// Converts the ticket into plain data. The lock stays held, even after the client is closed, until it is
     /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
+    ///
+    /// A [`Grant`] has no generation or slot. For a share, use [`detach_extended`](Ticket::detach_extended).
     #[must_use]
-    pub fn detach(mut self) -> Grant {
+    pub fn detach(self) -> Grant {
+        self.detach_extended().grant
+    }
+
+    /// Like [`detach`](Ticket::detach), and preserves the share.
+    #[must_use]
+    pub fn detach_extended(mut self) -> ExtendedGrant {
         let remaining = self.take().map_or(Duration::ZERO, |_| self.broker_ref.0.left(self.lease.expiry()));
-        Grant {
-            key: self.key().to_owned(),
-            token: self.token,
-            owner: self.owner,
-            domain: self.domain,
-            remaining,
-        }
+        self.grant_with(remaining)
+    }
+
+    /// Returns the lock as plain data, without detaching it.
+    #[must_use]
+    pub fn to_grant(&self) -> ExtendedGrant {
+        self.grant_with(self.remaining())
+    }
+
+    fn grant_with(&self, remaining: Duration) -> ExtendedGrant {
+        let Self { token, owner, domain, share, .. } = *self;
+        ExtendedGrant { grant: Grant { key: self.key().to_owned(), token, owner, domain, remaining }, share }
     }
 }
 
@@ -424,6 +468,7 @@ impl fmt::Debug for Ticket {
         f.debug_struct("Ticket")
             .field("key", &self.key())
             .field("token", &self.token())
+            .field("share", &self.share)
             .field("owner", &self.owner)
             .field("domain", &self.domain)
             .field("remaining", &self.remaining())

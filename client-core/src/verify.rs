@@ -6,12 +6,15 @@ use std::time::Duration;
 use ticketing_protocol::Extensions;
 use tracing::Instrument as _;
 
-use crate::broker::{NoSession, Phase, Route};
+use crate::broker::{NoSession, Phase, Route, Shared};
 use crate::clock::nanos;
-use crate::connection::{Caller, Command, Response};
+use crate::connection::{Caller, Command, GrantGuard, Response};
 use crate::connection_error::{At, ConnectionError};
 use crate::error::{Cause, IndeterminateAcquire, TicketError};
+use crate::held_locks::Lock;
 use crate::input::{AcquireParams, Invalid};
+use crate::lease::Lease;
+use crate::lease_state::LeaseState;
 use crate::quota::QuotaClass;
 use crate::session::{Kind, Request, UnansweredReason};
 use crate::ticket::Ticket;
@@ -33,7 +36,8 @@ impl TicketError {
     /// the request was not granted and never will be.
     ///
     /// Queries the leader for up to `timeout`. Requires protocol extension 1. A returned ticket has the lease
-    /// of the original acquire.
+    /// of the original acquire. After a shared acquire or a long wait, that lease is first renewed, which can
+    /// take another 5 s.
     ///
     /// # Errors
     /// - [`Indeterminate`](crate::ErrorKind::Indeterminate): the outcome is still unknown. The call can be
@@ -80,6 +84,8 @@ impl IndeterminateAcquire {
             if !handle.server_info.extensions.has(Extensions::FIRST) {
                 return Err(Cause::Unsupported);
             }
+            // Otherwise a share would be reported as an exclusive grant.
+            Cause::require(&handle, self.params.extensions)?;
             if self.claim.is_verified() {
                 return Err(Cause::Invalid(Invalid::AlreadyVerified));
             }
@@ -88,12 +94,13 @@ impl IndeterminateAcquire {
             let (caller, response) = Caller::verifying(permit, Arc::clone(&self.claim));
             let AcquireParams { lease_secs, .. } = self.params;
             let kind = Kind::Verify { owner: self.owner, lease_secs, sent_at: self.sent_at };
-            let request = Request { key: Arc::clone(&self.key), kind, until };
+            let request = Request::new(Arc::clone(&self.key), kind, until);
             if handle.send(Command::Submit(request, caller)).is_err() {
                 continue;
             }
             match response.await {
                 Ok(Response::Granted { hold, ends_at }) => {
+                    let ends_at = self.refresh(shared, &hold, ends_at).await;
                     let domain = handle.server_info.domain;
                     let broker_ref = Arc::clone(&broker_ref);
                     let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params)?;
@@ -113,10 +120,25 @@ impl IndeterminateAcquire {
                 | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
                 | Ok(Response::Moved(_) | Response::Renewed { .. } | Response::NotRenewed)
                 | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
+                | Ok(Response::Declared | Response::Observed(_) | Response::Rejected(_))
                 | Err(_) => shared.pause(RETRY_DELAY).await,
             }
         }
         Err(self.still_unknown(None))
+    }
+
+    /// Returns the expiry of a verified grant. A deposed leader may have acknowledged a wait extension after
+    /// its successor made the grant, so `ends_at` is measured from the original acquire. After a long wait that
+    /// is in the past, and only a renewal shows how much of the lease remains.
+    async fn refresh(&self, shared: &Arc<Shared>, hold: &GrantGuard, ends_at: u64) -> u64 {
+        if !self.params.is_extended() {
+            return ends_at;
+        }
+        let Lock { key, token } = hold.lock();
+        let lease = Lease { shared: Arc::clone(shared), key, token, state: LeaseState::new(ends_at) };
+        // After an error the previous expiry stands, and the lease check decides.
+        let _ = lease.renew_unbounded(self.params.lease_secs).await;
+        lease.state.expiry()
     }
 
     fn still_unknown(&self, why: Option<Arc<At<ConnectionError>>>) -> Cause {

@@ -68,7 +68,7 @@ impl Event {
                 ));
             }
             Output::Lost(loss) => return Err(Failure { status: TICKETING_LOST, ..loss.into() }),
-            Output::Done | _ => {}
+            Output::Done | Output::Status(_) | _ => {}
         }
         Ok(event)
     }

@@ -60,7 +60,7 @@ impl Grant {
 
 unsafe fn write_one(ticket: TicketHandle, grant: *mut Grant) -> Result<(), Failure> {
     match &TICKETS.get(ticket.id)?.handle.grants()[..] {
-        [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(only))),
+        [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(&only.grant))),
         all => Err(Failure::invalid(format!(
             "this ticket holds {} locks; use ticketing_ticket_info_all or ticketing_ticket_detach_all",
             all.len()
@@ -81,7 +81,7 @@ unsafe fn write_all(
         return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
     }
     let out = Structs::new(to, "grants")?;
-    grants.iter().enumerate().for_each(|(index, grant)| out.write(index, &Grant::of(grant)));
+    grants.iter().enumerate().for_each(|(index, it)| out.write(index, &Grant::of(&it.grant)));
     Ok(())
 }
 

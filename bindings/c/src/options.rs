@@ -68,7 +68,7 @@ pub struct BrokerOptions {
 pub struct AcquireOptions {
     /// sizeof(ticketing_acquire_options).
     pub size: usize,
-    /// Maximum time in the queue, up to 255 s. 0: try once without queueing. Default: 30.
+    /// Maximum time in the queue, up to 24 h. 0: try once without queueing. Default: 30.
     pub wait: f64,
     /// Lease duration (TTL), 1 s to 250 s. The server releases the lock on expiry. Default: 60.
     pub lease: f64,

@@ -152,7 +152,7 @@ static void keys(ticketing_broker broker)
 
 static void times(ticketing_broker broker)
 {
-    static const double invalid[] = { -1, -0.001, 1e300, 256 };
+    static const double invalid[] = { -1, -0.001, 1e300, 86401 };
     const double leases[] = { 0, 250.1, 251, 1e300, -1, (double)NAN, (double)INFINITY };
     completion result = COMPLETION_INIT;
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;

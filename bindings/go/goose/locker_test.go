@@ -141,7 +141,7 @@ func TestLockerIsReusableAfterErrors(t *testing.T) {
 func TestInvalidArgumentsAreReported(t *testing.T) {
 	for _, locker := range []*ticketinggoose.Locker{
 		ticketinggoose.NewLocker(nil, name),
-		ticketinggoose.NewLocker(ticketingtest.Start(t).Connect(t), name, ticketing.Wait(time.Hour)),
+		ticketinggoose.NewLocker(ticketingtest.Start(t).Connect(t), name, ticketing.Wait(25*time.Hour)),
 	} {
 		expect(t, locker.Lock(t.Context(), nil), ticketing.ErrInvalidInput)
 	}

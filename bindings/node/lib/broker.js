@@ -4,7 +4,7 @@
  * Options for an acquire. Durations are in seconds; fractions are rounded up.
  *
  * @typedef {object} AcquireOptions
- * @property {number | undefined} [wait] How long to wait for the lock, 0 to 255. 0 is a try-lock, which never queues.
+ * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
  *   Default: 30.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
  *   exceed the slowest run of the critical section. Default: 60.

@@ -23,11 +23,12 @@
  * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
  * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
  * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
- * - `not_held`: the lock was released elsewhere, for example by an operator
+ * - `not_held`: the lock was released elsewhere
+ * - `revoked`: an operator released the lock by force
  * - `closed`: the client was closed
  *
  * @typedef {'time_limit' | 'lease_expiring' | 'renewal_rejected' | 'renewal_unconfirmed' | 'not_held' | 'closed' |
- *   (string & {})} LossReason
+ *   'revoked' | (string & {})} LossReason
  */
 
 /**

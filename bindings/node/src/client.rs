@@ -221,7 +221,7 @@ impl Core {
     pub fn detach(&mut self, ticket: u32) -> Vec<f64> {
         let grants = self.slots.handle(ticket).and_then(Handle::detach).unwrap_or_default();
         self.slots.replace(ticket, Slot::Empty);
-        grants.iter().map(|grant| grant.remaining.as_secs_f64()).collect()
+        grants.iter().map(|it| it.grant.remaining.as_secs_f64()).collect()
     }
 
     /// Releases a ticket in the background.

@@ -443,7 +443,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   for (const lease of [0, -0, 250.1, 251, -1, NaN, Infinity, -Infinity, 1e300, Number.MAX_VALUE, 256 + 10]) {
     await expectInvalid(lease, broker.acquire('k', 1, lease), broker.acquire('k', { lease }), broker.tryAcquire('k', lease));
   }
-  for (const wait of [255.1, 256, -1, NaN, Infinity, 1e300, 2 ** 32, 2 ** 64]) {
+  for (const wait of [86_400.1, 86_401, -1, NaN, Infinity, 1e300, 2 ** 32, 2 ** 64]) {
     await expectInvalid(wait, broker.acquire('k', wait), broker.acquire('k', { wait }));
   }
   for (const minRemaining of [-1, NaN, Infinity, 60.1]) {

@@ -211,7 +211,7 @@ export type TlsOptions = {
  */
 export type AcquireOptions = {
     /**
-     * How long to wait for the lock, 0 to 255. 0 is a try-lock, which never queues.
+     * How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
      * Default: 30.
      */
     wait?: number | undefined;
@@ -399,10 +399,11 @@ export interface Kept {
  * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
  * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
  * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
- * - `not_held`: the lock was released elsewhere, for example by an operator
+ * - `not_held`: the lock was released elsewhere
+ * - `revoked`: an operator released the lock by force
  * - `closed`: the client was closed
  */
-export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | "renewal_unconfirmed" | "not_held" | "closed" | (string & {});
+export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | "renewal_unconfirmed" | "not_held" | "closed" | "revoked" | (string & {});
 
 /**
  * The queue position of an acquire.

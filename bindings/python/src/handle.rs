@@ -76,7 +76,7 @@ impl Handle {
     }
 
     fn detach(&self) -> PyResult<Vec<Fields>> {
-        Ok(self.0.detach().map_err(exception)?.into_iter().map(fields).collect())
+        Ok(self.0.detach().map_err(exception)?.into_iter().map(|it| fields(it.grant)).collect())
     }
 
     fn discard(&self) {

@@ -18,7 +18,7 @@ from support import python, stdout_of
 
 BAD_KEYS = ["", " ", "two words", "line\nfeed", "\r", "k" * 129, "€" * 43, "\udcff", "\ud800"]
 BAD_LEASES = [0, 0.0, 250.001, 251, 256, 2**32 + 1, 2**64, 10**40, -1, -0.001, float("nan"), float("inf"), 1e300]
-BAD_WAITS = [255.001, 256, 511, 2**32, 2**63, 10**400, -1, -(10**9999), -0.001, float("nan"), float("-inf"), 1e300]
+BAD_WAITS = [86_400.001, 86_401, 2**32, 2**63, 10**400, -1, -(10**9999), -0.001, float("nan"), float("-inf"), 1e300]
 BAD_DELTAS = [datetime.timedelta(seconds=-1), datetime.timedelta.max, datetime.timedelta.min]
 
 

@@ -30,7 +30,7 @@ impl TicketBroker {
     /// Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
     ///
     /// Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
-    /// single immediate attempt) to 255, default 30. `lease` is the time after which the server releases
+    /// single immediate attempt) to 86400, default 30. `lease` is the time after which the server releases
     /// the lock automatically: 1 to 250, default 60. `min_remaining` is the minimum lease time that must
     /// remain when the lock is granted; with less, the lock is released and the acquire fails with
     /// `InsufficientLease`.
@@ -103,7 +103,7 @@ impl TicketBroker {
     /// Like `adopt`, for 1 to 32 grants, all or nothing.
     #[uniffi::method(default(lease = 60.0))]
     pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Result<AcquireAll, TicketError> {
-        let grants = grants.iter().map(Grant::to_core).collect::<Result<_, _>>()?;
+        let grants = grants.iter().map(Grant::to_core).collect::<Result<Vec<_>, _>>()?;
         Ok(AcquireAll(Pending::submit(self.0.adopt_all(grants, lease).validate()?)))
     }
 

@@ -63,3 +63,9 @@ impl From<ticketing::Grant> for Grant {
         Self { key, token, owner, domain, remaining: remaining.as_secs_f64() }
     }
 }
+
+impl From<ticketing::ExtendedGrant> for Grant {
+    fn from(extended: ticketing::ExtendedGrant) -> Self {
+        extended.grant.into()
+    }
+}

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ticketing_protocol::limits::UNLIMITED_HOLDERS;
+
 use super::error::ErrorInfo;
-use crate::input::check_min_hold;
-use crate::{AcquireOptions, Builder, Domain, Secret, TicketError, TlsOptions};
+use crate::input::{check_limit, check_min_hold};
+use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.
 #[derive(Clone, Debug, Default)]
@@ -76,6 +78,10 @@ pub struct AcquireArgs {
     pub min_remaining: f64,
     /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
     pub hold_at_least: f64,
+    /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). Default: 1.
+    pub limit: i64,
+    /// Whether the lock is [shared](crate::Acquire::shared). It cannot be combined with a `limit`.
+    pub shared: bool,
 }
 
 impl Default for AcquireArgs {
@@ -86,10 +92,19 @@ impl Default for AcquireArgs {
 }
 
 impl AcquireArgs {
-    /// Creates the arguments. They are validated by the request.
+    /// Creates the arguments of an exclusive acquire. They are validated by the request.
     #[must_use]
     pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
-        Self { wait, lease, min_remaining, hold_at_least }
+        Self { wait, lease, min_remaining, hold_at_least, limit: 1, shared: false }
+    }
+
+    /// Returns the maximum number of holders.
+    pub(super) fn check_limit(self) -> Result<u16, ErrorInfo> {
+        match (self.shared, self.limit) {
+            (true, 1) => Ok(UNLIMITED_HOLDERS),
+            (true, _) => Err(ErrorInfo::invalid("both shared and limit are set: set only one")),
+            (false, limit) => Ok(check_limit(limit, 1).map_err(TicketError::from)?),
+        }
     }
 
     /// Returns the options and the minimum hold.
@@ -101,6 +116,29 @@ impl AcquireArgs {
         // A lease of 0 stays invalid.
         let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
         Ok((AcquireOptions { wait, lease, min_remaining }, min_hold))
+    }
+}
+
+/// The arguments of a campaign, in seconds. See [`CampaignOptions`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct CampaignArgs {
+    /// The maximum time until the election is won, or `None` for no limit.
+    pub wait: Option<f64>,
+    /// The auto-renewed lease.
+    pub lease: f64,
+}
+
+impl Default for CampaignArgs {
+    fn default() -> Self {
+        Self { wait: None, lease: CampaignOptions::default().lease.as_secs_f64() }
+    }
+}
+
+impl CampaignArgs {
+    pub(super) fn check(self) -> Result<CampaignOptions, ErrorInfo> {
+        let wait = self.wait.map(|wait| seconds("wait", wait)).transpose()?;
+        Ok(CampaignOptions { wait, lease: seconds("lease", self.lease)? })
     }
 }
 

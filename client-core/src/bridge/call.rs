@@ -9,7 +9,7 @@ use super::error::{Core, ErrorInfo};
 use super::handle::Handle;
 use crate::embed::Begun;
 use crate::fork::ForkGuard;
-use crate::{Place, Placement};
+use crate::{KeyStatus, Place, Placement};
 
 /// The result of a successful request.
 #[derive(Debug)]
@@ -17,12 +17,14 @@ use crate::{Place, Placement};
 pub enum Output {
     /// The request has no value. For a monitor: the locks were released.
     Done,
-    /// The locks of an acquire, an adoption or a verify.
+    /// The locks of an acquire, a campaign, an adoption or a verify.
     Acquired(Handle),
     /// The verified acquire was not granted and never will be.
     NotAcquired,
     /// A queue position.
     Position(Place),
+    /// The state of a key.
+    Status(KeyStatus),
     /// The locks of a monitor are lost. See [`Monitor::loss`](super::Monitor::loss).
     Lost(ErrorInfo),
 }

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use futures_util::future::{self, Either, FutureExt as _};
 
-use super::args::{AcquireArgs, Config, seconds};
+use super::args::{AcquireArgs, CampaignArgs, Config, seconds};
 use super::call::Output;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
 use super::request::{Operation, Request, acquired, done, position};
+use crate::election::campaign;
 use crate::embed::{Embedded, Locks};
 use crate::fork::{ForkGuard, fork_generation, without_fork};
-use crate::{Builder, ConnectionStatus, Grant, TicketBroker, TicketError};
+use crate::observe::observe;
+use crate::{Builder, ConnectionStatus, ExtendedGrant, TicketBroker, TicketError};
 
 /// A client with a dedicated thread. Cheap to clone; clones share one client.
 ///
@@ -47,13 +49,19 @@ impl Client {
 
     /// Acquires a lock; see [`TicketBroker::acquire`]. The result is [`Output::Acquired`].
     pub fn acquire(&self, key: String, args: AcquireArgs) -> Request {
-        self.request(|| args.check().map(|(options, min_hold)| Operation::Acquire { key, options, min_hold }))
+        self.request(|| {
+            let (options, min_hold) = args.check()?;
+            Ok(Operation::Acquire { key, options, limit: args.check_limit()?, min_hold })
+        })
     }
 
-    /// Acquires a [set](Handle::is_set) of locks; see [`TicketBroker::acquire_all`].
+    /// Acquires a [set](Handle::is_set) of exclusive locks; see [`TicketBroker::acquire_all`].
     pub fn acquire_all(&self, keys: Vec<String>, args: AcquireArgs) -> Request {
         self.request(|| {
             let (options, min_hold) = args.check()?;
+            if args.check_limit()? > 1 {
+                return Err(ErrorInfo::invalid("a multi-lock acquire is exclusive: omit shared and limit"));
+            }
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
                 broker.acquire_all_with(keys, options).map(move |result| acquired(result, core, min_hold))
@@ -63,7 +71,8 @@ impl Client {
 
     /// Takes over a detached lock for `lease` seconds; see [`TicketBroker::adopt`]. The result is
     /// [`Output::Acquired`]. If it is never claimed, the lock stays detached.
-    pub fn adopt(&self, grant: Grant, lease: f64) -> Request {
+    pub fn adopt(&self, grant: impl Into<ExtendedGrant>, lease: f64) -> Request {
+        let grant: ExtendedGrant = grant.into();
         self.adoption(
             lease,
             |broker, lease| async move { broker.adopt(&grant, lease).await.map(Locks::from) },
@@ -71,18 +80,19 @@ impl Client {
     }
 
     /// Takes over a [set](Handle::is_set) of detached locks; see [`TicketBroker::adopt_all`].
-    pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Request {
+    pub fn adopt_all(&self, grants: Vec<impl Into<ExtendedGrant>>, lease: f64) -> Request {
+        let grants: Vec<ExtendedGrant> = grants.into_iter().map(Into::into).collect();
         self.adoption(lease, |broker, lease| async move {
             broker.adopt_all(&grants, lease).await.map(Locks::from)
         })
     }
 
-    /// Adopts the [JSON form](Grant::to_json) of a grant as one lock, or an array of them as a set.
+    /// Adopts the [JSON form](ExtendedGrant::to_json) of a grant as one lock, or an array of them as a set.
     pub fn adopt_json(&self, json: &str, lease: f64) -> Request {
         let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
-            Grant::list_from_json(json).map(|grants| self.adopt_all(grants, lease))
+            ExtendedGrant::list_from_json(json).map(|grants| self.adopt_all(grants, lease))
         } else {
-            Grant::from_json(json).map(|grant| self.adopt(grant, lease))
+            ExtendedGrant::from_json(json).map(|grant| self.adopt(grant, lease))
         };
         request.unwrap_or_else(|error| ErrorInfo::from(error).into())
     }
@@ -103,7 +113,41 @@ impl Client {
 
     /// Queries the length of a key's queue. The result is an [`Output::Position`] whose place is 0.
     pub fn position(&self, key: String) -> Request {
-        self.request(|| Ok(Operation::other(move |_, broker| position(broker, &key, None))))
+        self.request(|| Ok(Operation::other(move |_, broker| position(broker, &key, None, None))))
+    }
+
+    /// Waits to win an election; see [`TicketBroker::campaign`]. The result is an [`Output::Acquired`] that is
+    /// already auto-renewed. Hold it in a [block](Handle::enter) like any other lock: its
+    /// [monitor](Handle::monitor) reports the loss, and its exit resigns.
+    pub fn campaign(&self, name: String, value: String, args: CampaignArgs) -> Request {
+        self.request(|| {
+            let options = args.check()?;
+            Ok(Operation::other(move |core, broker| {
+                let (core, broker) = (Arc::clone(core), broker.clone());
+                async move {
+                    let elected = campaign(&broker.0, &name, &value, options).await;
+                    acquired(elected.map(|(ticket, _)| ticket), core, Duration::ZERO)
+                }
+            }))
+        })
+    }
+
+    /// Reads the leader, holders and waiters of a key; see [`TicketBroker::status`]. The result is
+    /// [`Output::Status`].
+    pub fn status(&self, key: String) -> Request {
+        self.watch(key, None)
+    }
+
+    /// One step of a [watch](crate::Watch::next). The result is [`Output::Status`]. `seen` is the
+    /// [`leader_token`](crate::KeyStatus::leader_token) of the previous step, or `None` for the first.
+    ///
+    /// The caller holds this cursor, so that cancelling a completed step cannot lose a change.
+    pub fn watch(&self, name: String, seen: Option<u64>) -> Request {
+        let start = move |_: &Core, broker: &TicketBroker| {
+            let broker = broker.clone();
+            async move { Ok(Output::Status(observe(&broker.0.0, &name, seen).await?)) }
+        };
+        self.request(|| Ok(Operation::other(start)))
     }
 
     /// Waits up to `timeout` seconds for a usable connection; see [`TicketBroker::wait_ready`].

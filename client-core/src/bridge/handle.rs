@@ -8,7 +8,7 @@ use super::args::seconds;
 use super::error::{Core, ErrorInfo};
 use crate::embed::Locks;
 use crate::fork::ForkGuard;
-use crate::{Domain, ErrorKind, Grant, Kept, LossReason, Ticket, TicketError};
+use crate::{Domain, ErrorKind, ExtendedGrant, Grant, Kept, LossReason, Share, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.
 ///
@@ -41,6 +41,12 @@ pub struct LockInfo {
     pub token: u64,
     /// The owner ID of the acquire.
     pub owner: u64,
+    /// See [`Ticket::generation`].
+    pub generation: u64,
+    /// See [`Ticket::slot`].
+    pub slot: u16,
+    /// `None` for an exclusive lock.
+    pub share: Option<Share>,
 }
 
 /// How a handle obtained its locks.
@@ -61,6 +67,9 @@ impl Handle {
             key: ticket.shared_key(),
             token: ticket.token(),
             owner: ticket.owner(),
+            generation: ticket.generation(),
+            slot: ticket.slot(),
+            share: ticket.share(),
         };
         Self(Arc::new(Shared {
             first: locks.tickets().first().map(info).unwrap_or_default(),
@@ -117,15 +126,13 @@ impl Handle {
 
     /// Returns the locks as plain data, without detaching them.
     #[must_use]
-    pub fn grants(&self) -> Vec<Grant> {
+    pub fn grants(&self) -> Vec<ExtendedGrant> {
         let remaining = self.with(|locks| locks.tickets().iter().map(Ticket::remaining).collect::<Vec<_>>());
         let remaining = remaining.unwrap_or_default().into_iter().chain(std::iter::repeat(Duration::ZERO));
-        let grant = |(LockInfo { key, token, owner }, remaining): (&LockInfo, _)| Grant {
-            key: key.to_string(),
-            token: *token,
-            owner: *owner,
-            domain: self.domain(),
-            remaining,
+        let grant = |(lock, remaining): (&LockInfo, _)| {
+            let LockInfo { token, owner, share, .. } = *lock;
+            let grant = Grant { key: lock.key.to_string(), token, owner, domain: self.domain(), remaining };
+            ExtendedGrant { grant, share }
         };
         self.locks().iter().zip(remaining).map(grant).collect()
     }
@@ -176,8 +183,8 @@ impl Handle {
     ///
     /// # Errors
     /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
-    pub fn detach(&self) -> Result<Vec<Grant>, ErrorInfo> {
-        self.take().map(|locks| locks.detach())
+    pub fn detach(&self) -> Result<Vec<ExtendedGrant>, ErrorInfo> {
+        self.take().map(|locks| locks.detach_extended())
     }
 
     /// Like the last [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.

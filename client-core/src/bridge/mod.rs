@@ -55,7 +55,7 @@ pub mod fencing;
 
 pub use tracing::Level;
 
-pub use self::args::{AcquireArgs, Config, TlsConfig, seconds};
+pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, seconds};
 pub use self::call::{Call, Output};
 pub use self::client::Client;
 pub use self::error::{ErrorCode, ErrorInfo, catch_panic};

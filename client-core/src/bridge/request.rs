@@ -13,7 +13,7 @@ use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use crate::embed::{Here, Locks, WakePolicy, block_on};
-use crate::input::check_key;
+use crate::input::{check_key, check_limit};
 use crate::{AcquireOptions, Placement, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
@@ -25,12 +25,18 @@ pub struct Request(
 
 /// The frequent operations are plain data, so that the client thread allocates their futures.
 pub(super) enum Operation {
-    Acquire { key: String, options: AcquireOptions, min_hold: Duration },
+    Acquire {
+        key: String,
+        options: AcquireOptions,
+        limit: u16,
+        min_hold: Duration,
+    },
     Release(Box<Locks>),
     Exit(Box<Locks>),
     Close,
     Lost(Monitor),
-    Position(Call),
+    /// With a limit, first changes that of the acquire.
+    Position(Call, Option<u16>),
     Other(Box<Start>),
 }
 
@@ -52,8 +58,8 @@ impl Operation {
         is_queryable: bool,
     ) -> (BoxFuture<'static, Outcome>, Option<(String, Placement)>) {
         let future = match self {
-            Self::Acquire { key, options, min_hold } => {
-                let (acquire, core) = (broker.acquire_with(&key, options), Arc::clone(core));
+            Self::Acquire { key, options, limit, min_hold } => {
+                let (acquire, core) = (broker.acquire_with(&key, options).limit(limit), Arc::clone(core));
                 let placement = is_queryable.then(|| (key, acquire.placement()));
                 return (acquire.map(move |result| acquired(result, core, min_hold)).boxed(), placement);
             }
@@ -70,8 +76,8 @@ impl Operation {
                 Ok(monitor.loss().map_or(Output::Done, Output::Lost))
             }
             .boxed(),
-            Self::Position(call) => match call.acquire() {
-                Some((key, placement)) => position(broker, &key, placement).boxed(),
+            Self::Position(call, limit) => match call.acquire() {
+                Some((key, placement)) => position(broker, &key, placement, limit).boxed(),
                 None => future::err(no_position()).boxed(),
             },
             Self::Other(start) => start(core, broker),
@@ -93,19 +99,24 @@ pub(super) fn done(result: Result<(), TicketError>) -> Outcome {
     result.map(|()| Output::Done).map_err(Into::into)
 }
 
-/// Queries the queue of `key`. Without a handle, the place is 0.
+/// Queries the queue of `key`. Without a handle, the place is 0 and there is no limit to change.
 pub(super) fn position(
     broker: &TicketBroker,
     key: &str,
     placement: Option<Placement>,
+    limit: Option<u16>,
 ) -> impl Future<Output = Outcome> + use<> {
+    let limit = limit.filter(|_| placement.is_some());
     // An acquire that never starts is not queued.
     let placement =
         placement.unwrap_or_else(|| broker.acquire_with(key, AcquireOptions::default()).placement());
     let checked = check_key(key).map_err(TicketError::from);
     async move {
         checked?;
-        Ok(Output::Position(placement.place().await?))
+        Ok(Output::Position(match limit {
+            Some(limit) => placement.set_limit(limit).await?,
+            None => placement.place().await?,
+        }))
     }
 }
 
@@ -154,7 +165,7 @@ impl Request {
         }
         let (core, operation) = match self.0 {
             // The client thread may not have started the acquire yet.
-            Ok((_, Operation::Position(_))) => {
+            Ok((_, Operation::Position(..))) => {
                 let call = self.submit();
                 let _ = call.wait(None);
                 return call.claim();
@@ -305,7 +316,7 @@ impl Job {
             Operation::Acquire { .. }
             | Operation::Release(_)
             | Operation::Exit(_)
-            | Operation::Position(_)
+            | Operation::Position(..)
             | Operation::Other(_) => IfClosed::Fail,
         };
         Self { operation, completion: Completion { call: Some(call.clone()), if_closed } }
@@ -396,8 +407,21 @@ impl Monitor {
 impl Call {
     /// Queries the queue position of a single-key acquire; see [`Placement::place`].
     pub fn position(&self) -> Request {
+        self.query(None)
+    }
+
+    /// Changes the limit of a shared acquire; see [`Placement::set_limit`]. The result is
+    /// [`Output::Position`], whose place is 0 if the acquire has completed.
+    pub fn set_limit(&self, limit: i64) -> Request {
+        match check_limit(limit, 2) {
+            Ok(limit) => self.query(Some(limit)),
+            Err(invalid) => ErrorInfo::from(TicketError::from(invalid)).into(),
+        }
+    }
+
+    fn query(&self, limit: Option<u16>) -> Request {
         Request::new(|| {
-            Ok((Arc::clone(self.core().ok_or_else(no_position)?), Operation::Position(self.clone())))
+            Ok((Arc::clone(self.core().ok_or_else(no_position)?), Operation::Position(self.clone(), limit)))
         })
     }
 }

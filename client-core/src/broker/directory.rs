@@ -159,6 +159,11 @@ impl Directory {
         self.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
     }
 
+    /// Whether a session's server belongs to another cluster.
+    pub(crate) fn is_foreign(&self, handle: &SessionHandle) -> bool {
+        self.lock().connection(handle.connection).is_some_and(|connection| connection.is_foreign)
+    }
+
     /// Records that a session has closed.
     pub(crate) fn lost(&self, handle: &SessionHandle, why: &Arc<At<ConnectionError>>) {
         self.failed(handle.connection, why);

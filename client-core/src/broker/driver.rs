@@ -170,6 +170,11 @@ impl<S: Socket> Driver<S> {
             // Update the route before unsent requests are returned for rerouting.
             self.session.set_leadership(now, self.shared.directory.on_notice(&self.handle, notice));
         }
+        let revoked = self.session.take_revoked();
+        // Another cluster's tokens can equal those of this client's tickets.
+        if !revoked.is_empty() && !self.shared.directory.is_foreign(&self.handle) {
+            self.shared.held.revoke(revoked);
+        }
         read.map(|()| true)
     }
 

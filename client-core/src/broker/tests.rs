@@ -96,8 +96,8 @@ fn session() -> (Arc<SessionHandle>, mpsc::UnboundedReceiver<Command>) {
 
 fn acquire(shared: &Arc<Shared>, handle: &SessionHandle, owner: u64) -> oneshot::Receiver<Response> {
     let (caller, response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
-    let kind = Kind::Acquire { owner, wait_secs: u8::MAX, lease_secs: 10 };
-    let request = Request { key: "seat:12".into(), kind, until: shared.now() + 30 * SECOND };
+    let kind = Kind::Acquire { owner, wait_secs: u8::MAX, lease_secs: 10, limit: None };
+    let request = Request::new("seat:12".into(), kind, shared.now() + 30 * SECOND);
     handle.send(Command::Submit(request, caller)).unwrap();
     response
 }
@@ -175,7 +175,7 @@ async fn dropped_driver_reports_correct_outcomes() {
     assert!(is_unsent(&offered.await.unwrap()));
     assert!(is_unsent(&queued.await.unwrap()));
     let (caller, _response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).unwrap());
-    let request = Request { key: "k".into(), kind: Kind::Release { token: 1 }, until: u64::MAX };
+    let request = Request::new("k".into(), Kind::Release { token: 1 }, u64::MAX);
     assert!(handle.send(Command::Submit(request, caller)).is_err(), "the command queue is closed");
 }
 
@@ -218,8 +218,8 @@ impl std::task::Wake for Wakes {
 #[tokio::test]
 async fn permit_is_released_with_the_final_response() {
     let shared = shared();
-    let kind = Kind::Acquire { owner: 1, wait_secs: 1, lease_secs: 1 };
-    let request = Request { key: "k".into(), kind, until: u64::MAX };
+    let kind = Kind::Acquire { owner: 1, wait_secs: 1, lease_secs: 1, limit: None };
+    let request = Request::new("k".into(), kind, u64::MAX);
     let error = Arc::new(At { address: "here:1".into(), what: ConnectionError::RuntimeShutdown });
     let unanswered = |why| Outcome::Unanswered { sent_at: 0, why };
     let ends = [

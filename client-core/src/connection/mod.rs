@@ -34,7 +34,7 @@ pub(crate) struct SessionHandle {
 pub(crate) enum Command {
     /// Send a request and report its outcome to the caller.
     Submit(Request, Caller),
-    /// The caller of this acquire has gone away.
+    /// The caller of this acquire or observation has gone away.
     Abandon { owner: u64, key: Arc<str> },
     /// Another server's notice changed this session's leadership status.
     Leadership(Leadership),

@@ -4,11 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use ticketing_protocol::RejectCode;
 use tokio::sync::oneshot;
 
 use crate::held_locks::Lock;
+use crate::key_status::KeyStatus;
 use crate::quota::Permit;
 use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
+use crate::share::Share;
 
 /// The outcome of a request, as delivered to its caller.
 #[derive(Debug)]
@@ -32,16 +35,20 @@ pub(crate) enum Response {
     NotRenewed,
     Released,
     NotHeld,
+    Declared,
+    Observed(KeyStatus),
+    /// The server rejected the request, which changed nothing.
+    Rejected(RejectCode),
     /// Another server is the leader, and has the queue entry if there is one.
     Elsewhere,
     /// For an attach: the server does not know the acquire.
     Unknown,
     /// Nothing was sent. The permit is returned for the next attempt.
     Unsent(Permit),
-    /// For a release or renewal: retry on another server, with the returned permit.
+    /// For a request with a token: retry on another server, with the returned permit.
     Moved(Permit),
     Unanswered(Unanswered),
-    /// For a release or renewal: the response is slow, and will be delivered to this receiver.
+    /// For a request with a token: the response is slow, and will be delivered to this receiver.
     Stalled(oneshot::Receiver<Self>),
 }
 
@@ -56,15 +63,12 @@ impl Response {
 pub(crate) struct GrantGuard {
     key: Arc<str>,
     token: u64,
+    pub(crate) share: Option<Share>,
     /// The acquire's permit; `None` once the grant has been taken.
     permit: Option<Permit>,
 }
 
 impl GrantGuard {
-    pub(crate) const fn new(permit: Permit, key: Arc<str>, token: u64) -> Self {
-        Self { key, token, permit: Some(permit) }
-    }
-
     pub(crate) fn lock(&self) -> Lock {
         Lock { key: Arc::clone(&self.key), token: self.token }
     }
@@ -173,7 +177,7 @@ impl Caller {
         }
     }
 
-    fn granted(&mut self, request: &Request, token: u64, ends_at: u64) {
+    fn granted(&mut self, request: &Request, token: u64, ends_at: u64, share: Option<Share>) {
         if let Some(claim) = &self.claim {
             let verify = matches!(request.kind, Kind::Verify { .. }) && self.sender.is_some();
             if !claim.take(if verify { VERIFIED } else { RELEASED }) {
@@ -182,7 +186,7 @@ impl Caller {
             }
         }
         if let Some(permit) = self.permit.take() {
-            let hold = GrantGuard::new(permit, Arc::clone(&request.key), token);
+            let hold = GrantGuard { key: Arc::clone(&request.key), token, share, permit: Some(permit) };
             self.send(Response::Granted { hold, ends_at });
         }
     }
@@ -191,7 +195,7 @@ impl Caller {
 impl Reply for Caller {
     fn notify(&mut self, request: &Request, outcome: Outcome) {
         match outcome {
-            Outcome::Granted { token, ends_at } => self.granted(request, token, ends_at),
+            Outcome::Granted { token, ends_at, share } => self.granted(request, token, ends_at, share),
             Outcome::TimedOut => self.end(Response::TimedOut),
             Outcome::Busy => self.end(Response::Busy),
             Outcome::Place { place, waiters } => self.end(Response::Place { place, waiters }),
@@ -199,6 +203,9 @@ impl Reply for Caller {
             Outcome::NotRenewed => self.end(Response::NotRenewed),
             Outcome::Released => self.end(Response::Released),
             Outcome::NotHeld => self.end(Response::NotHeld),
+            Outcome::Declared => self.end(Response::Declared),
+            Outcome::Observed(status) => self.end(Response::Observed(status)),
+            Outcome::Rejected(code) => self.end(Response::Rejected(code)),
             Outcome::Elsewhere => self.end_unresolved(request, Response::Elsewhere),
             Outcome::Unknown => self.end(Response::Unknown),
             Outcome::Unsent => {
@@ -207,7 +214,7 @@ impl Reply for Caller {
                 }
             }
             Outcome::Unanswered { why: UnansweredReason::Moved, .. }
-                if matches!(request.kind, Kind::Release { .. } | Kind::Renew { .. })
+                if request.kind.has_token()
                     && let Some(permit) = self.permit.take() =>
             {
                 self.send(Response::Moved(permit));

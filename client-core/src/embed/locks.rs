@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 
-use crate::{Domain, Grant, Kept, Ticket, TicketError, Tickets};
+use crate::{Domain, ExtendedGrant, Grant, Kept, Ticket, TicketError, Tickets};
 
 /// The result of an acquire: one lock, or several that were acquired together.
 ///
@@ -137,9 +137,13 @@ impl Locks {
     /// [`tickets`](Locks::tickets).
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
+        self.detach_extended().into_iter().map(|extended| extended.grant).collect()
+    }
+
+    pub(crate) fn detach_extended(self) -> Vec<ExtendedGrant> {
         match self.0 {
-            Held::One(ticket) => vec![ticket.detach()],
-            Held::All(tickets) => tickets.detach(),
+            Held::One(ticket) => vec![ticket.detach_extended()],
+            Held::All(tickets) => tickets.detach_extended(),
         }
     }
 }

@@ -21,6 +21,7 @@
 //! ```
 //!
 //! A guard also accepts a grant, a multi-lock or a list of grants (see [`Claims`]), and fences every key.
+//! For a shared lock or a semaphore permit, pass `&ticket.to_grant()`, which carries its generation and slot.
 //!
 //! Each database has a Cargo feature and a module with a `guard` function and the `SCHEMA` of the fence
 //! table. See docs/fencing.md for the rule and its rationale.

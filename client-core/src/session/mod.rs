@@ -18,7 +18,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use ticketing_protocol::{Decoder, Extensions, ToClient};
+use ticketing_protocol::{Decoder, Extensions, Responses};
 use ticketing_timers::Timers;
 
 use crate::clock::SECOND;
@@ -33,13 +33,13 @@ pub(crate) use request::USABLE_LEASE_PER_MILLE;
 pub(crate) use request::{Kind, Outcome, Reply, Request, UnansweredReason};
 use state::{SessionState, encode};
 
-/// A release or renewal that has no response after this long is also sent on another connection.
+/// A request with a token that has no response after this long is also sent on another connection.
 const STALL_AFTER: u64 = SECOND;
 
 /// One connection after its handshake.
 #[derive(Debug)]
 pub(crate) struct Session<R> {
-    decoder: Decoder<ToClient>,
+    decoder: Decoder<Responses>,
     state: SessionState<R>,
 }
 
@@ -59,6 +59,7 @@ impl<R: Reply> Session<R> {
             acknowledges: false,
             after_busy: false,
             redirects: Redirects::default(),
+            revoked: Vec::new(),
         };
         Self { decoder: Decoder::with(extensions), state }
     }
@@ -86,15 +87,18 @@ impl<R: Reply> Session<R> {
         let (until, kind) = (request.until, request.kind);
         let (index, serial) = state.requests.insert(request, Some(reply));
         let stalls_at = now.saturating_add(STALL_AFTER);
-        let checks_stall = matches!(kind, Kind::Renew { .. } | Kind::Release { .. }) && stalls_at < until;
+        let checks_stall = kind.has_token() && stalls_at < until;
         if let Some(slot) = state.requests.get_mut(index) {
             slot.checks_stall = checks_stall;
         }
         state.arm(index, now, if checks_stall { stalls_at } else { until });
         state.outbox.push(Entry::Request { index, serial });
+        if matches!(kind, Kind::Attach { .. }) {
+            state.extend_wait(index, true);
+        }
     }
 
-    /// Cancels an acquire or attach whose caller has gone away.
+    /// Cancels an acquire, attach or observation whose caller has gone away.
     pub(crate) fn abandon(&mut self, owner: u64, key: &str) {
         let correlation_key = CorrelationKey::Owner(owner);
         if let Some(index) = self.state.requests.find_sent(correlation_key, key, |_| true) {
@@ -173,10 +177,10 @@ impl<R: Reply> Session<R> {
         let mut outcome = Ok(());
         let read = decoder.feed(bytes, |frame| {
             if outcome.is_ok() {
-                outcome = state.handle_message(frame);
+                outcome = state.handle_frame(frame);
             }
         });
-        // Detect a keep-alive after a frame: no text field starts with LF, and only M and L may be empty.
+        // Detect a keep-alive after a frame: no text field starts with LF, and only M, L and Z may be empty.
         let last = !decoder.is_mid_frame() && bytes.ends_with(b"\n\n");
         state.keepalive.on_read(now, first || last);
         state.redirect_outstanding(now);
@@ -209,6 +213,11 @@ impl<R: Reply> Session<R> {
     /// Takes the server's latest leader notice, if there is a new one.
     pub(crate) fn take_notice(&mut self) -> Option<LeaderNotice> {
         self.state.notice.take()
+    }
+
+    /// Takes the tokens of the grants that the server has reported as revoked. They may belong to any client.
+    pub(crate) fn take_revoked(&mut self) -> Vec<u64> {
+        std::mem::take(&mut self.state.revoked)
     }
 
     /// Applies a leadership change, which may originate from another server's notice.

@@ -10,7 +10,7 @@ use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 #[derive(Debug)]
 pub(super) struct Slot<R> {
     pub(super) request: Request,
-    /// `None` for the session's own probes.
+    /// `None` for the session's own probes and wait extensions.
     pub(super) reply: Option<R>,
     pub(super) state: State,
     pub(super) timer: Option<TimerId>,
@@ -36,8 +36,11 @@ pub(super) enum State {
 pub(super) struct Sent {
     /// The time just before its first byte was written.
     pub(super) at: u64,
-    /// The wait that was sent on the wire.
-    pub(super) wait_secs: u8,
+    /// The time from which the lease of a grant is measured: `at`, or when the last acknowledged wait extension
+    /// was sent.
+    pub(super) origin: u64,
+    /// When the wait that was sent on the wire ends, including acknowledged extensions.
+    pub(super) wait_ends_at: u64,
     /// Whether the caller is still waiting. If not, the slot is a tombstone, kept so that a late
     /// response can still be matched.
     pub(super) awaited: bool,
@@ -49,8 +52,8 @@ pub(super) struct Sent {
     pub(super) cancelled: bool,
 }
 
-/// Whether the client must cancel an acquire itself, because the wait on the wire, rounded up to whole
-/// seconds, outlasts the caller's deadline.
+/// Whether the client must cancel an acquire itself, because the server's wait, which is rounded up to whole
+/// seconds or restored after a failover, may outlast the caller's deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cutoff {
     No,
@@ -74,7 +77,7 @@ impl<R> Slot<R> {
         matches!(self.request.kind, Kind::Acquire { .. } | Kind::Attach { .. })
     }
 
-    /// Whether the request has a caller, that is, it is not a probe.
+    /// Whether the request has a caller, that is, the session did not create it.
     pub(super) const fn has_caller(&self) -> bool {
         self.reply.is_some()
     }
@@ -120,7 +123,12 @@ impl<R> PendingRequests<R> {
             Kind::Verify { .. } => {
                 self.chain(head).any(|index| self.slots.get(index).is_some_and(Slot::is_acquire))
             }
-            Kind::Place { .. } | Kind::Renew { .. } | Kind::Release { .. } => false,
+            Kind::Extend { .. }
+            | Kind::Place { .. }
+            | Kind::Renew { .. }
+            | Kind::Release { .. }
+            | Kind::Declare { .. }
+            | Kind::Observe { .. } => false,
         }
     }
 
@@ -185,14 +193,25 @@ impl<R> PendingRequests<R> {
         tombstone
     }
 
-    /// The oldest sent renewal that is still pending for a token.
-    pub(super) fn first_renewal(&self, token: u64, key: &str) -> Option<(usize, Sent)> {
-        let head = self.heads.get(&CorrelationKey::Token(token)).copied()?;
+    /// The oldest sent request that matches, whether or not it is awaited.
+    pub(super) fn oldest_sent(
+        &self,
+        correlation_key: CorrelationKey,
+        key: &str,
+        accepts: impl Fn(Kind) -> bool,
+    ) -> Option<(usize, Sent)> {
+        let head = self.heads.get(&correlation_key).copied()?;
         self.chain(head).find_map(|index| {
             let slot = self.slots.get(index)?;
-            let is_match = matches!(slot.request.kind, Kind::Renew { .. }) && *slot.request.key == *key;
+            let is_match = accepts(slot.request.kind) && *slot.request.key == *key;
             Some((index, slot.sent().filter(|_| is_match)?))
         })
+    }
+
+    /// Whether the session itself has a pending request with this correlation key.
+    pub(super) fn has_own(&self, correlation_key: CorrelationKey) -> bool {
+        let Some(&head) = self.heads.get(&correlation_key) else { return false };
+        self.chain(head).any(|index| self.slots.get(index).is_some_and(|slot| !slot.has_caller()))
     }
 
     /// The first unsent request with this correlation key and lock key.

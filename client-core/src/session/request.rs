@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use ticketing_protocol::{ClientFrame, ClientMessage, Key};
+use ticketing_protocol::{ClientFrame, ClientMessage, Key, RejectCode, RequestFrame, Value};
 
 use crate::clock::{MILLISECOND, SECOND};
 use crate::connection_error::{At, ConnectionError};
+use crate::key_status::KeyStatus;
+use crate::share::Share;
 
 /// The fraction of a lease that the holder relies on. The remainder is a margin for clock drift.
 pub(crate) const USABLE_LEASE_PER_MILLE: u64 = 995;
@@ -19,6 +21,8 @@ pub(crate) struct Request {
     pub kind: Kind,
     /// The request expires at this time if it is still unsent.
     pub until: u64,
+    /// The value of a declaration, already validated.
+    pub value: Option<Arc<str>>,
 }
 
 /// The operation and its parameters.
@@ -28,10 +32,13 @@ pub(crate) enum Kind {
     Acquire {
         /// Unique for each acquire.
         owner: u64,
-        /// The caller's wait; 0 is a try-lock. The wire carries the time remaining until `until`.
+        /// The caller's wait, capped at 255; 0 is a try-lock. The wire carries the time remaining until
+        /// `until`.
         wait_secs: u8,
         /// The requested lease.
         lease_secs: u8,
+        /// The maximum number of holders, for an acquire that is sent as `S` and whose wait is extended.
+        limit: Option<u16>,
     },
     /// Resume an acquire whose session closed. It keeps its queue position, or receives its grant again.
     Attach {
@@ -39,6 +46,17 @@ pub(crate) enum Kind {
         owner: u64,
         /// Its lease.
         lease_secs: u8,
+        /// Its current limit, if it was sent as `S`.
+        limit: Option<u16>,
+    },
+    /// Extend the wait of an `S` acquire on this session, or change its limit.
+    Extend {
+        /// Owner of that acquire.
+        owner: u64,
+        /// The most that the wire may carry of the time remaining until `until`. 0 keeps the deadline.
+        wait_secs: u8,
+        /// The new limit, or 0 to keep it.
+        limit: u16,
     },
     /// Resolve an acquire whose response was lost.
     Verify {
@@ -66,60 +84,132 @@ pub(crate) enum Kind {
         /// The fencing token of the grant.
         token: u64,
     },
+    /// Publish the request's value.
+    Declare {
+        /// The fencing token of the grant.
+        token: u64,
+    },
+    /// Read the state of the key, or wait for its leader to change.
+    Observe {
+        /// Unique, and from the same sequence as owners.
+        id: u64,
+        /// How long the server waits for a change; 0 is a read.
+        wait_secs: u8,
+        /// The token of the last observed leader, or 0.
+        seen: u64,
+    },
+}
+
+impl Kind {
+    /// The op on the wire.
+    pub(super) const fn op(self) -> u8 {
+        match self {
+            Self::Acquire { limit: None, .. } => b'A',
+            Self::Acquire { .. } => b'S',
+            Self::Attach { .. } => b'W',
+            Self::Extend { .. } => b'X',
+            Self::Verify { .. } => b'V',
+            Self::Place { .. } => b'P',
+            Self::Renew { .. } => b'K',
+            Self::Release { .. } => b'R',
+            Self::Declare { .. } => b'D',
+            Self::Observe { .. } => b'O',
+        }
+    }
+
+    /// Whether the request names a grant by its token, which makes it safe to send twice.
+    pub(crate) const fn has_token(self) -> bool {
+        matches!(self, Self::Renew { .. } | Self::Release { .. } | Self::Declare { .. })
+    }
+
+    /// The owner and the limit of an acquire or attach whose wait can be extended.
+    pub(super) const fn extensible(self) -> Option<(u64, u16)> {
+        if let Self::Acquire { owner, limit: Some(limit), .. }
+        | Self::Attach { owner, limit: Some(limit), .. } = self
+        {
+            Some((owner, limit))
+        } else {
+            None
+        }
+    }
 }
 
 /// Together with the lock key, matches a response to its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum CorrelationKey {
-    /// An acquire, attach or verify. The last two are never pending on the same connection as their acquire.
+    /// An acquire, attach, verify or observation. An attach or verify is never pending on the same connection
+    /// as its acquire.
     Owner(u64),
+    /// A wait extension.
+    Extend(u64),
     /// A queue position query.
     Place(u64),
-    /// A renewal or a release.
+    /// A renewal, release or declaration.
     Token(u64),
 }
 
 impl Request {
+    pub(crate) const fn new(key: Arc<str>, kind: Kind, until: u64) -> Self {
+        Self { key, kind, until, value: None }
+    }
+
     pub(crate) const fn correlation_key(&self) -> CorrelationKey {
         match self.kind {
-            Kind::Acquire { owner, .. } | Kind::Attach { owner, .. } | Kind::Verify { owner, .. } => {
-                CorrelationKey::Owner(owner)
-            }
+            Kind::Acquire { owner, .. }
+            | Kind::Attach { owner, .. }
+            | Kind::Verify { owner, .. }
+            | Kind::Observe { id: owner, .. } => CorrelationKey::Owner(owner),
+            Kind::Extend { owner, .. } => CorrelationKey::Extend(owner),
             Kind::Place { owner } => CorrelationKey::Place(owner),
-            Kind::Renew { token, .. } | Kind::Release { token } => CorrelationKey::Token(token),
+            Kind::Renew { token, .. } | Kind::Release { token } | Kind::Declare { token } => {
+                CorrelationKey::Token(token)
+            }
         }
     }
 
-    /// The remaining wait, rounded up to whole seconds.
+    /// The remaining wait in a queue, rounded up to whole seconds.
     pub(crate) fn wait_secs(&self, now: u64) -> u8 {
         let max_secs = match self.kind {
-            Kind::Acquire { wait_secs, .. } => wait_secs,
+            Kind::Acquire { wait_secs, .. } | Kind::Extend { wait_secs, .. } => wait_secs,
             // The server tracks the original wait.
             Kind::Attach { .. } => u8::MAX,
-            Kind::Verify { .. } | Kind::Place { .. } | Kind::Renew { .. } | Kind::Release { .. } => 0,
+            Kind::Verify { .. }
+            | Kind::Place { .. }
+            | Kind::Renew { .. }
+            | Kind::Release { .. }
+            | Kind::Declare { .. }
+            | Kind::Observe { .. } => 0,
         };
         // `now` may have been read slightly before the acquire started.
         let left = self.until.saturating_sub(now).div_ceil(SECOND).max(1);
         u8::try_from(left).unwrap_or(u8::MAX).min(max_secs)
     }
 
-    /// Builds the message to send at `now`.
-    pub(crate) fn message<'a>(&self, key: Key<'a>, now: u64) -> ClientMessage<'a> {
-        let frame = match self.kind {
-            Kind::Acquire { owner, lease_secs, .. } => {
-                ClientFrame::Acquire { wait: self.wait_secs(now), lease: lease_secs, owner, key }
+    /// Builds the frame to send at `now`. Never `None` for a validated request.
+    pub(crate) fn frame<'a>(&'a self, key: Key<'a>, now: u64) -> Option<RequestFrame<'a>> {
+        Some(match self.kind {
+            Kind::Acquire { owner, lease_secs: lease, limit, .. } => {
+                let wait = self.wait_secs(now);
+                match limit {
+                    None => ClientFrame::Acquire { wait, lease, owner, key }.into(),
+                    Some(limit) => RequestFrame::Acquire { wait, lease, owner, limit, key },
+                }
             }
-            Kind::Attach { owner, lease_secs } => {
-                return ClientMessage::Attach { lease: lease_secs, owner, key };
+            Kind::Attach { owner, lease_secs: lease, .. } => {
+                ClientMessage::Attach { lease, owner, key }.into()
             }
-            Kind::Renew { token, lease_secs } => {
-                return ClientMessage::Renew { lease: lease_secs, token, key };
+            Kind::Extend { owner, limit, .. } => {
+                RequestFrame::ExtendWait { wait: self.wait_secs(now), owner, limit, key }
             }
-            Kind::Verify { owner, .. } => ClientFrame::Verify { owner, key },
-            Kind::Place { owner } => ClientFrame::Place { owner, key },
-            Kind::Release { token } => ClientFrame::Release { token, key },
-        };
-        frame.into()
+            Kind::Renew { token, lease_secs: lease } => ClientMessage::Renew { lease, token, key }.into(),
+            Kind::Verify { owner, .. } => ClientFrame::Verify { owner, key }.into(),
+            Kind::Place { owner } => ClientFrame::Place { owner, key }.into(),
+            Kind::Release { token } => ClientFrame::Release { token, key }.into(),
+            Kind::Declare { token } => {
+                RequestFrame::Declare { token, key, value: Value::new(key, self.value.as_deref()?).ok()? }
+            }
+            Kind::Observe { id, wait_secs: wait, seen } => RequestFrame::Observe { wait, id, seen, key },
+        })
     }
 
     /// A conservative lease expiry for a grant or renewal whose request was sent at `sent_at`. The
@@ -128,7 +218,12 @@ impl Request {
         let (since, lease_secs) = match self.kind {
             Kind::Acquire { lease_secs, .. } | Kind::Attach { lease_secs, .. } => (sent_at, lease_secs),
             Kind::Verify { lease_secs, sent_at, .. } => (sent_at, lease_secs),
-            Kind::Renew { .. } | Kind::Place { .. } | Kind::Release { .. } => (sent_at, 0),
+            Kind::Renew { .. }
+            | Kind::Extend { .. }
+            | Kind::Place { .. }
+            | Kind::Release { .. }
+            | Kind::Declare { .. }
+            | Kind::Observe { .. } => (sent_at, 0),
         };
         let ms = if ends_ms == 0 { lease_secs as u64 * 1000 } else { ends_ms as u64 };
         since.saturating_add(ms * (MILLISECOND / 1000 * USABLE_LEASE_PER_MILLE))
@@ -144,6 +239,8 @@ pub(crate) enum Outcome {
         token: u64,
         /// On the clock of the session.
         ends_at: u64,
+        /// `None` for an exclusive grant.
+        share: Option<Share>,
     },
     /// The wait timed out.
     TimedOut,
@@ -167,6 +264,12 @@ pub(crate) enum Outcome {
     Released,
     /// Not held under that token.
     NotHeld,
+    /// The value is committed.
+    Declared,
+    /// The state of the key.
+    Observed(KeyStatus),
+    /// The server rejected the request, which changed nothing.
+    Rejected(RejectCode),
     /// The waiter must reattach to the leader.
     Elsewhere,
     /// The server does not know the acquire, though it may still be in flight.
@@ -199,7 +302,7 @@ pub(crate) trait Reply {
     /// called again with the late response.
     fn notify(&mut self, request: &Request, outcome: Outcome);
 
-    /// Called before the outcome if a sent release or renewal has had no response for a second.
+    /// Called before the outcome if a sent request with a token has had no response for a second.
     fn stalled(&mut self) {}
 
     /// Called if the session closes while it expects the response to an abandoned request.

@@ -1,6 +1,6 @@
 //! Matches server frames to pending requests.
 
-use ticketing_protocol::{ServerFrame, ServerMessage};
+use ticketing_protocol::{ResponseFrame, ServerFrame, ServerMessage};
 
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
@@ -8,6 +8,8 @@ use super::pending::{Cutoff, Sent, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use super::state::SessionState;
 use crate::connection_error::ConnectionError;
+use crate::key_status::{KeyStatus, Leader};
+use crate::share::Share;
 
 const fn is_attach(kind: Kind) -> bool {
     matches!(kind, Kind::Attach { .. })
@@ -24,8 +26,54 @@ const fn is_renewal(kind: Kind) -> bool {
 impl<R: Reply> SessionState<R> {
     /// # Errors
     /// A fatal error; the session must be closed.
-    pub(super) fn handle_message(&mut self, message: ServerMessage<'_>) -> Result<(), ConnectionError> {
+    pub(super) fn handle_frame(&mut self, frame: ResponseFrame<'_>) -> Result<(), ConnectionError> {
         let after_busy = std::mem::take(&mut self.after_busy);
+        match frame {
+            ResponseFrame::Message(message) => self.handle_message(message, after_busy),
+            ResponseFrame::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
+                self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key.as_str())
+            }
+            ResponseFrame::WaitExtended { owner, position, waiters, key } => {
+                self.wait_extended(owner, position, waiters, key.as_str())
+            }
+            ResponseFrame::Rejected { op, code, id, key } => {
+                let correlation_key = match op {
+                    b'D' | b'K' | b'R' => CorrelationKey::Token(id),
+                    b'P' => CorrelationKey::Place(id),
+                    b'X' => CorrelationKey::Extend(id),
+                    _ => CorrelationKey::Owner(id),
+                };
+                let has_op = |kind: Kind| kind.op() == op;
+                self.complete(correlation_key, key.as_str(), "F", has_op, |_, _| Outcome::Rejected(code))
+            }
+            ResponseFrame::Declared { token, key } => {
+                let declares = |kind| matches!(kind, Kind::Declare { .. });
+                self.complete(CorrelationKey::Token(token), key.as_str(), "D", declares, |_, _| {
+                    Outcome::Declared
+                })
+            }
+            ResponseFrame::Observed { id, token, holders, waiters, key, value } => {
+                let value = value.map(|value| value.as_str().to_owned()).unwrap_or_default();
+                let status =
+                    KeyStatus { leader: (token != 0).then_some(Leader { value, token }), holders, waiters };
+                let observes = |kind| matches!(kind, Kind::Observe { .. });
+                self.complete(CorrelationKey::Owner(id), key.as_str(), "O", observes, |_, _| {
+                    Outcome::Observed(status)
+                })
+            }
+            ResponseFrame::Revoked { token } => {
+                self.revoked.push(token);
+                Ok(())
+            }
+            _ => Err(ConnectionError::Unsolicited("a frame of an unknown extension")),
+        }
+    }
+
+    fn handle_message(
+        &mut self,
+        message: ServerMessage<'_>,
+        after_busy: bool,
+    ) -> Result<(), ConnectionError> {
         let frame = match message {
             ServerMessage::Frame(frame) => frame,
             ServerMessage::Elsewhere { owner, key } => {
@@ -43,9 +91,9 @@ impl<R: Reply> SessionState<R> {
             }
         };
         match frame {
-            ServerFrame::Granted { token, owner, key } => self.granted(token, owner, 0, key.as_str()),
+            ServerFrame::Granted { token, owner, key } => self.granted(token, owner, 0, None, key.as_str()),
             ServerFrame::GrantedUntil { token, owner, ends_ms, key } => {
-                self.granted(token, owner, ends_ms, key.as_str())
+                self.granted(token, owner, ends_ms, None, key.as_str())
             }
             ServerFrame::TimedOut { owner, key } => {
                 self.complete(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| {
@@ -99,21 +147,54 @@ impl<R: Reply> SessionState<R> {
         }
     }
 
-    fn granted(&mut self, token: u64, owner: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
+    fn granted(
+        &mut self,
+        token: u64,
+        owner: u64,
+        ends_ms: u32,
+        share: Option<Share>,
+        key: &str,
+    ) -> Result<(), ConnectionError> {
         self.complete(
             CorrelationKey::Owner(owner),
             key,
             "a grant",
             |_| true,
-            |request, sent| Outcome::Granted { token, ends_at: request.ends_at(sent.at, ends_ms) },
+            |request, sent| Outcome::Granted { token, ends_at: request.ends_at(sent.origin, ends_ms), share },
         )
+    }
+
+    /// Extensions are answered in order. If one found the waiter, the server measures the lease from its
+    /// receipt, so the client may measure it from when it was sent. Otherwise it may have crossed the grant,
+    /// which is still measured from the previous origin.
+    fn wait_extended(
+        &mut self,
+        owner: u64,
+        place: u32,
+        waiters: u32,
+        key: &str,
+    ) -> Result<(), ConnectionError> {
+        let oldest = self.requests.oldest_sent(CorrelationKey::Extend(owner), key, |_| true);
+        let Some((mut slot, extension)) = oldest.and_then(|(index, sent)| Some((self.take(index)?, sent)))
+        else {
+            return Err(ConnectionError::Unsolicited("X"));
+        };
+        if place > 0
+            && let Some(index) = self.requests.find_sent(CorrelationKey::Owner(owner), key, waits)
+            && let Some(State::Sent(acquire)) = self.requests.get_mut(index).map(|slot| &mut slot.state)
+        {
+            acquire.origin = acquire.origin.max(extension.at);
+            acquire.wait_ends_at = acquire.wait_ends_at.max(extension.wait_ends_at);
+        }
+        slot.notify(Outcome::Place { place, waiters });
+        Ok(())
     }
 
     /// Renewals of a token are answered in order, but an `M` does not say which response it replaces.
     /// This response may thus belong to the oldest pending renewal, so the lease is measured from that
     /// one. The result goes to the caller that is still waiting.
     fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
-        let first = self.requests.first_renewal(token, key);
+        let first = self.requests.oldest_sent(CorrelationKey::Token(token), key, is_renewal);
         let awaited = self.requests.find_sent(CorrelationKey::Token(token), key, is_renewal);
         let (Some((first, since)), Some(awaited)) = (first, awaited) else {
             return Err(ConnectionError::Unsolicited("K"));
@@ -153,7 +234,7 @@ impl<R: Reply> SessionState<R> {
         Ok(())
     }
 
-    /// Reroutes the renewals, releases and verifies that this server will not answer. All are safe to
+    /// Reroutes the verifies and the requests with a token that this server will not answer. All are safe to
     /// retry. Tombstones remain to match late responses.
     pub(super) fn redirect_outstanding(&mut self, now: u64) {
         if !self.redirects.start_grace(now) {
@@ -161,10 +242,8 @@ impl<R: Reply> SessionState<R> {
         }
         let is_outstanding = |&index: &usize| {
             self.requests.get(index).is_some_and(|slot| {
-                let needs_leader = matches!(
-                    slot.request.kind,
-                    Kind::Renew { .. } | Kind::Release { .. } | Kind::Verify { .. }
-                );
+                let needs_leader =
+                    slot.request.kind.has_token() || matches!(slot.request.kind, Kind::Verify { .. });
                 needs_leader && slot.sent().is_some_and(|sent| sent.outstanding)
             })
         };

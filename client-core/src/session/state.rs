@@ -14,7 +14,11 @@ use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredRe
 use crate::clock::{MILLISECOND, SECOND};
 
 /// How long after its wait an unanswered acquire is considered lost.
-const RESPONSE_GRACE_SECS: u16 = 5;
+const RESPONSE_GRACE: u64 = 5 * SECOND;
+
+/// How often the wait of an `S` acquire is extended. Each extension asks for up to 255 s, so several can be
+/// missed. It also bounds the drift margin of the grant, which is measured from the last one.
+const EXTEND_INTERVAL: u64 = 60 * SECOND;
 
 /// How far the wait on the wire may exceed the caller's deadline without needing a cancel.
 const CUTOFF_TOLERANCE: u64 = 100 * MILLISECOND;
@@ -40,6 +44,8 @@ pub(super) struct SessionState<R> {
     /// Whether the last frame of this read was a `B`.
     pub(super) after_busy: bool,
     pub(super) redirects: Redirects,
+    /// The tokens of revocation notices, until they are taken.
+    pub(super) revoked: Vec<u64>,
 }
 
 /// Appends the frame of an entry, or nothing if the entry is stale.
@@ -62,7 +68,11 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
             ClientFrame::Cancel { owner, key }.encode(out);
         }
         (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack, _) => {}
-        (Entry::Request { .. }, _) => slot.request.message(key, now).encode(out),
+        (Entry::Request { .. }, _) => {
+            if let Some(frame) = slot.request.frame(key, now) {
+                frame.encode(out);
+            }
+        }
     }
 }
 
@@ -78,7 +88,7 @@ impl<R: Reply> SessionState<R> {
         }
         // Neither owner 0 nor token 0 is ever in use.
         let kind = if self.extension { Kind::Place { owner: 0 } } else { Kind::Release { token: 0 } };
-        let (index, serial) = self.requests.insert(Request { key, kind, until: u64::MAX }, None);
+        let (index, serial) = self.requests.insert(Request::new(key, kind, u64::MAX), None);
         self.outbox.push_first(Entry::Request { index, serial });
         1
     }
@@ -102,21 +112,46 @@ impl<R: Reply> SessionState<R> {
         }
         let Some(slot) = self.requests.get_mut(index) else { return };
         let wait_secs = slot.request.wait_secs(at);
-        let wire_end = at.saturating_add(u64::from(wait_secs) * SECOND);
-        let late = wire_end > slot.request.until.saturating_add(CUTOFF_TOLERANCE);
-        let acquire = slot.is_acquire();
+        let wait_ends_at = at.saturating_add(u64::from(wait_secs) * SECOND);
+        let (kind, until, acquire) = (slot.request.kind, slot.request.until, slot.is_acquire());
+        let is_extensible = kind.extensible().is_some();
         // Only the server knows when the wait of an attach expires.
-        let late = late || matches!(slot.request.kind, Kind::Attach { .. });
+        let late = wait_ends_at > until.saturating_add(CUTOFF_TOLERANCE)
+            || is_extensible
+            || matches!(kind, Kind::Attach { .. });
         let cutoff =
             if acquire && wait_secs > 0 && late && self.extension { Cutoff::Due } else { Cutoff::No };
-        let awaited = slot.has_caller();
-        slot.state =
-            State::Sent(Sent { at, wait_secs, awaited, outstanding: true, cutoff, cancelled: false });
+        slot.state = State::Sent(Sent {
+            at,
+            origin: at,
+            wait_ends_at,
+            awaited: slot.has_caller(),
+            outstanding: true,
+            cutoff,
+            cancelled: false,
+        });
         self.outstanding += 1;
         self.keepalive.pending(at, true);
         if acquire && cutoff == Cutoff::No {
-            self.arm(index, at, overdue_at(at, wait_secs));
+            self.arm(index, at, overdue_at(wait_ends_at));
+        } else if is_extensible {
+            self.arm(index, at, at.saturating_add(EXTEND_INTERVAL).min(until));
         }
+    }
+
+    /// Queues an extension of the wait of an `S` acquire, unless one is pending. It repeats the limit if
+    /// `has_moved`, because a new leader knows only the original one.
+    pub(super) fn extend_wait(&mut self, index: usize, has_moved: bool) {
+        let Some(Slot { request, .. }) = self.requests.get(index) else { return };
+        let Some((owner, limit)) = request.kind.extensible() else { return };
+        if self.requests.has_own(CorrelationKey::Extend(owner)) {
+            return;
+        }
+        let limit = if has_moved && limit > 1 { limit } else { 0 };
+        let kind = Kind::Extend { owner, wait_secs: u8::MAX, limit };
+        let extension = Request::new(Arc::clone(&request.key), kind, request.until);
+        let (index, serial) = self.requests.insert(extension, None);
+        self.outbox.push(Entry::Request { index, serial });
     }
 
     /// Handles the expiry of a request's timer.
@@ -133,11 +168,16 @@ impl<R: Reply> SessionState<R> {
         }
         match &mut slot.state {
             State::Queued => self.unsent(index),
-            State::Sent(sent) if sent.cutoff == Cutoff::Due => {
+            State::Sent(sent) if sent.cutoff == Cutoff::Due && now >= until => {
                 sent.cutoff = Cutoff::Done;
-                let (at, wait_secs) = (sent.at, sent.wait_secs);
+                let (origin, overdue_at) = (sent.origin, overdue_at(sent.wait_ends_at));
                 self.cancel(index);
-                self.arm(index, at, overdue_at(at, wait_secs));
+                self.arm(index, origin, overdue_at);
+            }
+            State::Sent(sent) if sent.cutoff == Cutoff::Due && now < overdue_at(sent.wait_ends_at) => {
+                let next = now.saturating_add(EXTEND_INTERVAL).min(overdue_at(sent.wait_ends_at));
+                self.extend_wait(index, false);
+                self.arm(index, now, next.min(until));
             }
             State::Sent(sent) => {
                 let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Overdue };
@@ -158,13 +198,13 @@ impl<R: Reply> SessionState<R> {
         }
     }
 
-    /// Queues a cancel that removes an acquire from the server's queue.
+    /// Queues a cancel that removes an acquire from the server's queue, or ends a long poll.
     pub(super) fn cancel(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
-        let acquire = slot.is_acquire();
+        let waits = slot.is_acquire() || matches!(slot.request.kind, Kind::Observe { .. });
         if let State::Sent(sent) = &mut slot.state
             && self.extension
-            && acquire
+            && waits
             && !sent.cancelled
         {
             sent.cancelled = true;
@@ -175,7 +215,7 @@ impl<R: Reply> SessionState<R> {
     /// Completes a request that was never sent.
     pub(super) fn unsent(&mut self, index: usize) {
         if let Some(mut slot) = self.take(index) {
-            if !slot.has_caller() {
+            if !slot.has_caller() && !matches!(slot.request.kind, Kind::Extend { .. }) {
                 self.keepalive.abort_probe();
             }
             slot.notify(Outcome::Unsent);
@@ -222,8 +262,8 @@ impl<R: Reply> SessionState<R> {
 }
 
 /// When a sent acquire is considered lost.
-fn overdue_at(at: u64, wait_secs: u8) -> u64 {
-    at.saturating_add(u64::from(u16::from(wait_secs) + RESPONSE_GRACE_SECS) * SECOND)
+const fn overdue_at(wait_ends_at: u64) -> u64 {
+    wait_ends_at.saturating_add(RESPONSE_GRACE)
 }
 
 /// Whether the entry's request is still pending.

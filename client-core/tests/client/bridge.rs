@@ -150,7 +150,7 @@ fn racing_cancellations_complete_each_call_once_and_leak_nothing() {
 fn a_cancelled_release_continues() {
     let (server, client) = start();
     let ticket = handle(acquire(&client, "a").run());
-    let grant = handle(acquire(&client, "b").run()).detach().unwrap().remove(0);
+    let grant = handle(acquire(&client, "b").run()).detach().unwrap().remove(0).grant;
     let (queue, mut batch) = (Queue::new(), Batch::default());
     // Cancelled before the client thread has seen them.
     batch.submit_to(ticket.release(), &queue, 0).cancel();

@@ -50,7 +50,7 @@ async fn invalid_input_is_rejected_before_anything_is_sent() {
     }
     let endless = std::iter::repeat("a");
     assert!(broker.acquire_all(endless, secs(60), secs(60)).await.unwrap_err().is_invalid_input());
-    for (wait, lease) in [(256, 60), (60, 0), (60, 251)] {
+    for (wait, lease) in [(86_401, 60), (60, 0), (60, 251)] {
         let error = broker.acquire_all(PAIR, secs(wait), secs(lease)).await.unwrap_err();
         assert!(error.is_invalid_input(), "{error:?}");
     }

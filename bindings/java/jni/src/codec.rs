@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use ticketing::bridge::{ErrorCode, ErrorInfo, seconds};
-use ticketing::{ConnectionStatus, Domain, Grant};
+use ticketing::{ConnectionStatus, Domain, ExtendedGrant, Grant};
 
 pub(crate) type Result<T> = std::result::Result<T, ErrorInfo>;
 
@@ -174,6 +174,12 @@ impl<T: Encode> Encode for Vec<T> {
 impl Encode for Grant {
     fn encode(self, reply: Reply) -> Reply {
         reply.put(self.key.as_str()).put(self.token).put(self.owner).put(self.domain).put(self.remaining)
+    }
+}
+
+impl Encode for ExtendedGrant {
+    fn encode(self, reply: Reply) -> Reply {
+        self.grant.encode(reply)
     }
 }
 

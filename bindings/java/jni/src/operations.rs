@@ -106,7 +106,7 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),
         Output::Lost(loss) => put_error(reply, &loss),
         Output::Done | Output::NotAcquired => reply,
-        _ => return Err(malformed("output")),
+        Output::Status(_) | _ => return Err(malformed("output")),
     })
 }
 

@@ -1,5 +1,6 @@
 //! The operations that complete through the queue.
 
+use ticketing::Grant;
 use ticketing::bridge::{AcquireArgs, Client, ErrorInfo, Request, Table, seconds};
 
 use crate::codec::{Args, Decode, Result, malformed};
@@ -11,8 +12,8 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     Ok(match args.get::<String>("request")?.as_str() {
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),
-        "adopt" => client(args)?.adopt(args.get("grant")?, args.get("lease")?),
-        "adopt_all" => client(args)?.adopt_all(args.get("grant")?, args.get("lease")?),
+        "adopt" => client(args)?.adopt(args.get::<Grant>("grant")?, args.get("lease")?),
+        "adopt_all" => client(args)?.adopt_all(args.get::<Vec<Grant>>("grant")?, args.get("lease")?),
         "release_token" => client(args)?.release(args.get("key")?, args.get("token")?),
         "wait_ready" => client(args)?.wait_ready(args.get("timeout")?),
         "close" => client(args)?.close(),

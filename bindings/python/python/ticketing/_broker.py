@@ -86,7 +86,7 @@ class TicketBroker:
     ) -> Acquire:
         """Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
 
-        `wait` is 0 to 255 s, where 0 is a single attempt that never queues. `lease` is
+        `wait` is 0 to 24 h, where 0 is a single attempt that never queues. `lease` is
         1 to 250 s. Fractions of a second are rounded up. A grant with less than
         `min_remaining` of its lease left is released immediately. The lock is not
         re-entrant: its holder queues like any other caller.

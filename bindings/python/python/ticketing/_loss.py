@@ -42,7 +42,8 @@ class LossSource:
         - `time_limit`: the duration passed to `keep` has elapsed
         - `renewal_rejected`: the server declined a renewal, usually because of its `--max-hold`
         - `renewal_unconfirmed`: the server was unreachable, or this process was paused
-        - `not_held`: the server no longer has this grant, for example after a forced release
+        - `not_held`: the server no longer has this grant
+        - `revoked`: an operator released the lock by force
         - `closed`: the client was closed
         - `forked`: this is a forked child, and the lock belongs to the parent
         """

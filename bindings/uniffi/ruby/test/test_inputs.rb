@@ -61,7 +61,7 @@ class InputsTest < Minitest::Test
 
   def test_times
     [251, -1, Float::NAN].each { |secs| assert_invalid { @broker.acquire('k', hold_at_least: secs) } }
-    [256, 1e300, 10**400, -1, -0.001, Float::NAN, Float::INFINITY, -Float::INFINITY].each do |wait|
+    [86_401, 1e300, 10**400, -1, -0.001, Float::NAN, Float::INFINITY, -Float::INFINITY].each do |wait|
       assert_invalid { @broker.acquire('k', wait: wait) }
     end
     [0, 0.0, 251, 250.5, 1e300, -1, Float::NAN, Float::INFINITY].each do |lease|

@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 
 use ticketing_protocol::handshake::Domain;
-use ticketing_protocol::limits::MAX_KEY_BYTES;
+use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 
 use super::dialect::Dialect;
 use super::error::InvalidInput;
-use crate::{Grant, Ticket, Tickets};
+use crate::{ExtendedGrant, Grant, Share, Ticket, Tickets, key_for};
 
 /// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
     /// The lock key.
     pub key: &'a str,
-    /// The fencing token.
+    /// The fencing token, or the generation of a share.
     pub token: u64,
     /// The fencing domain, if the server reported one.
     pub domain: Option<Domain>,
@@ -22,7 +22,7 @@ pub struct Claim<'a> {
 
 impl<'a> From<&'a Ticket> for Claim<'a> {
     fn from(ticket: &'a Ticket) -> Self {
-        Self { key: ticket.key(), token: ticket.token(), domain: ticket.domain() }
+        Self { key: ticket.key(), token: ticket.generation(), domain: ticket.domain() }
     }
 }
 
@@ -34,22 +34,70 @@ impl<'a> From<&'a Grant> for Claim<'a> {
 
 /// The locks that protect one write.
 ///
-/// Converts from anything that converts to a [`Claim`], from [`Tickets`] and from a list of [`Grant`]s. For
-/// any other combination, `collect` an iterator.
+/// Converts from anything that converts to a [`Claim`], from [`Tickets`], from an [`ExtendedGrant`], and from a
+/// list of either kind of grant. For any other combination of claims, `collect` an iterator.
+///
+/// A [`Claim`] has no slot, so a shared [`Ticket`] is checked only by its generation. To also fence the permits
+/// of a semaphore against each other, pass [`&ticket.to_grant()`](Ticket::to_grant).
 #[derive(Clone, Debug, Default)]
-pub struct Claims(Vec<(String, u64, Option<Domain>)>);
+pub struct Claims(Vec<OwnedClaim>);
 
-/// A validated claim.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
+struct OwnedClaim {
+    key: String,
+    token: u64,
+    domain: Option<Domain>,
+    share: Option<Share>,
+}
+
+impl From<ExtendedGrant> for OwnedClaim {
+    fn from(ExtendedGrant { grant: Grant { key, token, domain, .. }, share }: ExtendedGrant) -> Self {
+        Self { key, token, domain, share }
+    }
+}
+
+/// The check of one row of the fence table.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
+    /// The key of the row.
+    pub(super) row: String,
     pub(super) key: String,
     pub(super) token: u64,
     pub(super) domain: Domain,
+    /// Whether `token` is a generation, which concurrent holders also present.
+    pub(super) is_shared: bool,
+}
+
+impl OwnedClaim {
+    /// Appends the rows to check. A share presents its generation to the row of its key, which orders it with
+    /// exclusive holders. A permit also presents its token to the row of its slot.
+    fn add_rows(self, dialect: Dialect, locks: &mut Vec<Lock>) -> Result<(), InvalidInput> {
+        let Self { key, token, domain, share } = self;
+        let domain = match domain {
+            _ if !(1..=MAX_KEY_BYTES).contains(&key.len()) => return Err(InvalidInput::Key(key)),
+            _ if dialect == Dialect::Postgres && key.contains('\0') => {
+                return Err(InvalidInput::NulInKey(key));
+            }
+            None => return Err(InvalidInput::NoDomain(key)),
+            Some(domain) => domain,
+        };
+        let mut lock = Lock { row: key.clone(), key, token, domain, is_shared: false };
+        if let Some(Share { generation, slot, limit }) = share {
+            if limit < UNLIMITED_HOLDERS {
+                // The spaces make `key_for` append a hash, so the result fits the column for every key.
+                locks.push(Lock { row: key_for(format!("{} slot {slot}", lock.key)), ..lock.clone() });
+            }
+            (lock.token, lock.is_shared) = (generation, true);
+        }
+        locks.push(lock);
+        Ok(())
+    }
 }
 
 impl Claims {
     /// Parses the input of a binding. Each of `locks` is a key, a decimal token and a hexadecimal domain.
-    /// Each of `grants` is the JSON text of a [`Grant`] or of an array of grants.
+    /// Each of `grants` is the JSON text of an [`ExtendedGrant`] or of an array of them. Only that form
+    /// carries a share.
     ///
     /// # Errors
     /// A malformed token, domain or grant.
@@ -60,26 +108,27 @@ impl Claims {
         let mut claims = Vec::new();
         for (key, token, domain) in locks {
             let token = token.parse().map_err(|_| InvalidInput::Token(token))?;
-            claims.push((key, token, domain.map(parse_domain).transpose()?));
+            claims.push(OwnedClaim {
+                key,
+                token,
+                domain: domain.map(parse_domain).transpose()?,
+                share: None,
+            });
         }
         for json in grants {
-            let list = Grant::list_from_json(&json).map_err(|error| InvalidInput::Json(error.to_string()))?;
-            claims.extend(list.into_iter().map(|grant| (grant.key, grant.token, grant.domain)));
+            let list = ExtendedGrant::list_from_json(&json)
+                .map_err(|error| InvalidInput::Json(error.to_string()))?;
+            claims.extend(list.into_iter().map(OwnedClaim::from));
         }
         Ok(Self(claims))
     }
 
     /// Validates the claims, and sorts them by key so that all writers lock the rows in the same order.
     pub(super) fn into_locks(self, dialect: Dialect) -> Result<Vec<Lock>, InvalidInput> {
-        let validate = |(key, token, domain): (String, u64, Option<Domain>)| match domain {
-            _ if !(1..=MAX_KEY_BYTES).contains(&key.len()) => Err(InvalidInput::Key(key)),
-            _ if dialect == Dialect::Postgres && key.contains('\0') => Err(InvalidInput::NulInKey(key)),
-            None => Err(InvalidInput::NoDomain(key)),
-            Some(domain) => Ok(Lock { key, token, domain }),
-        };
-        let mut locks = self.0.into_iter().map(validate).collect::<Result<Vec<_>, _>>()?;
+        let mut locks = Vec::new();
+        self.0.into_iter().try_for_each(|claim| claim.add_rows(dialect, &mut locks))?;
         // Of two tokens for one key, the greater goes first. In ascending order the stale one would pass.
-        locks.sort_by(|a, b| (&a.key, Reverse(a.token)).cmp(&(&b.key, Reverse(b.token))));
+        locks.sort_by(|a, b| (&a.row, Reverse(a.token)).cmp(&(&b.row, Reverse(b.token))));
         locks.dedup();
         if locks.is_empty() { Err(InvalidInput::NoLocks) } else { Ok(locks) }
     }
@@ -92,7 +141,8 @@ fn parse_domain(text: String) -> Result<Domain, InvalidInput> {
 
 impl<'a, T: Into<Claim<'a>>> FromIterator<T> for Claims {
     fn from_iter<I: IntoIterator<Item = T>>(claims: I) -> Self {
-        let owned = |Claim { key, token, domain }| (key.to_owned(), token, domain);
+        let owned =
+            |Claim { key, token, domain }| OwnedClaim { key: key.to_owned(), token, domain, share: None };
         Self(claims.into_iter().map(Into::into).map(owned).collect())
     }
 }
@@ -105,8 +155,19 @@ impl<'a, T: Into<Claim<'a>>> From<T> for Claims {
 
 impl From<&Tickets> for Claims {
     fn from(tickets: &Tickets) -> Self {
-        let domain = tickets.domain();
-        tickets.tokens().map(|(key, token)| Claim { key, token, domain }).collect()
+        Self(tickets.each().iter().map(|ticket| ticket.to_grant().into()).collect())
+    }
+}
+
+impl From<&ExtendedGrant> for Claims {
+    fn from(grant: &ExtendedGrant) -> Self {
+        std::slice::from_ref(grant).into()
+    }
+}
+
+impl From<&[ExtendedGrant]> for Claims {
+    fn from(grants: &[ExtendedGrant]) -> Self {
+        Self(grants.iter().cloned().map(OwnedClaim::from).collect())
     }
 }
 

@@ -101,6 +101,11 @@ pub(super) struct Sql {
     pub(super) upsert: &'static str,
     /// Returns the stored domain and token. `None` if `upsert` returns them.
     pub(super) select: Option<&'static str>,
+    /// Takes a shared lock on the key's row and returns it, but only if it already has the token. Holders of
+    /// one generation then do not wait for each other. A row that needs the upsert must stay unlocked, or two
+    /// holders would deadlock upgrading their locks. That rules out MySQL, which locks every row that it
+    /// examines. SQLite has only one writer anyway.
+    pub(super) select_shared: Option<&'static str>,
 }
 
 const POSTGRES: Sql = Sql {
@@ -129,6 +134,11 @@ ON CONFLICT (lock_key) DO UPDATE
    SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END
 RETURNING fence.domain AS domain, CAST(fence.token AS text) AS token, CAST(txid_current() AS text) AS tx",
     select: None,
+    select_shared: Some(
+        "\
+SELECT domain AS domain, CAST(token AS text) AS token, CAST(txid_current() AS text) AS tx
+  FROM ticketing_fence WHERE lock_key = :key AND token = CAST(CAST(:token AS text) AS numeric) FOR SHARE",
+    ),
 };
 
 const MYSQL: Sql = Sql {
@@ -162,6 +172,7 @@ ON DUPLICATE KEY UPDATE token = IF(domain = :domain, GREATEST(token, CAST(:token
     select: Some("\
 SELECT domain AS domain, CAST(token AS CHAR) AS token, NULL AS tx
   FROM ticketing_fence WHERE lock_key = :key FOR UPDATE"),
+    select_shared: None,
 };
 
 const SQLITE: Sql = Sql {
@@ -190,4 +201,5 @@ ON CONFLICT (lock_key) DO UPDATE
         "\
 SELECT domain AS domain, token AS token, NULL AS tx FROM ticketing_fence WHERE lock_key = :key",
     ),
+    select_shared: None,
 };

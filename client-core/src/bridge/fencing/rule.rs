@@ -39,7 +39,7 @@ pub struct Fence {
     dialect: Dialect,
     placeholder: Placeholder,
     table: Table,
-    /// In key order. Never empty.
+    /// In the order of their rows. Never empty.
     locks: Vec<Lock>,
     /// The transaction ID that the table inspection returned, if it ran first.
     transaction: Option<String>,
@@ -50,6 +50,7 @@ pub struct Fence {
 #[derive(Debug)]
 enum State {
     InspectFirst,
+    SelectShared(usize),
     Upsert(usize),
     Select(usize),
     /// The verdict of the rows, which stands only if the table is usable.
@@ -73,10 +74,12 @@ impl Fence {
         in_transaction: Option<bool>,
     ) -> Result<Self, InvalidInput> {
         let (locks, table) = (claims.into_locks(dialect)?, Table::new(table)?);
-        let state = if dialect.sql().inspect_first { State::InspectFirst } else { State::Upsert(0) };
-        let mut fence = Self { dialect, placeholder, table, locks, transaction: None, state };
+        let mut fence =
+            Self { dialect, placeholder, table, locks, transaction: None, state: State::InspectFirst };
         if in_transaction == Some(false) {
             fence.state = State::Finished(fence.reject(0, Reason::NoTransaction));
+        } else if !dialect.sql().inspect_first {
+            fence.state = fence.start(0);
         }
         Ok(fence)
     }
@@ -87,6 +90,7 @@ impl Fence {
         let sql = self.dialect.sql();
         match &self.state {
             State::InspectFirst | State::InspectLast(_) => self.execute(sql.inspect, 0, true),
+            State::SelectShared(index) => self.execute(sql.select_shared.unwrap_or_default(), *index, true),
             State::Upsert(index) => self.execute(sql.upsert, *index, sql.select.is_none()),
             State::Select(index) => self.execute(sql.select.unwrap_or_default(), *index, true),
             State::Finished(verdict) => verdict.clone(),
@@ -107,23 +111,30 @@ impl Fence {
         self.state = match (&self.state, row) {
             (State::Finished(_), _) => return,
             (State::InspectFirst | State::InspectLast(_), None) => State::Finished(Step::Fail),
-            (State::Upsert(_) | State::Select(_), None) => self.conclude(Step::Fail),
+            (State::SelectShared(_) | State::Upsert(_) | State::Select(_), None) => self.conclude(Step::Fail),
             (State::InspectFirst, Some(row)) => {
                 self.transaction = column(&row, 2).map(str::to_owned);
-                self.check_table(&row).map_or_else(State::Finished, |()| State::Upsert(0))
+                self.check_table(&row).map_or_else(State::Finished, |()| self.start(0))
             }
             (State::InspectLast(verdict), Some(row)) => {
                 State::Finished(self.check_table(&row).err().unwrap_or_else(|| verdict.clone()))
             }
+            (&State::SelectShared(index), Some(row)) if column(&row, 0).is_none() => State::Upsert(index),
             (&State::Upsert(index), Some(_)) if self.dialect.sql().select.is_some() => State::Select(index),
-            (&(State::Upsert(index) | State::Select(index)), Some(row)) => {
+            (&(State::SelectShared(index) | State::Upsert(index) | State::Select(index)), Some(row)) => {
                 match self.check_row(index, &row) {
-                    Ok(()) if index + 1 < self.locks.len() => State::Upsert(index + 1),
+                    Ok(()) if index + 1 < self.locks.len() => self.start(index + 1),
                     Ok(()) => self.conclude(Step::Accept),
                     Err(reason) => self.conclude(self.reject(index, reason)),
                 }
             }
         };
+    }
+
+    /// The first state of the check of a lock.
+    fn start(&self, index: usize) -> State {
+        let is_shared = self.locks[index].is_shared && self.dialect.sql().select_shared.is_some();
+        if is_shared { State::SelectShared(index) } else { State::Upsert(index) }
     }
 
     /// Defers a verdict until the table has been inspected. An unusable table invalidates an acceptance, and
@@ -133,10 +144,10 @@ impl Fence {
     }
 
     fn execute(&self, template: &str, index: usize, returns_row: bool) -> Step {
-        let Lock { key, token, domain } = &self.locks[index];
+        let Lock { row, token, domain, .. } = &self.locks[index];
         let text = |name, value| Parameter { name, value, is_binary: false };
         let parameters = [
-            Parameter { name: "key", value: key.clone(), is_binary: self.dialect == Dialect::MySql },
+            Parameter { name: "key", value: row.clone(), is_binary: self.dialect == Dialect::MySql },
             text("domain", domain.to_string()),
             // Zero-padded, so that text order matches numeric order.
             text("token", format!("{token:020}")),
@@ -170,7 +181,7 @@ impl Fence {
 
     /// Checks that the row holds the lock's domain and token after the upsert.
     fn check_row(&self, index: usize, row: &[Option<String>]) -> Result<(), Reason> {
-        let Lock { key, token, domain } = &self.locks[index];
+        let Lock { key, token, domain, .. } = &self.locks[index];
         // A pool or a connection in autocommit mode runs each statement in its own transaction.
         if column(row, 2) != self.transaction.as_deref() {
             return Err(Reason::NoTransaction);
@@ -195,6 +206,8 @@ fn column(row: &[Option<String>], index: usize) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use ticketing_protocol::handshake::Domain;
 
     use super::super::claims::Claim;
@@ -272,6 +285,60 @@ mod tests {
         for dialect in DIALECTS {
             let stale = Rejection { key: "b".into(), token: 7, reason: Reason::StaleToken { seen: 9 } };
             assert_eq!(run(dialect, &[("a", 1), ("b", 7), ("b", 9)]).1, Step::Reject(stale));
+        }
+    }
+
+    /// Presents a grant to a simulated table. Returns the verdict and the number of exclusive row locks.
+    fn present(dialect: Dialect, table: &mut HashMap<String, u64>, fields: &str) -> (Step, usize) {
+        let json = format!(r#"{{"key":"{}","domain":"{DOMAIN}",{fields}}}"#, "k".repeat(128));
+        let claims = Claims::parse([], [json]).unwrap();
+        let mut fence = Fence::new(dialect, Placeholder::Numbered, TABLE, claims, None).unwrap();
+        let mut upserts = 0;
+        while let Step::Execute(Statement { sql, parameters, returns_row }) = fence.step() {
+            let key = &parameters[0].value;
+            assert!(key.len() <= 128);
+            let token = parameters.iter().find(|it| it.name == "token").map(|it| it.value.parse().unwrap());
+            if sql.starts_with("INSERT") {
+                upserts += 1;
+                table.insert(key.clone(), token.max(table.get(key).copied()).unwrap());
+            }
+            fence.record(match table.get(key).copied() {
+                _ if key == TABLE => usable_table(dialect, None),
+                stored if !returns_row || sql.ends_with("FOR SHARE") && stored != token => DONE,
+                stored => row(&DOMAIN.to_string(), &stored.unwrap().to_string(), None),
+            });
+        }
+        (fence.step(), upserts)
+    }
+
+    #[test]
+    fn shares_are_fenced_by_generation_and_permits_also_by_slot() {
+        let share = |token, generation, slot, limit| {
+            format!(r#""token":{token},"generation":{generation},"slot":{slot},"limit":{limit}"#)
+        };
+        for dialect in DIALECTS {
+            let table = &mut HashMap::new();
+            // The grant, the token that makes it stale, and the upserts of an accepted grant on PostgreSQL.
+            for (fields, seen, postgres_upserts) in [
+                (share(11, 10, 1, 65_535), None, 1),
+                (share(10, 10, 0, 65_535), None, 0),
+                (r#""token":9"#.to_owned(), Some(10), 0),
+                (r#""token":12"#.to_owned(), None, 1),
+                (share(11, 10, 1, 65_535), Some(12), 0),
+                (share(15, 13, 0, 2), None, 2),
+                (share(14, 13, 1, 2), None, 1),
+                (share(13, 13, 0, 2), Some(15), 0),
+            ] {
+                match present(dialect, table, &fields) {
+                    (Step::Reject(rejection), _) => {
+                        assert_eq!((rejection.reason.seen(), rejection.key.len()), (seen, 128), "{fields}");
+                    }
+                    (step, upserts) => {
+                        assert_eq!((step, seen), (Step::Accept, None), "{fields}");
+                        assert!(dialect != Dialect::Postgres || upserts == postgres_upserts, "{fields}");
+                    }
+                }
+            }
         }
     }
 

@@ -1,7 +1,9 @@
 //! Session tests with a manual clock and simulated partial writes.
 
 mod disconnects;
+mod elections;
 mod keepalive;
+mod long_waits;
 mod outcomes;
 mod random;
 mod reattach;
@@ -13,7 +15,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ticketing_protocol::{
-    ClientFrame, ClientMessage, Decoder, Extensions, Key, ServerFrame, ServerMessage, ToServer,
+    ClientFrame, ClientMessage, Decoder, Extensions, Key, RequestFrame, Requests, ResponseFrame, ServerFrame,
+    ServerMessage,
 };
 
 use super::*;
@@ -44,7 +47,7 @@ struct Rig {
     outcomes: Outcomes,
     now: u64,
     /// Decodes the written bytes as a server would.
-    server: Decoder<ToServer>,
+    server: Decoder<Requests>,
 }
 
 impl Rig {
@@ -62,7 +65,7 @@ impl Rig {
     }
 
     fn submit(&mut self, id: u64, kind: Kind, until: u64) {
-        let request = Request { key: KEY.into(), kind, until };
+        let request = Request::new(KEY.into(), kind, until);
         self.session.submit(self.now, request, self.recorder(id));
     }
 
@@ -70,13 +73,26 @@ impl Rig {
     fn acquire(&mut self, owner: u64, wait_secs: u64) {
         let until = self.now + wait_secs.max(1) * SEC;
         let wait_secs = u8::try_from(wait_secs).unwrap();
-        self.submit(owner, Kind::Acquire { owner, wait_secs, lease_secs: 10 }, until);
+        self.submit(owner, Kind::Acquire { owner, wait_secs, lease_secs: 10, limit: None }, until);
     }
 
     /// Submits an attach with a 10 s lease.
     fn attach(&mut self, owner: u64, wait_secs: u64) {
         let until = self.now + wait_secs.max(1) * SEC;
-        self.submit(owner, Kind::Attach { owner, lease_secs: 10 }, until);
+        self.submit(owner, Kind::Attach { owner, lease_secs: 10, limit: None }, until);
+    }
+
+    /// Submits an `S` acquire with a 10 s lease.
+    fn acquire_with_limit(&mut self, owner: u64, wait_secs: u64, limit: u16) {
+        let until = self.now + wait_secs.max(1) * SEC;
+        let wait_secs = u8::try_from(wait_secs).unwrap_or(u8::MAX);
+        self.submit(owner, Kind::Acquire { owner, wait_secs, lease_secs: 10, limit: Some(limit) }, until);
+    }
+
+    /// Submits the attach of an `S` acquire with a 10 s lease.
+    fn attach_with_limit(&mut self, owner: u64, wait_secs: u64, limit: u16) {
+        let until = self.now + wait_secs.max(1) * SEC;
+        self.submit(owner, Kind::Attach { owner, lease_secs: 10, limit: Some(limit) }, until);
     }
 
     /// Submits a renewal with a 10 s lease.
@@ -108,7 +124,7 @@ impl Rig {
         self.write(usize::MAX)
     }
 
-    fn receive<'a>(&mut self, message: impl Into<ServerMessage<'a>>) -> Result<(), ConnectionError> {
+    fn receive<'a>(&mut self, message: impl Into<ResponseFrame<'a>>) -> Result<(), ConnectionError> {
         let mut bytes = Vec::new();
         message.into().encode(&mut bytes);
         self.session.read(self.now, &bytes)
@@ -134,7 +150,24 @@ impl Rig {
     fn show_outcome(&self, outcome: &Outcome) -> String {
         let ms = |at: u64| (at - START) / MILLISECOND;
         match outcome {
-            Outcome::Granted { token, ends_at } => format!("granted {token} ends {}", ms(*ends_at)),
+            Outcome::Granted { token, ends_at, share: None } => {
+                format!("granted {token} ends {}", ms(*ends_at))
+            }
+            Outcome::Granted { token, ends_at, share: Some(share) } => {
+                format!(
+                    "granted {token} ends {} generation {} slot {}/{}",
+                    ms(*ends_at),
+                    share.generation,
+                    share.slot,
+                    share.limit
+                )
+            }
+            Outcome::Declared => "declared".to_owned(),
+            Outcome::Observed(status) => {
+                let leader = status.leader.as_ref().map(|leader| (leader.token, &leader.value));
+                format!("observed {leader:?} {}+{}", status.holders, status.waiters)
+            }
+            Outcome::Rejected(code) => format!("rejected {}", code.0),
             Outcome::TimedOut => "timed out".to_owned(),
             Outcome::Busy => "busy".to_owned(),
             Outcome::Place { place, waiters } => format!("place {place}/{waiters}"),
@@ -161,7 +194,19 @@ fn key() -> Key<'static> {
     Key::new(KEY).unwrap()
 }
 
-fn show(message: ClientMessage<'_>) -> String {
+fn show(frame: RequestFrame<'_>) -> String {
+    let message = match frame {
+        RequestFrame::Message(message) => message,
+        RequestFrame::Acquire { wait, owner, limit, .. } => {
+            return format!("S {owner} wait {wait} limit {limit}");
+        }
+        RequestFrame::ExtendWait { wait, owner, limit, .. } => {
+            return format!("X {owner} wait {wait} limit {limit}");
+        }
+        RequestFrame::Declare { token, value, .. } => return format!("D {token} {value}"),
+        RequestFrame::Observe { wait, id, seen, .. } => return format!("O {id} wait {wait} seen {seen}"),
+        _ => unreachable!(),
+    };
     let frame = match message {
         ClientMessage::Frame(frame) => frame,
         ClientMessage::Attach { lease, owner, .. } => return format!("W {owner} lease {lease}"),
@@ -182,6 +227,10 @@ fn granted(owner: u64, token: u64) -> ServerFrame<'static> {
 
 fn granted_until(owner: u64, token: u64, ends_ms: u32) -> ServerFrame<'static> {
     ServerFrame::GrantedUntil { token, owner, ends_ms, key: key() }
+}
+
+fn extended(owner: u64, position: u32) -> ResponseFrame<'static> {
+    ResponseFrame::WaitExtended { owner, position, waiters: 9, key: key() }
 }
 
 fn busy(owner: u64) -> ServerFrame<'static> {

@@ -264,7 +264,7 @@ fn drain_cancels_waiters_and_allows_releases() {
 fn wire_wait_never_exceeds_the_requested_wait() {
     let mut rig = Rig::new(true);
     // The session read its clock slightly before the acquire started.
-    let kind = Kind::Acquire { owner: 1, wait_secs: 20, lease_secs: 10 };
+    let kind = Kind::Acquire { owner: 1, wait_secs: 20, lease_secs: 10, limit: None };
     rig.submit(1, kind, rig.now + 20 * SEC + MILLISECOND);
     let wait = rig.session.transmit(START)[1];
     assert_eq!(wait, 20);

@@ -40,6 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
 enum Open {
     Acquire(u64),
     Attach(u64),
+    Extension(u64),
     Renewal(u64),
     Release(u64),
     /// The session's own probe after a long silence.
@@ -51,7 +52,7 @@ proptest! {
 
     #[test]
     fn each_request_has_one_correct_outcome(
-        extensions in prop::sample::select(vec![Extensions::NONE, Extensions::FIRST, Extensions::PLACES, Extensions::ALL]),
+        extensions in prop::sample::select(vec![Extensions::NONE, Extensions::FIRST, Extensions::PLACES, Extensions::ALL, Extensions::SUPPORTED]),
         steps in prop::collection::vec(step(), 1..120),
     ) {
         let mut rig = Rig::with_extensions(extensions);
@@ -69,13 +70,21 @@ proptest! {
                     id += 1;
                     owners.push(id);
                     submitted.insert(id, false);
-                    rig.acquire(id, wait);
+                    if extensions.has(Extensions::SHARES) && id % 2 == 0 {
+                        rig.acquire_with_limit(id, wait * 100, 2);
+                    } else {
+                        rig.acquire(id, wait);
+                    }
                 }
                 Step::Attach { wait } if extensions.has(Extensions::PLACES) => {
                     id += 1;
                     owners.push(id);
                     submitted.insert(id, false);
-                    rig.attach(id, wait);
+                    if extensions.has(Extensions::SHARES) {
+                        rig.attach_with_limit(id, wait * 100, 2);
+                    } else {
+                        rig.attach(id, wait);
+                    }
                 }
                 Step::Renew if extensions.has(Extensions::RENEWALS) => {
                     id += 1;
@@ -103,34 +112,40 @@ proptest! {
                         rig.session.write_idle();
                     }
                     rig.server.feed(&bytes[..taken], |message| match message {
-                        ClientMessage::Attach { owner, .. } => {
+                        RequestFrame::Message(ClientMessage::Attach { owner, .. }) => {
                             *read.entry(owner).or_default() += 1;
                             open.push(Open::Attach(owner));
                         }
-                        ClientMessage::Frame(ClientFrame::Acquire { owner, .. }) => {
+                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. }))
+                        | RequestFrame::Acquire { owner, .. } => {
                             *read.entry(owner).or_default() += 1;
                             open.push(Open::Acquire(owner));
                         }
-                        ClientMessage::Frame(ClientFrame::Place { owner: 0, .. }) => open.push(Open::Probe),
-                        ClientMessage::Frame(ClientFrame::Release { token: 0, .. }) => open.push(Open::Release(0)),
-                        ClientMessage::Frame(ClientFrame::Release { token, .. }) => {
+                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Place { owner: 0, .. })) => open.push(Open::Probe),
+                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token: 0, .. })) => open.push(Open::Release(0)),
+                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token, .. })) => {
                             *read.entry(token).or_default() += 1;
                             open.push(Open::Release(token));
                         }
-                        ClientMessage::Frame(ClientFrame::Cancel { owner, .. }) => {
+                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Cancel { owner, .. })) => {
                             assert!(read.contains_key(&owner));
                         }
-                        ClientMessage::Renew { token, .. } => {
+                        RequestFrame::Message(ClientMessage::Renew { token, .. }) => {
                             *read.entry(token).or_default() += 1;
                             open.push(Open::Renewal(token));
                         }
-                        ClientMessage::Frame(ClientFrame::Place { .. } | ClientFrame::Verify { .. }) => {
-                            unreachable!()
+                        RequestFrame::ExtendWait { owner, .. } => open.push(Open::Extension(owner)),
+                        RequestFrame::Message(_) | RequestFrame::Declare { .. } | RequestFrame::Observe { .. } | _ => {
+                            unreachable!("{message:?}")
                         }
                     }).unwrap();
                 }
                 Step::Response(which, how) if !open.is_empty() => {
                     let message = match open.swap_remove(which.index(open.len())) {
+                        Open::Extension(owner) => {
+                            prop_assert!(rig.receive(extended(owner, u32::from(how % 2))).is_ok());
+                            continue;
+                        }
                         Open::Attach(owner) if how % 5 == 3 => ServerMessage::Elsewhere { owner, key: key() },
                         Open::Attach(owner) if how % 5 == 4 => ServerMessage::Unknown { owner, key: key() },
                         Open::Attach(owner) | Open::Acquire(owner) => ServerMessage::Frame(match how % 3 {

@@ -102,7 +102,7 @@ fn releases_of_one_lock_complete_in_order() {
 fn one_token_with_two_keys_is_two_requests() {
     let mut rig = Rig::new(true);
     rig.release(1, 9);
-    let request = Request { key: "other".into(), kind: Kind::Release { token: 9 }, until: START + 5 * SEC };
+    let request = Request::new("other".into(), Kind::Release { token: 9 }, START + 5 * SEC);
     rig.session.submit(rig.now, request, rig.recorder(2));
     rig.write_all();
     rig.receive(ServerFrame::NotHeld { token: 9, key: Key::new("other").unwrap() }).unwrap();

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use ticketing_protocol::handshake::{Domain, Greeting, Response};
 use ticketing_protocol::{
-    ClientFrame, ClientMessage, Decoder, Extensions, Key, ServerFrame, ServerMessage, ToServer,
+    ClientFrame, ClientMessage, Decoder, Extensions, Key, RequestFrame, Requests, ResponseFrame, ServerFrame,
+    ServerMessage,
 };
 use ticketing_test_support::free_addr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::{TIMEOUT, simulated, soon};
+use super::{TIMEOUT, secs, simulated, soon};
 
 pub(crate) const NONCE: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
@@ -26,6 +27,10 @@ pub(crate) enum Request {
     Verify { owner: u64, key: String },
     Attach { lease: u8, owner: u64, key: String },
     Renew { lease: u8, token: u64, key: String },
+    AcquireWithLimit { wait: u8, owner: u64, limit: u16 },
+    Extend { wait: u8, owner: u64, limit: u16 },
+    Declare { token: u64, value: String },
+    Observe { wait: u8, id: u64, seen: u64 },
 }
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -74,6 +79,12 @@ impl Intro {
     pub(crate) fn with_renewals(name: &str) -> Self {
         let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
         Self::offering(&greeting, Extensions::RENEWALS, name)
+    }
+
+    /// A leader with every extension.
+    pub(crate) fn complete(name: &str) -> Self {
+        let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
+        Self::offering(&greeting, Extensions::SUPPORTED, name)
     }
 
     fn offering(greeting: &Greeting<'_>, extensions: Extensions, leader: &str) -> Self {
@@ -142,7 +153,7 @@ impl Scripted {
 /// The server's end of one connection.
 pub(crate) struct Peer {
     stream: Box<dyn Stream>,
-    decoder: Decoder<ToServer>,
+    decoder: Decoder<Requests>,
     requests: VecDeque<Request>,
 }
 
@@ -166,7 +177,7 @@ impl Peer {
         peer
     }
 
-    pub(crate) async fn send<'a>(&mut self, message: impl Into<ServerMessage<'a>>) {
+    pub(crate) async fn send<'a>(&mut self, message: impl Into<ResponseFrame<'a>>) {
         let mut bytes = Vec::new();
         message.into().encode(&mut bytes);
         self.send_raw(&bytes).await;
@@ -211,6 +222,16 @@ impl Peer {
         }
     }
 
+    /// Returns the next request, however late, and sends keep-alives meanwhile.
+    pub(crate) async fn next_alive(&mut self) -> Request {
+        loop {
+            if let Ok(request) = tokio::time::timeout(secs(1), self.next_or_end()).await {
+                return request.expect("the client closed the connection");
+            }
+            self.send_raw(b"\n").await;
+        }
+    }
+
     pub(crate) async fn next(&mut self) -> Request {
         soon("a request", self.next_or_end()).await.expect("the client closed the connection")
     }
@@ -220,6 +241,14 @@ impl Peer {
         match self.next().await {
             Request::Acquire { owner, .. } => owner,
             other => panic!("expected an acquire, got {other:?}"),
+        }
+    }
+
+    /// Expects an `S` acquire with this limit and returns its owner.
+    pub(crate) async fn next_with_limit(&mut self, expected: u16) -> u64 {
+        match self.next().await {
+            Request::AcquireWithLimit { owner, limit, .. } if limit == expected => owner,
+            other => panic!("expected an acquire with limit {expected}, got {other:?}"),
         }
     }
 
@@ -253,7 +282,19 @@ impl Peer {
     }
 }
 
-fn to_request(message: ClientMessage<'_>) -> Request {
+fn to_request(frame: RequestFrame<'_>) -> Request {
+    let message = match frame {
+        RequestFrame::Message(message) => message,
+        RequestFrame::Acquire { wait, owner, limit, .. } => {
+            return Request::AcquireWithLimit { wait, owner, limit };
+        }
+        RequestFrame::ExtendWait { wait, owner, limit, .. } => return Request::Extend { wait, owner, limit },
+        RequestFrame::Declare { token, value, .. } => {
+            return Request::Declare { token, value: value.to_string() };
+        }
+        RequestFrame::Observe { wait, id, seen, .. } => return Request::Observe { wait, id, seen },
+        other => panic!("unknown request {other:?}"),
+    };
     let text = |key: Key<'_>| key.as_str().to_owned();
     let frame = match message {
         ClientMessage::Frame(frame) => frame,

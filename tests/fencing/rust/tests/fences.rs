@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use sqlx::{Acquire as _, AssertSqlSafe, MySqlPool, PgPool, SqlitePool};
 use ticketing::fencing::{self, Claim, FencingError};
-use ticketing::{Domain, Grant};
+use ticketing::{Domain, ExtendedGrant, Grant, Share};
 
 const DOMAIN: Domain = Domain([0x5a; 16]);
 const OTHER_DOMAIN: Domain = Domain([0xff; 16]);
@@ -21,6 +21,12 @@ fn grants(locks: &[(&str, u64)]) -> Vec<Grant> {
     let json =
         |(key, token): &(&str, u64)| format!(r#"{{"key":"{key}","token":"{token}","domain":"{DOMAIN}"}}"#);
     locks.iter().map(|lock| Grant::from_json(&json(lock)).unwrap()).collect()
+}
+
+fn permit(token: u64, generation: u64, slot: u16) -> ExtendedGrant {
+    let mut permit = ExtendedGrant::from(grants(&[("seat:12", token)]).remove(0));
+    permit.share = Some(Share::new(generation, slot, 4));
+    permit
 }
 
 /// The port that `tests/fencing/databases.py` printed for this database.
@@ -155,6 +161,19 @@ macro_rules! tests {
             }
 
             #[tokio::test]
+            async fn permits_are_fenced_by_generation_and_slot() {
+                let pool = fenced!("permits", fence::SCHEMA);
+                sell!(pool, &permit(12, 10, 0), "a").unwrap();
+                sell!(pool, &permit(11, 10, 1), "b").unwrap();
+                let stale = [sell!(pool, &permit(10, 10, 0), "too late"), sell!(pool, claim(9), "too late")];
+                assert!(stale.iter().all(|result| matches!(result, Err(FencingError::StaleToken { .. }))));
+                sell!(pool, claim(13), "writer").unwrap();
+                let stale = sell!(pool, &permit(12, 10, 0), "too late");
+                assert!(matches!(stale, Err(FencingError::StaleToken { seen: 13, .. })));
+                assert_eq!(state!(pool), ("writer".to_owned(), 13));
+            }
+
+            #[tokio::test]
             async fn guard_runs_in_a_spawned_task() {
                 let pool = fenced!("spawned", fence::SCHEMA);
                 let grant = grants(&[("seat:12", 7)]).remove(0);
@@ -210,6 +229,23 @@ macro_rules! tests {
 tests!(postgres, fresh_postgres, "BEGIN", "text", "bigint", "text");
 tests!(mysql, fresh_mysql, "BEGIN", "CHAR", "bigint", "varbinary(128)");
 tests!(sqlite, fresh_sqlite, "BEGIN IMMEDIATE", "text", "integer", "text");
+
+#[tokio::test]
+async fn postgres_holders_of_one_generation_block_only_a_later_writer() {
+    let pool = fresh_postgres("generation_rust").await;
+    sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await.unwrap();
+    let guard = async |grant: ExtendedGrant| {
+        fencing::postgres::guard(pool.begin().await.unwrap(), &grant).await.unwrap()
+    };
+    guard(permit(10, 10, 0)).await.commit().await.unwrap();
+    let both = async { (guard(permit(10, 10, 0)).await, guard(permit(11, 10, 1)).await) };
+    let open = tokio::time::timeout(Duration::from_secs(20), both).await.unwrap();
+    let writer = guard(grants(&[("seat:12", 12)]).remove(0).into());
+    tokio::pin!(writer);
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut writer).await.is_err());
+    drop(open);
+    writer.await.commit().await.unwrap();
+}
 
 /// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.
 #[tokio::test]

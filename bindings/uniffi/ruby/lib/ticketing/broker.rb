@@ -48,7 +48,7 @@ module Ticketing
       end
     end
 
-    # Acquires +key+, waiting in its FIFO queue for up to +wait+ seconds (0 to 255, default 30). The lock is
+    # Acquires +key+, waiting in its FIFO queue for up to +wait+ seconds (0 to 86400, default 30). The lock is
     # held until it is released or its +lease+ expires (1 to 250 seconds, default 60). Fractions are rounded
     # up. Locks are not reentrant.
     #

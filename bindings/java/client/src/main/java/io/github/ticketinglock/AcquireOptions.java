@@ -34,7 +34,7 @@ public final class AcquireOptions {
         return DEFAULTS;
     }
 
-    /** Sets the maximum time in the queue, at most 255 s. Zero is a single attempt. */
+    /** Sets the maximum time in the queue, at most 24 hours. Zero is a single attempt. */
     public AcquireOptions withWait(Duration wait) {
         return new AcquireOptions(requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep);
     }

@@ -54,12 +54,14 @@ public final class TicketException extends RuntimeException {
         RENEWAL_REJECTED,
         /** No server confirmed a renewal in time, or this process was paused. */
         RENEWAL_UNCONFIRMED,
-        /** The server no longer has the grant, for example after a forced release. */
+        /** The server no longer has the grant, for example because another client released it. */
         NOT_HELD,
         /** The client was closed. */
         CLOSED,
         /** The lease is about to expire, and is not auto-renewed. */
-        LEASE_EXPIRING
+        LEASE_EXPIRING,
+        /** An operator released the lock by force. */
+        REVOKED
     }
 
     private final Kind kind;

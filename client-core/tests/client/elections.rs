@@ -1,0 +1,203 @@
+//! Campaigns and watches against a scripted server, in virtual time.
+
+use ticketing::{CampaignOptions, ErrorKind, Leadership, LossReason, TicketBroker, TicketError};
+use ticketing_protocol::{Key, RejectCode, ResponseFrame, ServerFrame, ServerMessage, Value};
+use tokio::task::JoinHandle;
+
+use crate::common::scripted::{Intro, Peer, Request, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
+use crate::common::{secs, soon};
+
+const NAME: &str = "scheduler";
+
+fn key() -> Key<'static> {
+    Key::new(NAME).unwrap()
+}
+
+async fn connected() -> (Scripted, TicketBroker, Peer) {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let peer = server.accept(&Intro::complete(&server.address)).await;
+    (server, broker, peer)
+}
+
+fn campaign(broker: &TicketBroker) -> JoinHandle<Result<Leadership, TicketError>> {
+    let broker = broker.clone();
+    tokio::spawn(async move { broker.campaign(NAME, "host a").await })
+}
+
+/// Grants the next acquire, and expects the declaration.
+async fn grant(peer: &mut Peer, token: u64) {
+    let owner = peer.next_with_limit(1).await;
+    peer.grant(owner, token, 10_000, NAME).await;
+    assert_eq!(peer.next().await, Request::Declare { token, value: "host a".into() });
+}
+
+async fn next_poll(peer: &mut Peer, expected: (u8, u64)) -> u64 {
+    match peer.next().await {
+        Request::Observe { wait, id, seen } if (wait, seen) == expected => id,
+        other => panic!("expected an observation with {expected:?}, got {other:?}"),
+    }
+}
+
+async fn observed(peer: &mut Peer, id: u64, token: u64) {
+    let value = Value::new(key(), "host a").ok().filter(|_| token != 0);
+    peer.send(ResponseFrame::Observed { id, token, holders: 1, waiters: 0, key: key(), value }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_campaign_returns_after_its_value_is_committed_and_reports_loss_before_expiry() {
+    let (server, broker, mut peer) = connected().await;
+    let campaign = campaign(&broker);
+    grant(&mut peer, 7).await;
+    drop(peer);
+    let mut peer = server.accept(&Intro::complete(&server.address)).await;
+    assert_eq!(peer.next().await, Request::Declare { token: 7, value: "host a".into() });
+    assert!(!campaign.is_finished());
+    peer.send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    let leadership = campaign.await.unwrap().unwrap();
+    for _ in 0..5 {
+        assert_eq!(peer.next_alive().await, Request::Renew { lease: 10, token: 7, key: NAME.into() });
+        peer.renewed(7, 10_000, NAME).await;
+    }
+    drop((server, peer));
+    assert_eq!(timed(leadership.lost()).await.0, LossReason::RenewalUnconfirmed);
+    assert!(leadership.ticket().remaining() > secs(1));
+    leadership.resign().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_that_loses_its_position_or_its_grant_queues_again_under_a_new_owner() {
+    let (server, broker, mut peer) = connected().await;
+    let campaign = campaign(&broker);
+    let first = peer.next_with_limit(1).await;
+    peer.busy(first, NAME).await;
+    let owner = peer.next_with_limit(1).await;
+    assert_ne!(owner, first);
+    drop(peer);
+    let mut peer = server.accept(&Intro::complete(&server.address)).await;
+    for _ in 0..2 {
+        assert_eq!(peer.next_attach().await, owner);
+        peer.next().await;
+        peer.send(ResponseFrame::WaitExtended { owner, position: 0, waiters: 0, key: key() }).await;
+        peer.send(ServerMessage::Unknown { owner, key: key() }).await;
+    }
+    assert_eq!(peer.next().await, Request::Verify { owner, key: NAME.into() });
+    peer.busy(owner, NAME).await;
+
+    grant(&mut peer, 7).await;
+    peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
+    assert_eq!(peer.next_release().await, 7);
+    peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
+    grant(&mut peer, 8).await;
+    peer.send(ResponseFrame::Declared { token: 8, key: key() }).await;
+    assert_eq!(soon("the leadership", campaign).await.unwrap().unwrap().token(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_declaration_releases_the_lock() {
+    let (_server, broker, mut peer) = connected().await;
+    let campaign = campaign(&broker);
+    grant(&mut peer, 7).await;
+    peer.send(ResponseFrame::Rejected { op: b'D', code: RejectCode::UPGRADE_UNFINISHED, id: 7, key: key() })
+        .await;
+    assert_eq!(peer.next_release().await, 7);
+    peer.released(7, NAME).await;
+    assert!(campaign.await.unwrap().unwrap_err().is_unsupported());
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_or_unsupported_calls_send_nothing() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+    for value in ["", "a\nb", &"v".repeat(161 - NAME.len())] {
+        assert!(broker.campaign(NAME, value).await.unwrap_err().is_invalid_input(), "{value:?}");
+    }
+    let too_long = CampaignOptions::default().with_wait(secs(86_401));
+    assert!(broker.campaign_with(NAME, "a", too_long).await.unwrap_err().is_invalid_input());
+    assert!(broker.watch("two words").next().await.unwrap_err().is_invalid_input());
+    assert!(broker.campaign(NAME, "a").await.unwrap_err().is_unsupported());
+    assert!(broker.leader(NAME).await.unwrap_err().is_unsupported());
+    peer.quiet_for(secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_unlimited_campaign_outlasts_an_outage() {
+    let broker = connect([UNREACHABLE]);
+    let unlimited = campaign(&broker);
+    let (result, took) =
+        timed(broker.campaign_with(NAME, "a", CampaignOptions::default().with_wait(secs(20)))).await;
+    assert!(result.unwrap_err().is_not_connected());
+    assert_took(took, secs(20));
+    let (result, took) = timed(broker.status(NAME)).await;
+    assert!(result.unwrap_err().is_not_connected());
+    assert_took(took, secs(5));
+    broker.close().await;
+    assert!(unlimited.await.unwrap().unwrap_err().is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_reports_only_changes_and_survives_redirects_and_outages() {
+    let (server, broker, mut peer) = connected().await;
+    let mut watch = broker.watch(NAME);
+    let serve = async {
+        let id = next_poll(&mut peer, (0, 0)).await;
+        observed(&mut peer, id, 7).await;
+        let id = next_poll(&mut peer, (60, 7)).await;
+        observed(&mut peer, id, 7).await;
+        let id = next_poll(&mut peer, (60, 7)).await;
+        peer.busy(id, NAME).await;
+        peer.send(ServerFrame::Moved { address: "" }).await;
+        next_poll(&mut peer, (60, 7)).await;
+        let address = server.address.clone();
+        drop((server, peer));
+        tokio::time::sleep(secs(30)).await;
+        let server = Scripted::listen_on(address);
+        let mut peer = server.accept(&Intro::complete(&server.address)).await;
+        let id = next_poll(&mut peer, (60, 7)).await;
+        observed(&mut peer, id, 0).await;
+        peer
+    };
+    let follow = async { [watch.next().await.unwrap(), watch.next().await.unwrap()] };
+    let (leaders, mut peer) = tokio::join!(follow, serve);
+    assert_eq!(
+        leaders.map(|leader| leader.map(|it| (it.token, it.value))),
+        [Some((7, "host a".into())), None]
+    );
+
+    let id = tokio::select! {
+        _ = watch.next() => unreachable!(),
+        id = next_poll(&mut peer, (60, 0)) => id,
+    };
+    assert_eq!(peer.next().await, Request::Cancel { owner: id, key: NAME.into() });
+
+    let reject = async {
+        let id = next_poll(&mut peer, (60, 0)).await;
+        peer.busy(id, NAME).await;
+    };
+    assert_eq!(tokio::join!(watch.next(), reject).0.unwrap_err().kind(), ErrorKind::Busy);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_from_another_cluster_is_ignored() {
+    let servers = [Scripted::listen(), Scripted::listen(), Scripted::listen()];
+    let [a, b, c] = servers.each_ref().map(|server| server.address.as_str());
+    let broker = connect([a, b, c]);
+    let mut peers = Vec::new();
+    for (server, leader, domain) in [(&servers[0], a, "aa"), (&servers[1], a, "aa"), (&servers[2], c, "bb")] {
+        let mut intro = Intro { leader: Some(leader.to_owned()), ..Intro::complete(&server.address) };
+        intro.greeting = intro.greeting.replacen(';', &format!(";domain={};", domain.repeat(16)), 1);
+        peers.push(server.accept(&intro).await);
+    }
+    tokio::time::sleep(secs(1)).await;
+    let campaign = campaign(&broker);
+    grant(&mut peers[0], 7).await;
+    peers[0].send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    let leadership = campaign.await.unwrap().unwrap();
+    for (peer, expected) in [(2, None), (0, Some(LossReason::Revoked))] {
+        peers[peer].send(ResponseFrame::Revoked { token: 7 }).await;
+        tokio::time::sleep(secs(1)).await;
+        assert_eq!(leadership.monitor().loss_reason(), expected);
+    }
+}
