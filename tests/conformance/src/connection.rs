@@ -36,7 +36,7 @@ pub(crate) struct Connection<'a> {
     own_address: &'a str,
     nonce: String,
     /// The handshake fields with which the client must accept the offered extensions.
-    offered: &'static str,
+    offered: String,
 }
 
 impl<'a> Connection<'a> {
@@ -53,7 +53,7 @@ impl<'a> Connection<'a> {
             pending: Vec::new(),
             own_address,
             nonce: String::new(),
-            offered: "",
+            offered: String::new(),
         }
     }
 
@@ -121,8 +121,8 @@ impl<'a> Connection<'a> {
 
     async fn open(&mut self, open: &Open) -> Result<(), Stop> {
         let (line, domain, nonce) = (open.line.clone(), open.domain.clone(), open.nonce.clone());
-        let (ext, places, renewals) = (open.ext, open.places, open.renewals);
-        self.greet(&Greet { line, ext, places, renewals, domain, nonce }).await?;
+        let Open { ext, places, renewals, shares, revocations, .. } = *open;
+        self.greet(&Greet { line, ext, places, renewals, shares, revocations, domain, nonce }).await?;
         let secret = open.secret.clone();
         self.expect_response(&ExpectResponse { secret, ..ExpectResponse::default() }).await?;
         let leader = open.leader.clone().unwrap_or_else(|| self.own_address.to_owned());
@@ -141,15 +141,15 @@ impl<'a> Connection<'a> {
                     None => line += &format!(";domain={DOMAIN}"),
                 }
                 line += &format!(";node=1;self={}", self.own_address);
-                line += extensions(greet.ext.unwrap_or(true), greet.places, greet.renewals);
+                let Greet { ext, places, renewals, shares, revocations, .. } = *greet;
+                line += &extensions([ext.unwrap_or(true), places, renewals, shares, false, revocations]);
                 let nonce = greet.nonce.clone();
                 line + " " + &nonce.unwrap_or_else(|| handshake::nonce(rand::random()))
             }
         };
         let (head, nonce) = line.rsplit_once(' ').unwrap_or((&line, ""));
         self.nonce = nonce.to_owned();
-        let has = |field| head.contains(field);
-        self.offered = extensions(has(";ext=1"), has(";ext=2"), has(";ext=3"));
+        self.offered = extensions([1, 2, 3, 4, 5, 6].map(|number| head.contains(&format!(";ext={number}"))));
         self.write(format!("{line}\n").as_bytes()).await
     }
 
@@ -158,7 +158,7 @@ impl<'a> Connection<'a> {
         let tail = match expected.ext {
             Some(true) => ";ext=1",
             Some(false) => "",
-            None => self.offered,
+            None => &self.offered,
         };
         let line = handshake::digest(expected.secret.as_bytes(), nonce) + tail;
         self.expect_line(&line).await
@@ -333,13 +333,17 @@ fn any_of(requests: &[&Request]) -> String {
     text.join(" or ")
 }
 
-/// The handshake fields that offer or accept extensions. Extensions 2 and 3 require extension 1.
-const fn extensions(first: bool, places: bool, renewals: bool) -> &'static str {
-    match (first, places, renewals) {
-        (false, ..) => "",
-        (true, false, false) => ";ext=1",
-        (true, true, false) => ";ext=1;ext=2",
-        (true, false, true) => ";ext=1;ext=3",
-        (true, true, true) => ";ext=1;ext=2;ext=3",
+/// The handshake fields that offer or accept extensions 1 to 6. All require extension 1, and extension 5 also
+/// requires 3 and 4.
+fn extensions(mut included: [bool; 6]) -> String {
+    let [first, _, renewals, shares, elections, _] = &mut included;
+    *elections &= *renewals && *shares;
+    if !*first {
+        return String::new();
     }
+    (1..)
+        .zip(included)
+        .filter(|&(_, is_included)| is_included)
+        .map(|(number, _)| format!(";ext={number}"))
+        .collect()
 }

@@ -68,6 +68,13 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
         Response::Renewed { token, ends_ms, key } => {
             frame(b'K', &[&token.0.to_be_bytes(), &ends_ms.to_be_bytes()], key.bytes())
         }
+        Response::Extended { owner, place, waiters, key } => {
+            frame(b'X', &[&owners.of(owner)?, &place.to_be_bytes(), &waiters.to_be_bytes()], key.bytes())
+        }
+        Response::Rejected { code, owner, key } => {
+            frame(b'F', &[&[b'S', *code], &owners.of(owner)?], key.bytes())
+        }
+        Response::Revoked(token) => frame(b'Z', &[&token.0.to_be_bytes()], b""),
         Response::Moved(address) => frame(b'M', &[], address.as_bytes()),
         Response::Leader(address) => frame(b'L', &[], address.as_bytes()),
         Response::Error(reason) => frame(b'E', &[], reason.as_bytes()),
@@ -94,6 +101,19 @@ impl Pattern {
                 pattern.exactly(b"A");
                 pattern.bytes.extend([Some(*wait), Some(*lease)]);
                 pattern.owner(owner, owners);
+                pattern.key(key);
+            }
+            Request::LongAcquire { owner, key, lease } => {
+                pattern.exactly(b"S\xff");
+                pattern.bytes.push(Some(*lease));
+                pattern.owner(owner, owners);
+                pattern.exactly(&1_u16.to_be_bytes());
+                pattern.key(key);
+            }
+            Request::Extend(AcquireRef { owner, key }) => {
+                pattern.exactly(b"X\xff");
+                pattern.owner(owner, owners);
+                pattern.exactly(&0_u16.to_be_bytes());
                 pattern.key(key);
             }
             Request::Release(GrantRef { token, key }) => {
@@ -173,6 +193,8 @@ impl Pattern {
 pub(crate) fn length(bytes: &[u8]) -> Result<Option<usize>, String> {
     let header = match bytes.first() {
         None => return Ok(None),
+        Some(b'S') => 12,
+        Some(b'X') => 11,
         Some(b'A') => 10,
         Some(b'W' | b'K') => 9,
         Some(b'R' | b'C' | b'P' | b'V') => 8,

@@ -202,8 +202,10 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
     let mut used = BTreeSet::new();
     let mut request = |request: &Request| {
         let (owners, owner) = match request {
-            Request::Acquire { owner, .. } => (&mut bound, owner),
-            Request::Cancel(it) | Request::Place(it) | Request::Verify(it) => (&mut used, &it.owner),
+            Request::Acquire { owner, .. } | Request::LongAcquire { owner, .. } => (&mut bound, owner),
+            Request::Cancel(it) | Request::Place(it) | Request::Verify(it) | Request::Extend(it) => {
+                (&mut used, &it.owner)
+            }
             Request::Attach { owner, .. } => (&mut used, owner),
             Request::Renew { .. } | Request::Release(_) => return,
         };
@@ -228,6 +230,8 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
         | Response::GrantedUntil { owner: Owner::Named(name), .. }
         | Response::TimedOut(AcquireRef { owner: Owner::Named(name), .. })
         | Response::Busy(AcquireRef { owner: Owner::Named(name), .. })
+        | Response::Extended { owner: Owner::Named(name), .. }
+        | Response::Rejected { owner: Owner::Named(name), .. }
         | Response::Place { owner: Owner::Named(name), .. } = response
         {
             used.insert(name.clone());

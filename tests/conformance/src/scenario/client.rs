@@ -280,6 +280,7 @@ pub(crate) enum LossReason {
     NotHeld,
     Closed,
     LeaseExpiring,
+    Revoked,
 }
 
 /// An expected outcome, written as a kind or as an object with details. A list accepts any of its

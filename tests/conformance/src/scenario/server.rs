@@ -50,6 +50,8 @@ pub(crate) struct Open {
     pub(crate) ext: Option<bool>,
     pub(crate) places: bool,
     pub(crate) renewals: bool,
+    pub(crate) shares: bool,
+    pub(crate) revocations: bool,
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
@@ -68,6 +70,10 @@ pub(crate) struct Greet {
     pub(crate) places: bool,
     /// Whether the greeting also offers extension 3.
     pub(crate) renewals: bool,
+    /// Whether the greeting also offers extension 4.
+    pub(crate) shares: bool,
+    /// Whether the greeting also offers extension 6.
+    pub(crate) revocations: bool,
     /// The fencing domain in the default greeting. `none` omits it.
     pub(crate) domain: Option<String>,
     /// Random by default.
@@ -114,6 +120,17 @@ pub(crate) enum Request {
         #[serde(default = "default_lease")]
         lease: ByteRange,
     },
+    /// `S` with a limit of 1 and the longest wait.
+    LongAcquire {
+        #[serde(default)]
+        owner: Owner,
+        #[serde(default)]
+        key: Key,
+        #[serde(default = "default_lease")]
+        lease: ByteRange,
+    },
+    /// `X` with the longest wait, and without a new limit.
+    Extend(AcquireRef),
     Release(GrantRef),
     Cancel(AcquireRef),
     Place(AcquireRef),
@@ -187,6 +204,23 @@ pub(crate) enum Response {
         #[serde(default)]
         key: Key,
     },
+    Extended {
+        #[serde(default)]
+        owner: Owner,
+        place: u32,
+        waiters: u32,
+        #[serde(default)]
+        key: Key,
+    },
+    /// `F` for an `S` acquire.
+    Rejected {
+        code: u8,
+        #[serde(default)]
+        owner: Owner,
+        #[serde(default)]
+        key: Key,
+    },
+    Revoked(Number),
     Moved(String),
     Leader(String),
     Error(String),
