@@ -3,7 +3,7 @@
 use std::slice;
 
 use serde_json::json;
-use ticketing::{AcquireOptions, Grant, Ticket};
+use ticketing::{AcquireOptions, Ticket};
 
 use crate::args::{Acquire, Connection, Release};
 use crate::failure::Failure;
@@ -24,7 +24,7 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             lease: args.request.lease,
             min_remaining: args.request.min_remaining,
         };
-        let acquire = grant::wait_for(&broker, &args.key, options);
+        let acquire = grant::wait_for(&broker, &args.key, options, args.request.limit());
         let result = match interrupt::wait(acquire, slice::from_ref(&args.key), &mut signals).await {
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
@@ -37,16 +37,13 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
 /// Prints the grant. Releases the lock if printing fails, because the caller would have no token to
 /// release it with.
 async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result<u8, Failure> {
-    let (key, token) = (ticket.key().to_owned(), ticket.token());
-    let grant =
-        Grant { key, token, owner: ticket.owner(), domain: ticket.domain(), remaining: ticket.remaining() };
+    let (grant, token) = (ticket.to_grant(), ticket.token());
     let text = if token_only { token.to_string() } else { grant_format::render(&grant, format) };
     if let Err(error) = output::try_line(&text) {
         // Report the write error even if the release fails too.
         let _ = ticket.release().await;
-        return Err(
-            Failure::system("cannot print the token (lock released)", error).with_lock(&grant.key, token)
-        );
+        return Err(Failure::system("cannot print the token (lock released)", error)
+            .with_lock(&grant.grant.key, token));
     }
     let _ = ticket.detach();
     Ok(0)

@@ -1,5 +1,6 @@
 //! Command-line arguments and help text.
 
+mod election;
 mod hints;
 mod operator;
 mod validate;
@@ -15,16 +16,17 @@ use clap::{
     ValueEnum,
 };
 
+pub(crate) use crate::args::election::{Elect, Leader};
 pub(crate) use crate::args::hints::with_hints;
 pub(crate) use crate::args::operator::{AdminAddresses, ForcedReleases, Ls, Show, Sort, Status, Top};
 use crate::duration;
-use crate::exit::{self, Exit};
-use crate::failure::Failure;
+use crate::exit;
 use crate::ignored_env::{IgnoredVariable, find_ignored};
 
 /// Distributed FIFO locks with fencing tokens.
 ///
-/// Run a command under a lock, hold a lock across processes, and inspect or benchmark the servers.
+/// Run a command under a lock or as an elected leader, hold a lock across processes, and inspect or
+/// benchmark the servers.
 #[derive(Debug, Parser)]
 #[command(name = "ticketing", version, propagate_version = true, max_term_width = 100)]
 #[command(after_help = MAIN_EXAMPLES, after_long_help = format!("{MAIN_EXAMPLES}\n\n{}", exit::table()))]
@@ -156,6 +158,8 @@ pub(crate) enum Command {
     Acquire(Acquire),
     Renew(Renew),
     Release(Release),
+    Elect(Elect),
+    Leader(Leader),
     KeyFor(KeyFor),
     Ls(Ls),
     Show(Show),
@@ -176,6 +180,8 @@ impl Command {
             Self::Lock(_)
             | Self::Acquire(_)
             | Self::Renew(_)
+            | Self::Elect(_)
+            | Self::Leader(_)
             | Self::KeyFor(_)
             | Self::Ping(_)
             | Self::Bench(_)
@@ -185,10 +191,10 @@ impl Command {
     }
 }
 
-/// Wait timeout and lease of an acquire.
+/// Wait timeout, lease and limit of an acquire.
 #[derive(Args, Debug)]
 pub(crate) struct Request {
-    /// Maximum time to wait for the lock: 0 (try once) to 255 s.
+    /// Maximum time to wait for the lock: 0 (try once) to 24 hours.
     #[arg(long, value_name = "DURATION", default_value = "30", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) wait: Duration,
 
@@ -203,6 +209,18 @@ pub(crate) struct Request {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) min_remaining: Option<Duration>,
 
+    /// Take a shared (read) lock, which excludes only exclusive holders.
+    ///
+    /// The queue stays FIFO: a reader that arrives after a waiting writer runs after it.
+    #[arg(short, long, conflicts_with = "limit")]
+    shared: bool,
+
+    /// Allow up to N holders at a time (a semaphore): 1 to 65535.
+    ///
+    /// If holders disagree about N, the smallest applies.
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..), allow_negative_numbers = true)]
+    limit: u16,
+
     /// Print nothing if the wait times out; only exit with 102.
     ///
     /// For cron jobs that run on every host: cron mails any output.
@@ -211,9 +229,9 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Whether to print this failure, given `--quiet`.
-    pub(crate) fn reports(&self, failure: &Failure) -> bool {
-        !self.quiet || failure.code != Exit::Timeout.code()
+    /// The maximum number of holders.
+    pub(crate) const fn limit(&self) -> u16 {
+        if self.shared { u16::MAX } else { self.limit }
     }
 }
 
@@ -262,13 +280,16 @@ pub(crate) struct Lock {
 
 const LOCK_HELP: &str = "\
 Environment of the command:
-  TICKETING_KEY      lock key
-  TICKETING_TOKEN    fencing token of this grant, greater than all earlier ones
-  TICKETING_DOMAIN   fencing domain within which tokens are comparable
+  TICKETING_KEY          lock key
+  TICKETING_TOKEN        fencing token of this grant, greater than all earlier ones
+  TICKETING_DOMAIN       fencing domain within which tokens are comparable
+  TICKETING_GENERATION   the number to fence with under --shared or --limit, which
+                         concurrent holders have in common; otherwise the token
+  TICKETING_SHARE_SLOT   a number below --limit that no concurrent holder has
 
 Each lock (up to 32) has its own token. Keys and tokens are also numbered in
 command-line order: TICKETING_KEY_1, TICKETING_TOKEN_1, TICKETING_KEY_2, and so
-on. With multiple locks, TICKETING_KEY and TICKETING_TOKEN are unset.
+on. With multiple locks, only TICKETING_DOMAIN and the numbered variables are set.
 Such invocations cannot deadlock, regardless of the order of their keys.
 
 Pass the token to the protected resource, which should reject any token lower
@@ -288,6 +309,8 @@ Examples:
     ticketing lock deploy --wait 2m --lease 4m -- ./deploy.sh production
   Run a migration that may take hours, but release the lock soon after a crash:
     ticketing lock migration --keep 6h --lease 30 -- ./migrate.sh
+  Run at most four builds at a time, and queue for up to an hour:
+    ticketing lock builds --limit 4 --wait 1h --keep 1h -- make
   Lock two accounts for a transfer:
     ticketing lock account:7 account:12 -- ./transfer.sh
   Pass the fencing token to SQL, to reject a stale holder:
@@ -375,8 +398,9 @@ pub(crate) struct KeyFor {
 /// A token other than the current one is rejected (108) and has no effect.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With --force the holder is not notified, and continues without the lock until its
-next renewal or release. Only the fencing token protects the resource from it.
+With --force a connected holder is notified, but the next waiter does not wait
+for it to stop. Only the fencing token protects the resource from it. Of a shared
+lock, --force releases one holder: the oldest, or the one with --token.
 The server logs the holder, the reason and the requester to its stderr (under
 systemd: journalctl -u 'ticketing*'). `ticketing forced-releases` lists the most
 recent forced releases.

@@ -6,8 +6,8 @@ use std::convert::Infallible;
 use std::future;
 use std::time::{Duration, Instant};
 
-use ticketing::{Kept, LossReason, TicketBroker, TicketError};
-use tokio::time::sleep;
+use ticketing::{Kept, Leadership, LossReason, TicketBroker, TicketError};
+use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -26,6 +26,8 @@ pub(crate) struct CommandLease {
     plan: LeasePlan,
     /// The client's auto-renewal. Without it, the command gets the lease of the acquire.
     kept: Option<Kept>,
+    /// Reports a revocation if there is no auto-renewal.
+    section: Option<Kept>,
     /// The start of the run time and of the minimum hold.
     started: Instant,
     /// The time after `started` at which [`extend`](Self::extend) takes over the renewals.
@@ -48,7 +50,7 @@ impl CommandLease {
         let requested = Instant::now();
         let wait_left = || wait.saturating_sub(requested.elapsed());
         if let Some(short) = plan.short {
-            match grant::wait_for_all(broker, keys, plan.options(wait, Some(short))).await {
+            match grant::wait_for_all(broker, keys, plan.options(wait, Some(short)), plan.limit).await {
                 Ok(held) => {
                     if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
                         return Ok(lease);
@@ -60,13 +62,20 @@ impl CommandLease {
             }
         }
         let wait = if plan.short.is_some() { wait_left() } else { wait };
-        let held = grant::wait_for_all(broker, keys, plan.options(wait, None)).await?;
+        let held = grant::wait_for_all(broker, keys, plan.options(wait, None), plan.limit).await?;
         let mut lease = Self::new(held, plan);
         if let Some(keep) = plan.keep {
             lease.kept = Some(lease.held.keep(keep)?);
             lease.extend_after = keep.saturating_sub(plan.lease);
+        } else {
+            lease.section = Some(lease.held.enter()?);
         }
         Ok(lease)
+    }
+
+    pub(crate) fn of_leader(leadership: Leadership, plan: LeasePlan) -> Self {
+        let kept = Some(leadership.monitor());
+        Self { kept, ..Self::new(leadership.into_ticket().into(), plan) }
     }
 
     /// Renews a short lease to cover the minimum hold. If the server cannot renew it for as long as the
@@ -101,6 +110,7 @@ impl CommandLease {
             held,
             plan,
             kept: None,
+            section: None,
             started: Instant::now(),
             extend_after: Duration::MAX,
             grace: Cell::new(plan.grace),
@@ -166,6 +176,14 @@ impl CommandLease {
         if self.loss.get().is_some() { Duration::ZERO } else { left }
     }
 
+    /// Sleeps until the lease must be checked again: for `pause`, or until the client reports a loss.
+    pub(crate) async fn sleep(&self, pause: Duration) {
+        match self.kept.as_ref().or(self.section.as_ref()).filter(|monitor| !monitor.is_lost()) {
+            Some(monitor) => drop(timeout(pause, monitor.lost()).await),
+            None => sleep(pause).await,
+        }
+    }
+
     /// Why the lock is lost, if it is. The CLI's own time limit without `--keep` counts as an expiring lease.
     pub(crate) fn loss(&self) -> Option<LossReason> {
         self.until_term();
@@ -173,11 +191,13 @@ impl CommandLease {
     }
 
     fn diagnose(&self) -> LossReason {
-        let Some(kept) = &self.kept else { return LossReason::LeaseExpiring };
+        let Some(kept) = &self.kept else {
+            return self.section.as_ref().map_or(LossReason::LeaseExpiring, Kept::expected_loss_reason);
+        };
         let reason = kept.expected_loss_reason();
         let is_past_limit = self.started.elapsed() >= self.plan.keep.unwrap_or(self.plan.run_time());
         match (reason, self.plan.keep) {
-            (LossReason::NotHeld, _) => reason,
+            (LossReason::NotHeld | LossReason::Revoked, _) => reason,
             (_, Some(_)) if is_past_limit => LossReason::TimeLimit,
             (_, None) if is_past_limit => LossReason::LeaseExpiring,
             (LossReason::TimeLimit, _) => self.obstacle.get().unwrap_or(LossReason::RenewalUnconfirmed),

@@ -26,11 +26,11 @@ pub(crate) enum Exit {
     NotConnected = 104,
     /// the response was lost; the lock may stay held until its lease expires
     Indeterminate = 105,
-    /// the command was terminated because the lease was about to expire
+    /// the command was terminated because the lock or leadership was lost
     Lost = 106,
     /// the grant arrived with too little of its lease remaining
     InsufficientLease = 107,
-    /// the lock to release or renew was not held with this token
+    /// the lock to release or renew was not held with this token; leader: there is none
     NotHeld = 108,
     /// no response to the release; the lock is released at lease expiry at the latest
     ReleaseUnconfirmed = 109,
@@ -100,7 +100,7 @@ pub(crate) fn of_signal(signal: i32) -> u8 {
 
 /// Renders the exit code table for `--help`.
 pub(crate) fn table() -> String {
-    let mut text = String::from("Exit codes:\n    0  success; for lock: the command's exit code\n");
+    let mut text = String::from("Exit codes:\n    0  success; for lock and elect: the command's exit code\n");
     for exit in Exit::value_variants() {
         let value = exit.to_possible_value().unwrap_or_default();
         let meaning = value.get_help().map(ToString::to_string).unwrap_or_default();

@@ -60,6 +60,11 @@ impl Failure {
         self
     }
 
+    /// Whether this is the timeout of a wait, which `--quiet` does not report.
+    pub(crate) const fn is_timeout(&self) -> bool {
+        self.code == Exit::Timeout.code()
+    }
+
     /// The message, without the program name.
     pub(crate) fn message(&self) -> &str {
         &self.message

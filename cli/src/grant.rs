@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish};
-use ticketing::{AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
+use ticketing::{Acquire, AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
 
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -26,25 +26,28 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Acquires the lock. Anything but a confirmed grant is an error.
+/// Acquires the lock, as one of up to `limit` holders. Anything but a confirmed grant is an error.
 pub(crate) async fn wait_for(
     broker: &TicketBroker,
     key: &str,
     options: AcquireOptions,
+    limit: u16,
 ) -> Result<Ticket, Failure> {
-    queue(async |options| acquire(broker, key, options).await, options).await
+    queue(async |options| acquire(broker.acquire_with(key, options).limit(limit), key).await, options).await
 }
 
-/// Like [`wait_for`], for one or more locks. A repeated key is acquired once.
+/// Like [`wait_for`], for one or more locks. A repeated key is acquired once, and `limit` applies only to a
+/// single lock.
 pub(crate) async fn wait_for_all(
     broker: &TicketBroker,
     keys: &[String],
     options: AcquireOptions,
+    limit: u16,
 ) -> Result<HeldLocks, Failure> {
     if let [first, rest @ ..] = keys
         && rest.iter().all(|key| key == first)
     {
-        return wait_for(broker, first, options).await.map(HeldLocks::One);
+        return wait_for(broker, first, options, limit).await.map(HeldLocks::One);
     }
     let names = format_keys(keys);
     let attempt = async |options| {
@@ -105,8 +108,7 @@ async fn resolve_indeterminate(error: TicketError, deadline: Instant) -> Result<
 }
 
 /// Makes one acquire attempt and shows its queue position on a terminal.
-async fn acquire(broker: &TicketBroker, key: &str, options: AcquireOptions) -> Result<Ticket, TicketError> {
-    let acquire = broker.acquire_with(key, options);
+async fn acquire(acquire: Acquire, key: &str) -> Result<Ticket, TicketError> {
     let placement = acquire.placement();
     let place = async || match placement.place().await {
         Ok(place) if place.place > 0 => {
@@ -119,7 +121,7 @@ async fn acquire(broker: &TicketBroker, key: &str, options: AcquireOptions) -> R
 }
 
 /// Shows a progress message on a terminal while `wait` is pending.
-async fn with_progress<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -> String) -> T {
+pub(crate) async fn with_progress<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -> String) -> T {
     tokio::select! {
         biased;
         result = wait => result,

@@ -3,23 +3,27 @@
 use std::borrow::Cow;
 
 use comfy_table::{Table, presets};
-use ticketing::Grant;
+use ticketing::{ExtendedGrant, Grant};
 
 use crate::output::Format;
 
-pub(crate) fn render(grant: &Grant, format: Format) -> String {
+pub(crate) fn render(grant: &ExtendedGrant, format: Format) -> String {
     match format {
         Format::Human => render_text(grant),
         Format::Json => render_json(grant),
     }
 }
 
-fn render_text(grant: &Grant) -> String {
-    let Grant { key, token, owner, domain, remaining } = grant;
+fn render_text(grant: &ExtendedGrant) -> String {
+    let Grant { key, token, owner, domain, remaining } = &grant.grant;
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.add_row(["key", key]);
     table.add_row(["token", &token.to_string()]);
+    if let Some(share) = grant.share {
+        table.add_row(["generation", &share.generation.to_string()]);
+        table.add_row(["slot", &format!("{} (limit {})", share.slot, share.limit)]);
+    }
     table.add_row(["owner", &owner.to_string()]);
     table.add_row(["domain", &domain.map_or("unknown".to_owned(), |domain| domain.to_string())]);
     table.add_row(["remaining", &format!("{:.1} s", remaining.as_secs_f64())]);
@@ -28,10 +32,10 @@ fn render_text(grant: &Grant) -> String {
 }
 
 /// The JSON form of the SDKs, plus `remaining_ms` for shells, which have no fractions.
-fn render_json(grant: &Grant) -> String {
+fn render_json(grant: &ExtendedGrant) -> String {
     let json = grant.to_json();
     let fields = json.strip_suffix('}').unwrap_or(&json);
-    format!(r#"{fields},"remaining_ms":{}}}"#, grant.remaining.as_millis())
+    format!(r#"{fields},"remaining_ms":{}}}"#, grant.grant.remaining.as_millis())
 }
 
 /// Quotes a word for a POSIX shell.

@@ -30,6 +30,9 @@ impl HeldLocks {
         let domain = match self {
             Self::One(ticket) => {
                 command.env("TICKETING_KEY", ticket.key()).env("TICKETING_TOKEN", ticket.token().to_string());
+                command.env("TICKETING_GENERATION", ticket.generation().to_string());
+                // TICKETING_SLOT would set the member name of a server that the command starts.
+                command.env("TICKETING_SHARE_SLOT", ticket.slot().to_string());
                 ticket.domain()
             }
             Self::Several(tickets) => tickets.domain(),
@@ -72,6 +75,13 @@ impl HeldLocks {
         }
     }
 
+    pub(crate) fn enter(&self) -> Result<Kept, TicketError> {
+        match self {
+            Self::One(ticket) => ticket.enter(),
+            Self::Several(tickets) => tickets.enter(),
+        }
+    }
+
     pub(crate) fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         match self {
             Self::One(ticket) => ticket.keep(up_to),
@@ -102,10 +112,11 @@ impl HeldLocks {
     }
 }
 
-/// Whether [`HeldLocks::export`] may set this key or token variable.
+/// Whether [`HeldLocks::export`] sets this variable for only some locks.
 fn is_lock_variable(name: &str) -> bool {
     let numbered = name.rsplit_once('_').filter(|(_, number)| number.parse::<u32>().is_ok());
     matches!(numbered.map_or(name, |(stem, _)| stem), "TICKETING_KEY" | "TICKETING_TOKEN")
+        || matches!(name, "TICKETING_GENERATION" | "TICKETING_SHARE_SLOT")
 }
 
 /// Formats the distinct keys for messages.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ticketing::AcquireOptions;
 
-use crate::args::Lock;
+use crate::args::{Elect, Lock};
 use crate::grace::Grace;
 
 /// Limits of the short lease, in seconds. A longer one survives a longer outage, but holds the lock for longer
@@ -18,7 +18,7 @@ const SHORT_LEASE_SECS: (u64, u64) = (2, 10);
 /// Added to `--keep`, because the command's own clock starts only after it has been loaded.
 const STARTUP_ALLOWANCE: Duration = Duration::from_secs(1);
 
-/// The timing options of `ticketing lock`.
+/// The timing options and the limit of `ticketing lock`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeasePlan {
     /// `--lease`, rounded up as the client does.
@@ -27,6 +27,8 @@ pub(crate) struct LeasePlan {
     pub(crate) keep: Option<Duration>,
     pub(crate) min_hold: Duration,
     min_remaining: Duration,
+    /// The maximum number of holders.
+    pub(crate) limit: u16,
     /// `None` if the full lease expires just as early.
     pub(crate) short: Option<ShortLease>,
 }
@@ -70,7 +72,21 @@ impl LeasePlan {
             keep: args.keep,
             min_hold,
             min_remaining,
+            limit: args.request.limit(),
             short,
+        }
+    }
+
+    /// A leader's lease is auto-renewed without a time limit.
+    pub(crate) fn for_leader(args: &Elect) -> Self {
+        Self {
+            lease: Duration::from_secs(whole_secs(args.lease)),
+            grace: Grace::new(args.grace, args.lease),
+            keep: Some(Duration::MAX),
+            min_hold: Duration::ZERO,
+            min_remaining: Duration::ZERO,
+            limit: 1,
+            short: None,
         }
     }
 

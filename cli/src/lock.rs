@@ -1,6 +1,8 @@
 //! `ticketing lock`: runs a command while holding a lock.
 
-use ticketing::LossReason;
+use std::ffi::OsString;
+
+use ticketing::{LossReason, TicketBroker};
 
 use crate::args::{Connection, Lock};
 use crate::command_lease::CommandLease;
@@ -16,30 +18,51 @@ use crate::system::supervise::Supervisor;
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
-    let result = runtime().and_then(|runtime| runtime.block_on(lock(args, connection)));
+    let acquire = async |broker: &TicketBroker| {
+        CommandLease::acquire(broker, &args.keys, args.request.wait, LeasePlan::new(args)).await
+    };
+    let result = args.validate().and_then(|()| run_command(&args.keys, &args.command, connection, acquire));
+    exit_code(result, args.request.quiet, format)
+}
+
+/// Reports a failure on stderr, because stdout belongs to the command.
+pub(crate) fn exit_code(result: Result<i32, Failure>, quiet: bool, format: Format) -> i32 {
     result.unwrap_or_else(|failure| {
-        if args.request.reports(&failure) {
+        if !(quiet && failure.is_timeout()) {
             failure.report_to_stderr(format);
         }
         failure.code.into()
     })
 }
 
-async fn lock(args: &Lock, connection: &Connection) -> Result<i32, Failure> {
-    args.validate()?;
+/// Runs a command under the lease that `acquire` obtains for `keys`. Returns the command's exit code.
+pub(crate) fn run_command(
+    keys: &[String],
+    command: &[OsString],
+    connection: &Connection,
+    acquire: impl AsyncFnOnce(&TicketBroker) -> Result<CommandLease, Failure>,
+) -> Result<i32, Failure> {
+    runtime()?.block_on(supervise(keys, command, connection, acquire))
+}
+
+async fn supervise(
+    keys: &[String],
+    command: &[OsString],
+    connection: &Connection,
+    acquire: impl AsyncFnOnce(&TicketBroker) -> Result<CommandLease, Failure>,
+) -> Result<i32, Failure> {
     // Report a mistyped command before waiting for the lock.
-    let mut command = exec::find(&args.command)?;
+    let mut command = exec::find(command)?;
 
     let broker = connection.broker()?;
     let mut supervisor = Supervisor::start()?;
 
-    let acquire = CommandLease::acquire(&broker, &args.keys, args.request.wait, LeasePlan::new(args));
-    let result = match interrupt::wait(acquire, &args.keys, supervisor.signals()).await {
+    let result = match interrupt::wait(acquire(&broker), keys, supervisor.signals()).await {
         Ok(lease) => {
             if let Some(warning) = lease.warning() {
                 output::note(&format!("warning: {warning}"));
             }
-            lease.held().export(&args.keys, &mut command);
+            lease.held().export(keys, &mut command);
             let outcome = tokio::select! {
                 biased;
                 outcome = supervisor.run(command, &lease) => outcome,
@@ -87,7 +110,7 @@ async fn finish(outcome: Result<CommandOutcome, Failure>, lease: CommandLease) -
 
 fn describe_loss(reason: LossReason, names: &str) -> String {
     let expiring = format!("the lease of {names} was about to expire");
-    if reason == LossReason::NotHeld {
+    if matches!(reason, LossReason::NotHeld | LossReason::Revoked) {
         format!("lost {names}; {reason}")
     } else if reason == LossReason::TimeLimit {
         format!("{expiring}; the --keep limit was reached")

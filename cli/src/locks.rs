@@ -16,6 +16,9 @@ use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::time_format::{duration, since};
 
+/// `show` lists this many holders, and this many waiters.
+const MAX_SHOWN: usize = 10;
+
 /// A lock as the admin API reports it.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Lock {
@@ -28,6 +31,20 @@ pub(crate) struct Lock {
     waiters: u32,
     #[serde(default)]
     queue: Vec<Waiter>,
+    // Older servers omit the remaining fields.
+    holder_count: Option<u32>,
+    limit: Option<u16>,
+    value: Option<String>,
+    #[serde(default)]
+    holders: Vec<Holder>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Holder {
+    token: String,
+    client: Option<String>,
+    client_name: Option<String>,
+    slot: Option<u16>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -106,8 +123,18 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
     table.add_row(["since", &since(Duration::from_secs(lock.held_seconds))]);
     table.add_row(["lease expires in", &format!("{}, unless renewed", lock.left())]);
     table.add_row(["token", &lock.token]);
+    if let Some(value) = &lock.value {
+        table.add_row(["value", &escaped(value)]);
+    }
+    if let (Some(count), Some(limit @ 2..)) = (lock.holder_count, lock.limit) {
+        table.add_row(["holders", &format!("{count} (limit {limit})")]);
+        for Holder { token, client: address, client_name, slot } in lock.holders.iter().take(MAX_SHOWN) {
+            let by = client(address.as_deref(), client_name.as_deref());
+            table.add_row([format!("  slot {}", slot.unwrap_or_default()), format!("{by}, token {token}")]);
+        }
+    }
     table.add_row(["waiters", &lock.waiters.to_string()]);
-    for (waiter, number) in lock.queue.iter().take(10).zip(1..) {
+    for (waiter, number) in lock.queue.iter().take(MAX_SHOWN).zip(1..) {
         let left = duration(Duration::try_from_secs_f64(waiter.wait_left_seconds).unwrap_or_default());
         let by = client(waiter.client.as_deref(), waiter.client_name.as_deref());
         table.add_row([format!("  {number}."), format!("{by}, times out in {left}")]);
@@ -163,7 +190,11 @@ fn path_of(key: &str) -> String {
 
 impl Lock {
     fn holder(&self) -> String {
-        client(self.client.as_deref(), self.client_name.as_deref())
+        let oldest = client(self.client.as_deref(), self.client_name.as_deref());
+        match self.holder_count {
+            Some(count @ 2..) => format!("{oldest} and {} more", count - 1),
+            _ => oldest,
+        }
     }
 
     fn left(&self) -> String {

@@ -10,6 +10,7 @@ mod bench;
 mod command_lease;
 mod connect;
 mod duration;
+mod elect;
 mod exit;
 mod failure;
 mod forced_releases;
@@ -21,6 +22,7 @@ mod held_locks;
 mod ignored_env;
 mod interrupt;
 mod key_for;
+mod leader;
 mod lease_plan;
 mod lock;
 mod locks;
@@ -83,15 +85,20 @@ fn run(cli: &Cli) -> i32 {
     // explicit `--json`.
     let is_stdout_reserved = matches!(
         cli.command,
-        Command::Lock(_) | Command::KeyFor(_) | Command::Acquire(Acquire { token_only: true, .. })
+        Command::Lock(_)
+            | Command::Elect(_)
+            | Command::KeyFor(_)
+            | Command::Acquire(Acquire { token_only: true, .. })
     );
     let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
     let result = match &cli.command {
         Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
+        Command::Elect(elect) => return elect::run(elect, &cli.connection, format),
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
         Command::Renew(renew) => renew::run(renew, &cli.connection, format),
         Command::Release(release) if release.force => locks::release(release, format),
         Command::Release(release) => acquire::release(release, &cli.connection, format),
+        Command::Leader(leader) => leader::run(leader, &cli.connection, format),
         Command::KeyFor(key_for) => key_for::run(key_for, format),
         Command::Ls(ls) => locks::list(ls, format),
         Command::Show(show) => locks::show(show, format),
@@ -104,7 +111,8 @@ fn run(cli: &Cli) -> i32 {
         Command::Man(man) => generate::man(man),
     };
     let code = result.unwrap_or_else(|failure| {
-        if !matches!(&cli.command, Command::Acquire(acquire) if !acquire.request.reports(&failure)) {
+        if !matches!(&cli.command, Command::Acquire(acquire) if acquire.request.quiet && failure.is_timeout())
+        {
             failure.report(format);
         }
         failure.code

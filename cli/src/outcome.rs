@@ -5,7 +5,7 @@
 pub(crate) enum CommandOutcome {
     /// The command exited with this code, and none of its processes remain.
     Exited(i32),
-    /// The command was terminated because its lease was about to expire, and none of its processes remain.
+    /// The command was terminated because the lock was lost, and none of its processes remain.
     Lost,
     /// At least one of its processes could not be killed.
     Alive,

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::{Duration, Instant};
 
-use ticketing::{Grant, TicketBroker};
+use ticketing::{ExtendedGrant, Grant, TicketBroker};
 
 use crate::args::{Connection, Renew};
 use crate::exit::Exit;
@@ -36,12 +36,12 @@ pub(crate) fn run(args: &Renew, connection: &Connection, format: Format) -> Resu
 }
 
 /// Returns the grants, and whether they were given as a JSON array.
-fn read_grants(args: &Renew) -> Result<(Vec<Grant>, bool), Failure> {
+fn read_grants(args: &Renew) -> Result<(Vec<ExtendedGrant>, bool), Failure> {
     let json = match (args.lock.as_deref(), args.token) {
         (Some(key), Some(token)) => {
             let grant =
                 Grant { key: key.to_owned(), token, owner: 0, domain: None, remaining: Duration::ZERO };
-            return Ok((vec![grant], false));
+            return Ok((vec![grant.into()], false));
         }
         (None, _) if io::stdin().is_terminal() => String::new(),
         (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
@@ -52,16 +52,22 @@ fn read_grants(args: &Renew) -> Result<(Vec<Grant>, bool), Failure> {
     if !json.starts_with(['{', '[']) {
         return Err(Failure::new(Exit::Usage, format!("no grant given: {NO_GRANT}")));
     }
-    Ok((Grant::list_from_json(json)?, json.starts_with('[')))
+    Ok((ExtendedGrant::list_from_json(json)?, json.starts_with('[')))
 }
 
-async fn renew(broker: &TicketBroker, grants: &[Grant], lease: Duration) -> Result<Vec<Grant>, Failure> {
+async fn renew(
+    broker: &TicketBroker,
+    grants: &[ExtendedGrant],
+    lease: Duration,
+) -> Result<Vec<ExtendedGrant>, Failure> {
     let started = Instant::now();
-    let renewed = broker.adopt_all(grants, lease).await?.detach();
+    let renewed = broker.adopt_all(grants, lease).await?.detach_extended();
     // An adoption also succeeds with less than the requested lease, but a script relies on all of it. The
     // client subtracts the round trip and a drift margin of 0.5%.
     let expected = (lease - lease / 100).saturating_sub(started.elapsed());
-    let Some(short) = renewed.iter().find(|grant| grant.remaining < expected) else { return Ok(renewed) };
+    let Some(short) = renewed.iter().map(|it| &it.grant).find(|grant| grant.remaining < expected) else {
+        return Ok(renewed);
+    };
     let message = format!(
         "lock {:?}: renewal limited by the server's --max-hold; the lease expires in {:.1} s",
         short.key,

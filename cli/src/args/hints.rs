@@ -8,15 +8,14 @@ use clap::{Command, Error};
 const MISSING_SEPARATOR: &str = "put `--` before the command: ticketing lock KEY [OPTIONS] -- COMMAND [ARGS]";
 
 /// Flags of `flock` and other lock tools, and what replaces them.
-const FOREIGN_FLAGS: [(&[&str], &str); 9] = [
+const FOREIGN_FLAGS: [(&[&str], &str); 8] = [
     (
         &["-n", "--nb", "--nonblock", "--nonblocking", "--no-wait", "--nowait", "--try"],
         "to fail immediately if the lock is held, use --wait 0",
     ),
     (&["-w", "--timeout"], "to limit the wait for the lock, use --wait DURATION"),
     (&["--ttl", "--expire"], "to set the lock's TTL, use --lease DURATION"),
-    (&["-x", "-e", "--exclusive"], "locks are always exclusive; omit this flag"),
-    (&["-s", "--shared"], "shared locks are not supported; without this flag, the lock is exclusive"),
+    (&["-x", "-e", "--exclusive"], "locks are exclusive by default; omit this flag"),
     (&["-u", "--unlock"], "to release a lock, use: ticketing release KEY --token TOKEN"),
     (&["-c", "--command"], "to run a shell command, use: ticketing lock KEY -- sh -c 'COMMAND'"),
     (&["-E", "--conflict-exit-code"], "the exit code is always 102 if the lock is held; test it with $?"),
@@ -67,6 +66,8 @@ fn subcommand_hint(name: &str) -> Option<&'static str> {
         "unlock" => "to release a lock, use: ticketing release KEY --token TOKEN",
         "run" | "exec" => "to run a command under a lock, use: ticketing lock KEY -- COMMAND",
         "extend" | "refresh" | "adopt" => "to extend a lease, use: ticketing renew KEY --token TOKEN",
+        "campaign" => "to run a command as a leader, use: ticketing elect NAME --value TEXT -- COMMAND",
+        "watch" | "observe" => "to follow an election, use: ticketing leader NAME --watch",
         "list" => "to list the held locks, use: ticketing ls",
         _ => return None,
     })

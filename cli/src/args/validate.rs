@@ -2,34 +2,27 @@
 
 use std::time::Duration;
 
-use crate::args::{Acquire, Lock, Release, Renew, Request};
+use crate::args::{Acquire, Elect, Leader, Lock, Release, Renew, Request};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::grace::Grace;
 
 const MAX_LEASE: Duration = Duration::from_secs(250);
-const MAX_WAIT: Duration = Duration::from_secs(255);
+const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 impl Lock {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
         check_keys(&self.keys)?;
+        if self.request.limit() > 1 && self.keys.iter().any(|key| Some(key) != self.keys.first()) {
+            return usage(
+                "--shared and --limit take one key; multiple locks are always exclusive".to_owned(),
+            );
+        }
         let lease = self.request.lease;
         let advice = format!("for a longer command, use --keep {} with a short --lease", lease.as_secs_f64());
         self.request.validate(&advice)?;
         let lease_text = format!("--lease ({})", secs(lease));
-        if let Some(grace) = self.grace {
-            if Grace::new(self.grace, lease).term() >= lease {
-                return usage(format!("--grace ({}) must be shorter than {lease_text}", secs(grace)));
-            }
-            // Renewal starts when two thirds of the lease remain, and needs time to complete.
-            if self.keep.is_some() && grace > lease / 2 {
-                return usage(format!(
-                    "with --keep, --grace ({}) must be at most half of {lease_text}: a longer one would \
-                     terminate the command before the lease is renewed",
-                    secs(grace)
-                ));
-            }
-        }
+        check_grace(self.grace, lease, self.keep.map(|_| "with --keep"))?;
         if let Some(keep) = self.keep.filter(|keep| *keep <= lease) {
             return usage(format!(
                 "--keep ({}) must be longer than {lease_text}; set a shorter --lease, or use only --lease",
@@ -68,17 +61,25 @@ impl Release {
     }
 }
 
+impl Elect {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys([&self.name])?;
+        check_lease(self.lease, "the lease is auto-renewed, so it need not cover the run time")?;
+        check_wait(self.wait.unwrap_or_default())?;
+        check_grace(self.grace, self.lease, Some("for a leader"))
+    }
+}
+
+impl Leader {
+    pub(crate) fn validate(&self) -> Result<(), Failure> {
+        check_keys([&self.name])
+    }
+}
+
 impl Request {
     fn validate(&self, long_lease_advice: &str) -> Result<(), Failure> {
         check_lease(self.lease, long_lease_advice)?;
-        if self.wait > MAX_WAIT {
-            return usage(format!(
-                "invalid --wait of {}: must be at most {}; to wait longer, retry on exit code {}",
-                secs(self.wait),
-                secs(MAX_WAIT),
-                Exit::Timeout.code()
-            ));
-        }
+        check_wait(self.wait)?;
         // The server rounds the lease up.
         let is_too_long = |min: &Duration| min.as_secs_f64() >= self.lease.as_secs_f64().ceil();
         if let Some(min) = self.min_remaining.filter(is_too_long) {
@@ -87,6 +88,33 @@ impl Request {
         }
         Ok(())
     }
+}
+
+fn check_wait(wait: Duration) -> Result<(), Failure> {
+    if wait <= MAX_WAIT {
+        return Ok(());
+    }
+    usage(format!(
+        "invalid --wait of {}: must be at most 24 hours; to wait longer, retry on exit code {}",
+        secs(wait),
+        Exit::Timeout.code()
+    ))
+}
+
+/// `renewed` says why the lease is auto-renewed, if it is.
+fn check_grace(grace: Option<Duration>, lease: Duration, renewed: Option<&str>) -> Result<(), Failure> {
+    let Some(grace) = grace else { return Ok(()) };
+    let (grace_text, lease_text) =
+        (format!("--grace ({})", secs(grace)), format!("--lease ({})", secs(lease)));
+    if Grace::new(Some(grace), lease).term() >= lease {
+        return usage(format!("{grace_text} must be shorter than {lease_text}"));
+    }
+    // Renewal starts when two thirds of the lease remain, and needs time to complete.
+    let Some(renewed) = renewed.filter(|_| grace > lease / 2) else { return Ok(()) };
+    usage(format!(
+        "{renewed}, {grace_text} must be at most half of {lease_text}: a longer one would terminate the \
+         command before the lease is renewed"
+    ))
 }
 
 fn check_lease(lease: Duration, long_lease_advice: &str) -> Result<(), Failure> {

@@ -221,8 +221,8 @@ fn invalid_input_is_rejected_before_any_request() {
         &["k", "--lease", "-1"],
         &["k", "--lease", "nan"],
         &["k", "--lease", ""],
-        &["k", "--wait", "256"],
-        &["k", "--wait", "255.1"],
+        &["k", "--wait", "25h"],
+        &["k", "--wait", "86400.1"],
         &["k", "--wait", "-1"],
         &["k", "--wait", "1e9"],
         &["k", "--wait", "soon"],
@@ -252,7 +252,7 @@ fn invalid_input_is_rejected_before_any_request() {
 #[test]
 fn boundary_values_are_accepted() {
     let server = Server::start(&[]);
-    for args in [["1", "0"], ["250", "255"], ["0.5", "0.1"], ["4m", "4m"], ["250s", "255s"]] {
+    for args in [["1", "0"], ["250", "255"], ["0.5", "0.1"], ["4m", "4m"], ["250s", "255s"], ["1", "24h"]] {
         let [lease, wait] = args;
         ticketing(&server).run_with(["lock", "k", "--lease", lease, "--wait", wait, "--", "true"]).expect(0);
     }

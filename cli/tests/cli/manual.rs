@@ -82,7 +82,8 @@ fn readme_lock_example_prints_its_token() {
 #[test]
 fn every_command_in_the_cli_page_runs() {
     let server = Server::start(&[]);
-    let sandbox = Sandbox::new(&["nightly.sh", "psql", "gzip", "step1", "step2"]);
+    let sandbox =
+        Sandbox::new(&["nightly.sh", "psql", "gzip", "step1", "step2", "backup", "make", "scheduler"]);
     for block in blocks("docs/cli.md", "sh") {
         sandbox.run(&server, &block);
     }
@@ -90,7 +91,7 @@ fn every_command_in_the_cli_page_runs() {
     let programs = ran.lines().map(|line| line.split(' ').next().unwrap());
     assert_eq!(
         programs.collect::<Vec<_>>(),
-        ["nightly.sh", "psql", "nightly.sh", "psql", "gzip", "step1", "step2"]
+        ["nightly.sh", "psql", "nightly.sh", "psql", "backup", "make", "scheduler", "gzip", "step1", "step2"]
     );
     let given = ran.split_whitespace().filter_map(|word| word.split_once("token="));
     let tokens = given.map(|(name, token)| (name, token.parse::<u64>().unwrap() > 0));

@@ -103,7 +103,7 @@ impl RunningCommand<'_> {
             tokio::select! {
                 _ = self.child_changed.recv() => {}
                 signal = self.signals.next() => self.forward(signal),
-                () = tokio::time::sleep(left.min(POLL_INTERVAL)) => {}
+                () = self.lease.sleep(left.min(POLL_INTERVAL)) => {}
             }
         }
     }

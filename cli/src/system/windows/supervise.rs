@@ -67,7 +67,7 @@ impl Supervisor {
                 status = job.inner_mut().wait() => break status.map(Some),
                 // The command receives the same event and decides how to react.
                 _ = self.signals.next_termination() => {}
-                () = tokio::time::sleep(left.min(POLL_INTERVAL)) => {}
+                () = lease.sleep(left.min(POLL_INTERVAL)) => {}
             }
         };
         let has_exited = matches!(status, Ok(Some(_)));

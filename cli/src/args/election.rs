@@ -1,0 +1,71 @@
+//! Arguments of the election subcommands.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::{duration, exit};
+
+/// Run a command as the leader of an election.
+///
+/// Waits until this candidate is elected, publishes --value, and runs the command
+/// while the lease is auto-renewed. Candidates are elected in FIFO order. When the
+/// command exits, the candidate resigns and returns its exit code. If the
+/// leadership is lost, the command is terminated and the exit code is 106.
+#[derive(Args, Debug)]
+#[command(after_help = ELECT_HELP, after_long_help = format!("{ELECT_HELP}\n\n{}", exit::table()))]
+pub(crate) struct Elect {
+    /// Name of the election, which is a lock key.
+    pub(crate) name: String,
+
+    /// Value that observers see, such as this host's address: one line, at most 160 bytes with the name.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) value: String,
+
+    /// Maximum time to wait for the leadership: 0 (try once) to 24 hours [default: until elected].
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) wait: Option<Duration>,
+
+    /// Lease (TTL) within which a crashed leader is replaced: 1 to 250 s.
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) lease: Duration,
+
+    /// Send SIGTERM at least this long before an unrenewed lease expires: at most half of --lease.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) grace: Option<Duration>,
+
+    /// Print nothing if the wait times out; only exit with 102.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+
+    /// Command to run, with its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
+
+const ELECT_HELP: &str = "\
+The command gets the environment, signals and terminal that `ticketing help lock`
+describes. Fence its writes with TICKETING_TOKEN. To campaign again after a loss,
+run ticketing under a service manager that restarts it.
+
+Example:
+  ticketing elect scheduler --value 10.0.0.5:8080 -- ./scheduler";
+
+/// Show the leader of an election, and the holders and waiters of its key.
+///
+/// Works for any lock key. Exits with 108 if there is no leader. The result can be
+/// outdated as soon as it is printed, so it does not replace a lock.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  ticketing leader scheduler
+  ticketing leader scheduler --watch --json | jq --unbuffered -r .value")]
+pub(crate) struct Leader {
+    /// Name of the election, or any lock key.
+    pub(crate) name: String,
+
+    /// Print the leader, and then one line for each change, until interrupted.
+    #[arg(long)]
+    pub(crate) watch: bool,
+}

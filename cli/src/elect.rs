@@ -1,0 +1,45 @@
+//! `ticketing elect`: runs a command as the leader of an election.
+
+use std::slice;
+use std::time::Duration;
+
+use ticketing::{CampaignOptions, TicketBroker};
+
+use crate::args::{Connection, Elect};
+use crate::command_lease::CommandLease;
+use crate::failure::{Failure, chain};
+use crate::lease_plan::LeasePlan;
+use crate::output::{self, Format};
+use crate::{grant, lock};
+
+/// An unlimited campaign warns if no server is usable after this long.
+const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
+
+/// Runs the subcommand. Returns the exit code.
+pub(crate) fn run(args: &Elect, connection: &Connection, format: Format) -> i32 {
+    let acquire = async |broker: &TicketBroker| campaign(broker, args).await;
+    let keys = slice::from_ref(&args.name);
+    let result = args.validate().and_then(|()| lock::run_command(keys, &args.command, connection, acquire));
+    lock::exit_code(result, args.quiet, format)
+}
+
+async fn campaign(broker: &TicketBroker, args: &Elect) -> Result<CommandLease, Failure> {
+    let mut options = CampaignOptions::default().with_lease(args.lease);
+    options.wait = args.wait;
+    let message = async || format!("waiting to be elected as the leader of {:?}", args.name);
+    let campaign = grant::with_progress(broker.campaign_with(&args.name, &args.value, options), message);
+    let leadership = tokio::select! {
+        biased;
+        leadership = campaign => leadership?,
+        never = warn_if_unreachable(broker), if args.wait.is_none() => match never {},
+    };
+    Ok(CommandLease::of_leader(leadership, LeasePlan::for_leader(args)))
+}
+
+/// Without this, a mistyped address would look like an endless wait for another leader.
+async fn warn_if_unreachable(broker: &TicketBroker) -> std::convert::Infallible {
+    if let Err(error) = broker.wait_ready(CONNECT_WARNING_DELAY).await {
+        output::note(&format!("warning: {}; still trying", chain(&error)));
+    }
+    std::future::pending().await
+}
