@@ -99,6 +99,8 @@ pub(crate) struct Running {
     /// Rollback to an earlier release is ruled out: this release created the cluster, or an
     /// operator has finished the upgrade.
     pub(crate) is_upgraded: AtomicBool,
+    /// Another node has reported an earlier release at some point.
+    pub(crate) has_seen_older: AtomicBool,
     /// The time of the last successful append from a leader.
     pub(crate) last_leader_contact: Mutex<Instant>,
     /// When this process started the node, on the process clock.

@@ -85,6 +85,7 @@ pub(crate) async fn start_node(
         superseded,
         leader_disconnected: Notify::new(),
         is_upgraded: AtomicBool::new(is_upgraded),
+        has_seen_older: AtomicBool::new(false),
         last_leader_contact: Mutex::new(Instant::now()),
         since: (inner.config.clock)(),
         acknowledgements,

@@ -80,8 +80,8 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 fn snapshot_timeout(running: &Running) -> Duration {
     let replica = running.state_machine.latest().replica;
     let table = replica.table();
-    let items = u32::try_from(table.held() + table.queued() + table.tombstone_count()).unwrap_or(u32::MAX);
-    STALL_TIMEOUT + SNAPSHOT_TIME_PER_ITEM * items
+    let items = table.held() + table.share_count() + table.queued() + table.tombstone_count();
+    STALL_TIMEOUT + SNAPSHOT_TIME_PER_ITEM * u32::try_from(items).unwrap_or(u32::MAX)
 }
 
 async fn record_tokens(inner: &Inner, running: &Running) -> Result<(), String> {

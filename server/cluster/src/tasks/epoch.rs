@@ -113,6 +113,9 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 
 /// Tries to start an epoch in `term`, so that locks can be granted.
 async fn start_epoch(inner: &Inner, running: &Running, term: u64) {
+    if inner.config.slots.len() > 1 {
+        running.set_initial_level(inner).await;
+    }
     // Epochs are unique within a process, even across clusters, so the outcome of a batch is never
     // attributed to another epoch.
     let run = inner.runs.fetch_add(1, Ordering::Relaxed) + 1;

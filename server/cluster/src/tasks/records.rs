@@ -46,8 +46,6 @@ const STARTUP: Duration = Duration::from_secs(3);
 #[derive(Default)]
 struct Reports {
     levels: FeatureLevels,
-    /// A member has reported an earlier release at some point.
-    has_seen_older: bool,
     releases: BTreeMap<NodeId, String>,
     admins: BTreeMap<NodeId, SocketAddr>,
 }
@@ -64,7 +62,6 @@ impl Reports {
         });
         for (node, level, release, admin) in join_all(polls).await.into_iter().flatten() {
             self.levels.record(node, level);
-            self.has_seen_older |= level < FeatureLevels::MAX;
             match release {
                 Some(release) => self.releases.insert(node, release),
                 None => self.releases.remove(&node),
@@ -116,8 +113,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     loop {
         let members = members(&running);
         reports.refresh(&inner, &running, &members).await;
-        let is_new = running.is_founding() && !reports.has_seen_older;
-        if is_new && reports.levels.readable(nodes(&members)) >= FeatureLevels::MAX {
+        if running.is_new_cluster() && reports.levels.readable(nodes(&members)) >= FeatureLevels::MAX {
             // Only the leader succeeds, and it tries again after the next poll.
             running.log_level().await;
         }
@@ -227,6 +223,22 @@ impl Running {
         self.form.as_ref().is_some_and(|form| form.restart_grace_secs.is_some())
     }
 
+    /// Whether this release created the cluster on every member, so that there is nothing to roll back to.
+    fn is_new_cluster(&self) -> bool {
+        self.is_founding() && !self.has_seen_older.load(Ordering::Relaxed)
+    }
+
+    /// Commits the highest level in a new cluster, so that its first clients are not rejected. If a member is
+    /// unreachable, [`run`] does so later.
+    pub(crate) async fn set_initial_level(&self, inner: &Inner) {
+        if self.is_new_cluster()
+            && self.replicated_level() < FeatureLevels::MAX
+            && self.check_members(inner).await.is_ok()
+        {
+            self.log_level().await;
+        }
+    }
+
     /// Commits the highest level, if this node is the leader. Returns whether that level is in force.
     async fn log_level(&self) -> bool {
         let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
@@ -264,6 +276,7 @@ impl Running {
         if is_upgraded {
             self.set_upgraded().await;
         }
+        self.has_seen_older.fetch_or(level < FeatureLevels::MAX, Ordering::Relaxed);
         Some(level)
     }
 

@@ -90,4 +90,10 @@ impl ClusterState {
     pub const fn reads_places(&self) -> bool {
         self.records >= 2
     }
+
+    /// Whether the log may contain shares, queue entries with a limit, and declared values.
+    #[must_use]
+    pub const fn allows_shares(&self) -> bool {
+        self.records >= 4
+    }
 }

@@ -11,12 +11,13 @@ use crate::types::cluster_state::NodeId;
 /// | 1 | grants, releases and expiries | |
 /// | 2 | renewals and replicated queues | a flag that the members gossip and store |
 /// | 3 | the level itself is replicated | a log entry |
+/// | 4 | shares, long waits and declared values | a log entry |
 #[derive(Clone, Debug, Default)]
 pub struct FeatureLevels(BTreeMap<NodeId, u8>);
 
 impl FeatureLevels {
     /// The highest level that this build supports.
-    pub const MAX: u8 = 3;
+    pub const MAX: u8 = 4;
     /// The level of renewals and replicated queues.
     pub const RENEWALS: u8 = 2;
     /// The level of the first release, which does not report one.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-/// The maximum length of an address in bytes. It ensures that a greeting with an address fits its size limit.
+/// The maximum length of an address in bytes. It ensures that a leader notice fits in a frame.
 pub const MAX_ADDRESS_BYTES: usize = 128;
 
 /// A configured member. It remains the same when its node is replaced.

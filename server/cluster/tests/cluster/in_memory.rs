@@ -29,6 +29,13 @@ fn all_nodes_agree_on_what_was_proposed() {
 }
 
 #[test]
+fn a_new_cluster_allows_shares_in_its_first_epoch() {
+    let harness = Harness::initialized(3);
+    let (leader, _) = harness.leader();
+    assert!(harness.node(leader).cluster.state().borrow().allows_shares());
+}
+
+#[test]
 fn batches_are_applied_in_order_and_only_in_their_epoch() {
     let harness = Harness::initialized(3);
     let (leader, epoch) = harness.leader();
