@@ -177,8 +177,9 @@ paths:
                 certificates:
                   - { setting: tls-cert, ends_ms: 1798600000000, days_left: 6 }
                 connections: { open: 3, unauthenticated: 0, max: 10000, max_unauthenticated: 1024 }
-                locks: { held: 1, max_held: 1000000 }
+                locks: { held: 1, shares: 0, max_held: 1000000 }
                 waiters: { waiting: 2, in_log: 2, max: 1000000, max_per_key: 100000 }
+                observers: { waiting: 0, max: 100000 }
                 tombstones: { standing: 0, max: 100000 }
                 next_token: "1885436519771013121"
 
@@ -251,6 +252,9 @@ paths:
                     held_seconds: 1
                     lease_left_seconds: 58.911
                     waiters: 2
+                    holder_count: 1
+                    limit: 1
+                    value: null
                 next: 0-1885436519771013120
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -270,21 +274,27 @@ paths:
     get:
       operationId: getLock
       tags: [locks]
-      summary: Get a lock and its waiters
+      summary: Get a lock, its holders and its waiters
       description: |
         In a cluster, only the leader serves this. Trailing spaces in the key are ignored: request
         `..%20` if your HTTP client normalizes `..`.
       responses:
         "200":
-          description: The lock with its queue.
+          description: The lock with its holders and its queue.
           content:
             application/json:
               schema:
                 allOf:
                   - $ref: "#/components/schemas/Lock"
                   - type: object
-                    required: [queue]
+                    required: [holders, queue]
                     properties:
+                      holders:
+                        description: The first 1000 holders, in token order
+                        type: array
+                        minItems: 1
+                        maxItems: 1000
+                        items: { $ref: "#/components/schemas/Holder" }
                       queue:
                         description: The first 1000 waiters, in queue order
                         type: array
@@ -299,11 +309,25 @@ paths:
                 held_seconds: 1
                 lease_left_seconds: 58.911
                 waiters: 1
+                holder_count: 1
+                limit: 1
+                value: null
+                holders:
+                  - token: "1885436519771013120"
+                    owner: "4636208767058984947"
+                    client: 10.0.0.7:60490
+                    client_name: cron@db3
+                    held_seconds: 1
+                    lease_left_seconds: 58.911
+                    generation: "1885436519771013120"
+                    slot: null
+                    limit: 1
                 queue:
                   - owner: "13891348832445123995"
                     client: 10.0.0.8:60480
                     client_name: null
                     wait_left_seconds: 28.849
+                    limit: 1
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotHeld" }
@@ -314,8 +338,9 @@ paths:
       tags: [locks]
       summary: Force-release a lock
       description: |
-        This does not stop the holder, which keeps working until it notices. Only fencing tokens protect
-        against its writes. The server logs the release and its reason.
+        Releases one grant; other holders of a shared lock are not affected. A connected holder is notified,
+        but keeps working until it reacts. Only fencing tokens protect against its writes. The server logs
+        the release and its reason.
       parameters:
         - $ref: "#/components/parameters/Operator"
         - name: token
@@ -585,8 +610,10 @@ components:
       type: [string, "null"]
 
     Lock:
+      description: A held key. With several holders, the fields of a grant describe the one with the smallest token
       type: object
-      required: [key, token, owner, client, client_name, held_seconds, lease_left_seconds, waiters]
+      required:
+        [key, token, owner, client, client_name, held_seconds, lease_left_seconds, waiters, holder_count, limit, value]
       properties:
         key: { $ref: "#/components/schemas/Key" }
         token:
@@ -603,17 +630,60 @@ components:
           type: [number, "null"]
           minimum: 0
         waiters: { type: integer, minimum: 0, description: The queue length }
+        holder_count: { type: integer, minimum: 1, description: The number of holders }
+        limit:
+          description: The effective limit, which is the smallest limit of any holder
+          $ref: "#/components/schemas/HolderLimit"
+        value:
+          description: The value that an elected leader has declared. It is arbitrary text from a client
+          type: [string, "null"]
+
+    HolderLimit:
+      description: The maximum number of holders. 1 is an exclusive lock, and 65535 a reader
+      type: integer
+      minimum: 1
+      maximum: 65535
+
+    Holder:
+      type: object
+      required: [token, owner, client, client_name, held_seconds, lease_left_seconds, generation, slot, limit]
+      properties:
+        token:
+          description: The fencing token of this grant
+          $ref: "#/components/schemas/Number64"
+        owner:
+          description: The ID that the holder assigned to its acquire
+          $ref: "#/components/schemas/Number64"
+        client: { $ref: "#/components/schemas/ClientAddress" }
+        client_name: { $ref: "#/components/schemas/ClientName" }
+        held_seconds: { type: integer, minimum: 0 }
+        lease_left_seconds:
+          description: "`null` until a quorum has committed the grant"
+          type: [number, "null"]
+          minimum: 0
+        generation:
+          description: The token that started the current run of shares. For an exclusive grant, its own token
+          $ref: "#/components/schemas/Number64"
+        slot:
+          description: A number that no concurrent holder has. `null` for an exclusive grant
+          type: [integer, "null"]
+          minimum: 0
+        limit: { $ref: "#/components/schemas/HolderLimit" }
 
     Waiter:
       type: object
-      required: [owner, client, client_name, wait_left_seconds]
+      required: [owner, client, client_name, wait_left_seconds, limit]
       properties:
         owner:
           description: The ID that the client assigned to its acquire
           $ref: "#/components/schemas/Number64"
         client: { $ref: "#/components/schemas/ClientAddress" }
         client_name: { $ref: "#/components/schemas/ClientName" }
-        wait_left_seconds: { type: number, minimum: 0 }
+        wait_left_seconds:
+          description: At most 255. A client with a longer wait extends it periodically
+          type: number
+          minimum: 0
+        limit: { $ref: "#/components/schemas/HolderLimit" }
 
     Status:
       type: object
@@ -633,6 +703,7 @@ components:
         - connections
         - locks
         - waiters
+        - observers
         - tombstones
         - next_token
       properties:
@@ -677,9 +748,10 @@ components:
             max_unauthenticated: { type: integer, minimum: 0 }
         locks:
           type: object
-          required: [held, max_held]
+          required: [held, shares, max_held]
           properties:
-            held: { type: integer, minimum: 0 }
+            held: { type: integer, minimum: 0, description: The number of held keys }
+            shares: { type: integer, minimum: 0, description: Grants of shared locks and semaphores. Known only on the leader }
             max_held: { type: integer, minimum: 0 }
         waiters:
           type: object
@@ -689,6 +761,13 @@ components:
             in_log: { type: integer, minimum: 0, description: Replicated waiters that survive a failover }
             max: { type: integer, minimum: 0 }
             max_per_key: { type: integer, minimum: 0 }
+        observers:
+          description: Requests that wait for the leader of an election to change
+          type: object
+          required: [waiting, max]
+          properties:
+            waiting: { type: integer, minimum: 0 }
+            max: { type: integer, minimum: 0 }
         tombstones:
           description: Acquires that were verified as not granted, and are rejected if they arrive late
           type: object

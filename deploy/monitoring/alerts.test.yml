@@ -33,6 +33,9 @@ tests:
       - { series: 'ticketing_not_held_total{job="ticketing",instance="a"}', values: 0x55 4x5 }
       - { series: 'ticketing_held_locks{job="ticketing",instance="a"}', values: 79x60 }
       - { series: 'ticketing_held_locks_max{job="ticketing",instance="a"}', values: 100x60 }
+      - { series: 'ticketing_holders{job="ticketing",instance="a"}', values: 79x60 }
+      - { series: 'ticketing_observers{job="ticketing",instance="a"}', values: 79x60 }
+      - { series: 'ticketing_observers_max{job="ticketing",instance="a"}', values: 100x60 }
       - { series: 'ticketing_waiters{job="ticketing",instance="a"}', values: 79x60 }
       - { series: 'ticketing_waiters_max{job="ticketing",instance="a"}', values: 100x60 }
       - { series: 'ticketing_places{job="ticketing",instance="a"}', values: 79x60 }

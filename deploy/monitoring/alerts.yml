@@ -118,12 +118,14 @@ groups:
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglatereleases
 
       - alert: TicketingLimitNear
-        # The `limit` label names the setting.
+        # The `limit` label names the setting. Earlier releases do not export `ticketing_holders`.
         expr: |
           (
-            label_replace(ticketing_held_locks / ticketing_held_locks_max, "limit", "max-held", "", "")
+            label_replace(ticketing_holders / ticketing_held_locks_max, "limit", "max-held", "", "")
+            or label_replace(ticketing_held_locks / ticketing_held_locks_max, "limit", "max-held", "", "")
             or label_replace(ticketing_waiters / ticketing_waiters_max, "limit", "max-waiters", "", "")
             or label_replace(ticketing_places / ticketing_places_max, "limit", "max-places", "", "")
+            or label_replace(ticketing_observers / ticketing_observers_max, "limit", "max-observers", "", "")
             or label_replace(ticketing_tombstones / ticketing_tombstones_max, "limit", "max-tombstones", "", "")
             or label_replace(ticketing_connections / ticketing_connections_max, "limit", "max-connections", "", "")
             or label_replace(

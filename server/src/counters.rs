@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use ticketing_protocol::Reason;
+use ticketing_protocol::ErrorReason;
 
 /// A monotonic counter.
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ pub(crate) struct Counters {
     pub(crate) silent: Counter,
     /// The memory that all sessions hold for unanswered requests and unsent responses, in 4 KiB pages.
     pub(crate) backlog_pages: AtomicUsize,
-    errors: [Counter; Reason::ALL.len()],
+    errors: [Counter; ErrorReason::ALL.len()],
 }
 
 impl Counters {
@@ -75,9 +75,10 @@ impl Counters {
     }
 
     /// `E` frames with this reason.
-    pub(crate) fn errors(&self, reason: Reason) -> &Counter {
+    pub(crate) fn errors(&self, reason: impl Into<ErrorReason>) -> &Counter {
+        let reason = reason.into();
         // `ALL` contains every reason, so the fallback is unreachable.
-        let at = Reason::ALL.iter().position(|&other| other == reason).unwrap_or(0);
+        let at = ErrorReason::ALL.iter().position(|&other| other == reason).unwrap_or(0);
         &self.errors[at]
     }
 }
@@ -99,9 +100,9 @@ mod tests {
     #[test]
     fn every_reason_has_its_own_counter() {
         let counters = Counters::default();
-        for reason in Reason::ALL {
+        for &reason in ErrorReason::ALL {
             counters.errors(reason).add(1);
         }
-        assert!(Reason::ALL.into_iter().all(|reason| counters.errors(reason).get() == 1));
+        assert!(ErrorReason::ALL.iter().all(|&reason| counters.errors(reason).get() == 1));
     }
 }

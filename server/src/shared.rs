@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::client::addresses::ClientAddresses;
 use crate::client::mailbox::Message;
 use crate::client::rejection_log::{RejectionKind, RejectionLog};
+use crate::client::revocations::Revocations;
 use crate::clock::Clock;
 use crate::config::{Config, Limits};
 use crate::counters::Counters;
@@ -41,16 +42,15 @@ pub(crate) struct Shared {
     /// A random ID that distinguishes this standalone server process from all others.
     pub(crate) run: Option<u32>,
     pub(crate) senders: Senders,
+    pub(crate) revocations: Revocations,
 }
 
 /// The protocol extensions that the settings allow.
 const fn offered(config: &Config) -> Extensions {
-    match (config.place_grace_secs, config.max_hold_secs) {
-        (0, 0) => Extensions::FIRST,
-        (0, _) => Extensions::RENEWALS,
-        (_, 0) => Extensions::PLACES,
-        (..) => Extensions::ALL,
-    }
+    let places = if config.place_grace_secs > 0 { Extensions::PLACES } else { Extensions::NONE };
+    // Elections require renewals, and include them.
+    let elections = if config.max_hold_secs > 0 { Extensions::ELECTIONS } else { Extensions::NONE };
+    Extensions::SHARES.union(Extensions::REVOCATIONS).union(places).union(elections)
 }
 
 impl Shared {
@@ -82,6 +82,7 @@ impl Shared {
             max_hold_secs: config.max_hold_secs,
             run,
             senders: Senders::default(),
+            revocations: Revocations::default(),
         };
         (shared, inbox)
     }
@@ -89,6 +90,13 @@ impl Shared {
     /// The driver's part of leadership transfers.
     pub(crate) fn handover(&self) -> Handover {
         Handover::new(self.senders.clone())
+    }
+
+    /// Notifies the clients that the forced release of this token has committed.
+    pub(crate) fn announce_revocation(&self, token: u64) {
+        self.revocations.add(token);
+        // Every session already waits for the status, so no second waker per connection is needed.
+        self.status.send_modify(|_| {});
     }
 
     /// Allocates a unique connection ID.

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 
 import axe from 'axe-core';
 
-import { acquire, built, findChromium, openBrowser, TIMEOUT_MS, startCluster, until } from './support.mjs';
+import { acquire, built, findChromium, hold, openBrowser, TIMEOUT_MS, startCluster, until } from './support.mjs';
 
 /** A key with markup, shell metacharacters and control characters. */
 const HOSTILE = `<img/src=x/onerror=alert(1)>it's"$HOME"\u202e\u001b[31m`;
@@ -143,6 +143,24 @@ test('the status page', async (t) => {
       await page.fill('#find', key);
       await page.locator('#token', { hasText: stdout.trim() }).waitFor();
     }
+    await page.click('#close');
+  });
+
+  await t.test('shows the holders of a semaphore, and the value of a leader as text', async (t) => {
+    const fetchLock = async (key) => {
+      const response = await fetch(`${leader.admin}/locks/${key}`);
+      return response.ok ? response.json() : {};
+    };
+    for (let holder = 0; holder < 2; holder++) hold(t, cluster, 'lock', 'builds', '--limit', '3');
+    hold(t, cluster, 'elect', 'scheduler', '--value', HOSTILE);
+    await until('the holders', async () => (await fetchLock('builds')).holder_count === 2 && (await fetchLock('scheduler')).value);
+    await page.fill('#find', 'builds');
+    await page.locator('#holder-count', { hasText: '2 of at most 3' }).waitFor();
+    assert.equal(await page.locator('#holders tbody tr').count(), 2);
+    await page.fill('#find', 'scheduler');
+    await page.locator('#value', { hasText: `<img/src=x/onerror=alert(1)>it's"$HOME"\\u{202e}\\u{1b}[31m` }).waitFor();
+    assert.equal(await page.locator('img').count(), 0);
+    assert.ok(await page.locator('#holders').isHidden());
     await page.click('#close');
   });
 

@@ -56,6 +56,16 @@ export function acquire(t, cluster, key) {
   t.after(() => child.kill('SIGKILL'));
 }
 
+/** Runs a CLI command that holds a lock until the test ends. */
+export function hold(t, cluster, ...command) {
+  // `cat` exits when its input closes.
+  const child = spawn(path.join(built, 'ticketing'), ['--server', cluster.clients, ...command, '--', 'cat'], { stdio: ['pipe', 'ignore', 'ignore'] });
+  t.after(() => {
+    child.stdin.destroy();
+    child.kill('SIGKILL');
+  });
+}
+
 /** The path of the browser, or `undefined` if none is installed. */
 export function findChromium() {
   const names = ['chromium', 'chromium-browser', 'google-chrome'];

@@ -21,14 +21,17 @@ pub const CLIENT_VARIABLES: &[&str] = &[
     "TICKETING_CLIENT_TOKEN_FILE",
     "TICKETING_DOMAIN",
     "TICKETING_EXPECT_DOMAIN",
+    "TICKETING_GENERATION",
     "TICKETING_KEY",
     "TICKETING_SERVERS",
+    "TICKETING_SHARE_SLOT",
     "TICKETING_TLS_CA",
     "TICKETING_TOKEN",
 ];
 
 /// The variables that `ticketing lock` exports to its command. Ticketing itself never reads them.
-const EXPORTED: &[&str] = &["TICKETING_DOMAIN", "TICKETING_KEY", TOKEN];
+const EXPORTED: &[&str] =
+    &["TICKETING_DOMAIN", "TICKETING_GENERATION", "TICKETING_KEY", "TICKETING_SHARE_SLOT", TOKEN];
 
 /// The fencing token, which users mistake for the client secret.
 const TOKEN: &str = "TICKETING_TOKEN";
@@ -55,6 +58,8 @@ pub const SERVER_VARIABLES: &[&str] = &[
     "TICKETING_MAX_HELD",
     "TICKETING_MAX_HOLD",
     "TICKETING_MAX_IN_FLIGHT",
+    "TICKETING_MAX_LEADER_HOLD",
+    "TICKETING_MAX_OBSERVERS",
     "TICKETING_MAX_PLACES",
     "TICKETING_MAX_TOMBSTONES",
     "TICKETING_MAX_UNAUTHENTICATED",

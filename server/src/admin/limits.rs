@@ -39,10 +39,11 @@ pub(crate) fn limits(admin: &Admin, report: &Report, longest_queue: u64) -> Vec<
     let (counters, server, limits) = (&shared.counters, &shared.limits, &shared.limits.engine);
     let limit = |what, used, max: u32, setting| Limit { what, used, max: max.into(), setting };
     let mut limits = vec![
-        limit("Locks held", engine.held, limits.held, "max-held"),
+        limit("Locks held", engine.holders, limits.held, "max-held"),
         limit("Waiters", engine.waiters, limits.waiters, "max-waiters"),
         limit("Longest queue", longest_queue, limits.waiters_per_key, "max-waiters-per-key"),
         limit("Replicated queue entries", engine.places, limits.places, "max-places"),
+        limit("Election observers", engine.observers, limits.observers, "max-observers"),
         limit("Tombstones", engine.tombstones, limits.tombstones, "max-tombstones"),
         limit("Connections", counters.connections.get(), server.connections, "max-connections"),
         limit(

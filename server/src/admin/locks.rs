@@ -9,7 +9,7 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use ticketing_cluster::{MemberStatus, Status};
-use ticketing_engine::Waiting;
+use ticketing_engine::{Holding, Waiting};
 use ticketing_protocol::Key;
 use tracing::warn;
 
@@ -23,8 +23,8 @@ use crate::admin::selection::{
 use crate::admin::state::Admin;
 use crate::admin::timestamp::unix_millis;
 
-/// The maximum number of waiters in a response.
-const MAX_LISTED_WAITERS: usize = 1000;
+/// The maximum number of holders, and of waiters, in a response.
+const MAX_LISTED: usize = 1000;
 
 /// The maximum length of the reason for a forced release.
 const MAX_REASON_BYTES: usize = 500;
@@ -63,26 +63,47 @@ async fn show(
     let wanted = key.to_owned();
     let lock = read_linearizable(&admin, move |now, engine| {
         let held = engine.held_key(now, wanted.as_bytes())?;
-        let queue = engine.queue_of(now, wanted.as_bytes()).take(MAX_LISTED_WAITERS).collect::<Vec<_>>();
-        Some((LockInfo::of(&held, Rank::of_age(held.token)), queue))
+        let queue = engine.queue_of(now, wanted.as_bytes()).take(MAX_LISTED).collect::<Vec<_>>();
+        let holders = engine.holders_of(now, wanted.as_bytes()).take(MAX_LISTED).collect::<Vec<_>>();
+        Some((LockInfo::of(&held, Rank::of_age(held.token)), holders, queue))
     });
     let lock = lock.await.map_err(|error| error_response(&admin, error))?;
-    let (lock, queue) = lock.ok_or_else(|| {
+    let (lock, holders, queue) = lock.ok_or_else(|| {
         let message = format!("{key:?} is not held (keys are case-sensitive)\n");
         (StatusCode::NOT_FOUND, message)
     })?;
-    let waiting = |Waiting { owner, connection, left }: &Waiting| {
-        let (client, client_name) = admin.client(*connection, *owner);
-        json!({
-            "owner": owner.to_string(),
-            "client": client,
-            "client_name": client_name,
-            "wait_left_seconds": seconds(*left),
-        })
-    };
     let mut page = lock.json(&admin);
-    page["queue"] = queue.iter().map(waiting).collect();
+    page["holders"] = holders.iter().map(|holder| holder_json(&admin, holder)).collect();
+    page["queue"] = queue.iter().map(|waiter| waiter_json(&admin, waiter)).collect();
     Ok(Json(page))
+}
+
+fn holder_json(admin: &Admin, holder: &Holding) -> Value {
+    let Holding { owner, token, connection, held_secs, left, share } = *holder;
+    let (client, client_name) = admin.client(connection, owner);
+    json!({
+        "token": token.to_string(),
+        "owner": owner.to_string(),
+        "client": client,
+        "client_name": client_name,
+        "held_seconds": held_secs,
+        "lease_left_seconds": left.map(seconds),
+        "generation": share.map_or(token, |share| share.generation).to_string(),
+        "slot": share.map(|share| share.slot),
+        "limit": share.map_or(1, |share| share.limit),
+    })
+}
+
+fn waiter_json(admin: &Admin, waiter: &Waiting) -> Value {
+    let Waiting { owner, connection, left, limit } = *waiter;
+    let (client, client_name) = admin.client(connection, owner);
+    json!({
+        "owner": owner.to_string(),
+        "client": client,
+        "client_name": client_name,
+        "wait_left_seconds": seconds(left),
+        "limit": limit,
+    })
 }
 
 /// The parameters of a forced release.
@@ -112,7 +133,7 @@ async fn release(
     let wanted = key.clone();
     // Only for the audit log: the release itself goes through the replicated log.
     let holder = read_stale(&admin, move |now, engine| {
-        engine.held_key(now, wanted.as_bytes()).map(|held| (held.connection, held.owner))
+        engine.holder_with_token(now, wanted.as_bytes(), token).map(|held| (held.connection, held.owner))
     });
     let holder = holder.await.map_err(|error| error_response(&admin, error))?;
     let (client, client_name) =
@@ -121,6 +142,7 @@ async fn release(
     let by = caller.describe(&headers);
     match commit::release(&admin, valid_key, token).await {
         Outcome::Released => {
+            admin.shared.announce_revocation(token);
             warn!(key, token, holder, name, reason, by, "lock released by an operator");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use ticketing_cluster::{Cluster, Degradation, HistogramSnapshot, Status};
-use ticketing_protocol::Reason;
+use ticketing_protocol::ErrorReason;
 
 use crate::admin::state::Admin;
 use crate::driver::Report;
@@ -158,7 +158,7 @@ fn connections(shared: &Shared) {
     );
     let name = "ticketing_errors_total";
     describe_counter!(name, "Connections that the server closed with an error, by reason.");
-    for reason in Reason::ALL {
+    for &reason in ErrorReason::ALL {
         counter!(name, "reason" => reason.as_str()).absolute(counters.errors(reason).get());
     }
     current(
@@ -194,7 +194,19 @@ fn certificates(shared: &Shared) {
 fn locks(shared: &Shared, report: &Report) {
     let (engine, limits) = (&report.engine, &shared.limits.engine);
     current("ticketing_held_locks", "Locks that are held.", engine.held);
-    current("ticketing_held_locks_max", "Limit of held locks.", limits.held.into());
+    current("ticketing_held_locks_max", "Limit of held locks; each share counts.", limits.held.into());
+    current(
+        "ticketing_holders",
+        "Exclusive grants and shares, which count toward --max-held.",
+        engine.holders,
+    );
+    current("ticketing_shares", "Grants of shared locks and semaphores.", engine.shares);
+    current(
+        "ticketing_observers",
+        "Requests that wait for an election's leader to change.",
+        engine.observers,
+    );
+    current("ticketing_observers_max", "Limit of observers.", limits.observers.into());
     current("ticketing_waiters", "Acquires that are waiting in a queue.", engine.waiters);
     current("ticketing_waiters_max", "Limit of waiters.", limits.waiters.into());
     current("ticketing_places", "Waiters whose queue entries are replicated.", engine.places);

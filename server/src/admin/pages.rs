@@ -84,13 +84,14 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
             "max": limits.connections,
             "max_unauthenticated": limits.unauthenticated,
         },
-        "locks": { "held": report.engine.held, "max_held": limits.engine.held },
+        "locks": { "held": report.engine.held, "shares": report.engine.shares, "max_held": limits.engine.held },
         "waiters": {
             "waiting": report.engine.waiters,
             "in_log": report.engine.places,
             "max": limits.engine.waiters,
             "max_per_key": limits.engine.waiters_per_key,
         },
+        "observers": { "waiting": report.engine.observers, "max": limits.engine.observers },
         "tombstones": { "standing": report.engine.tombstones, "max": limits.engine.tombstones },
         // A string, because JSON parsers round 64-bit numbers.
         "next_token": report.next_token.to_string(),

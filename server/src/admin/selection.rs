@@ -108,12 +108,17 @@ pub(crate) struct LockInfo {
     held_secs: u32,
     left: Option<Nanos>,
     waiters: u32,
+    holders: u32,
+    limit: u16,
+    value: Option<Box<[u8]>>,
 }
 
 impl LockInfo {
     pub(crate) fn of(held: &HeldKey<'_>, rank: Rank) -> Self {
-        let HeldKey { key, owner, token, connection, held_secs, left, waiters } = *held;
-        Self { rank, key: key.into(), owner, token, connection, held_secs, left, waiters }
+        let HeldKey { key, owner, token, connection, held_secs, left, waiters, holders, limit, value } =
+            *held;
+        let (key, value) = (key.into(), value.map(Into::into));
+        Self { rank, key, owner, token, connection, held_secs, left, waiters, holders, limit, value }
     }
 
     pub(crate) fn json(&self, admin: &Admin) -> Value {
@@ -128,6 +133,9 @@ impl LockInfo {
             "held_seconds": self.held_secs,
             "lease_left_seconds": self.left.map(seconds),
             "waiters": self.waiters,
+            "holder_count": self.holders,
+            "limit": self.limit,
+            "value": self.value.as_deref().map(String::from_utf8_lossy),
         })
     }
 }
@@ -348,6 +356,9 @@ mod tests {
                             held_secs: 0,
                             left: Some(1000 - number - now),
                             waiters: u32::try_from(number % 10).unwrap(),
+                            holders: 1,
+                            limit: 1,
+                            value: None,
                         },
                     );
                 }
@@ -386,6 +397,9 @@ mod tests {
                     held_secs: 0,
                     left: left.map(|secs| secs * ticketing_engine::SECOND),
                     waiters: 9,
+                    holders: 1,
+                    limit: 1,
+                    value: None,
                 },
             );
         }

@@ -104,6 +104,8 @@ impl Admin {
         let applied = self.cluster.as_ref().and_then(Cluster::applied).filter(|_| !report.is_leader);
         if let Some(AppliedLocks { held, last_token }) = applied {
             report.engine.held = held;
+            // The table counts keys, so this is a lower bound if some are shared.
+            report.engine.holders = held;
             report.next_token = last_token.saturating_add(1);
         }
         report

@@ -45,8 +45,9 @@ impl Backlog {
         let pages = (requests * REQUEST_BYTES + output_bytes) / PAGE;
         let previous = self.pages;
         self.set(pages);
-        // Waiters alone must never exhaust it: they stay for minutes.
-        let budget = u64::from(limits.engine.waiters) * REQUEST_BYTES as u64
+        // Waiters and observers alone must never exhaust it: they stay for minutes.
+        let parked = u64::from(limits.engine.waiters) + u64::from(limits.engine.observers);
+        let budget = parked * REQUEST_BYTES as u64
             + u64::from(limits.connections) * CONNECTION_BYTES as u64
             + 2 * limits.unread_output as u64;
         let is_exhausted = self.counters.backlog_pages.load(Ordering::Relaxed) as u64 > budget / PAGE as u64;
@@ -84,9 +85,10 @@ mod tests {
     }
 
     #[test]
-    fn waiters_alone_do_not_exhaust_the_budget() {
-        let (limits, mut backlog) = (config().limits, Backlog::new(Arc::default()));
-        assert!(backlog.update(&limits, waiting(limits.engine.waiters), 0));
+    fn waiters_and_observers_alone_do_not_exhaust_the_budget() {
+        let (mut limits, mut backlog) = (config().limits, Backlog::new(Arc::default()));
+        limits.engine.observers = limits.engine.waiters;
+        assert!(backlog.update(&limits, waiting(limits.engine.waiters + limits.engine.observers), 0));
         assert_eq!(backlog.read_bytes(), READ_BYTES);
     }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use ticketing_protocol::{Reason, ServerFrame};
+use ticketing_protocol::{ErrorReason, Reason, ServerFrame};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::timeout;
 
@@ -32,7 +32,7 @@ pub(crate) enum Ending {
     /// The client closed the connection, or the outcome of a request cannot be reported.
     Quiet,
     /// The client violated the protocol, or the server is shutting down.
-    Because(Reason),
+    Because(ErrorReason),
     /// The client does not read its responses.
     Unread,
     /// The socket failed.

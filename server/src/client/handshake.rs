@@ -2,7 +2,9 @@
 
 use ticketing_cluster::NodeId;
 use ticketing_protocol::Extensions;
-use ticketing_protocol::handshake::{Domain, Greeting, Introduction, Response, announce_max_hold, nonce};
+use ticketing_protocol::handshake::{
+    Domain, Greeting, Introduction, Response, announce_max_hold, max_response_bytes, nonce,
+};
 use ticketing_protocol::limits::MAX_RESPONSE_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
@@ -100,9 +102,10 @@ impl Line {
                 return Err(std::io::ErrorKind::UnexpectedEof.into());
             }
             self.len += read;
-            match self.bytes.iter().take(self.len).position(|&byte| byte == b'\n') {
+            let received = self.bytes.get(..self.len).unwrap_or_default();
+            match received.iter().position(|&byte| byte == b'\n') {
                 Some(end) => return Ok(Some(end)),
-                None if self.len > MAX_RESPONSE_BYTES => return Ok(None),
+                None if self.len > max_response_bytes(received) => return Ok(None),
                 None => {}
             }
         }

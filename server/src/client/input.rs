@@ -2,7 +2,7 @@
 
 use ticketing_engine::Nanos;
 use ticketing_protocol::limits::FRAME_TIMEOUT;
-use ticketing_protocol::{Decoder, Extensions, Malformed, ToServer};
+use ticketing_protocol::{DecodeError, Decoder, Extensions};
 use tokio::time::{Duration, Instant};
 
 use crate::client::requests::Requests;
@@ -17,7 +17,7 @@ pub(crate) const FLOOD_PAUSE: Duration = Duration::from_millis(1);
 /// The input state of a session.
 #[derive(Debug)]
 pub(crate) struct Input {
-    decoder: Decoder<ToServer>,
+    decoder: Decoder<ticketing_protocol::Requests>,
     /// Decoded requests that have not been submitted to the driver yet.
     pub(crate) requests: Requests,
     /// The deadline for completing the current frame.
@@ -54,13 +54,13 @@ impl Input {
         bytes: &[u8],
         received: Nanos,
         now: Instant,
-    ) -> Result<KeepAlives, Malformed> {
+    ) -> Result<KeepAlives, DecodeError> {
         let was_open = self.decoder.is_mid_frame();
         let had_empty = self.decoder.empty_frames();
         let (requests, mut completed) = (&mut self.requests, false);
-        self.decoder.feed(bytes, |message| {
+        self.decoder.decode(bytes, |frame| {
             completed = true;
-            requests.push(message, received);
+            requests.push(frame, received);
         })?;
         let is_open = self.decoder.is_mid_frame();
 

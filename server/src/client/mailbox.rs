@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use ticketing_engine::{Answer, ConnId, Engine, Input, Nanos};
-use ticketing_protocol::{Extensions, Key, Reason, ServerFrame, ServerMessage};
+use ticketing_protocol::{Extensions, ServerFrame};
 
 use crate::client::closing::Ending;
 use crate::client::requests::{Outstanding, Requests};
+use crate::client::responses::frame_of;
 
 /// A grant of which no byte was written to the socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -205,6 +206,11 @@ impl ResponseWriter<'_> {
                 | Answer::VerifiedBusy { .. }
                 | Answer::Elsewhere { .. }
                 | Answer::Unknown { .. }
+                | Answer::AcquireRejected { .. }
+                | Answer::Extended { .. }
+                | Answer::Declared { .. }
+                | Answer::DeclareRejected { .. }
+                | Answer::Observed { .. }
                 | Answer::NotLeader
                 | Answer::CloseUnknown
                 | Answer::CloseOverloaded => Ok(()),
@@ -216,23 +222,28 @@ impl ResponseWriter<'_> {
             | Answer::Busy { .. }
             | Answer::Claimed { .. }
             | Answer::Elsewhere { .. }
-            | Answer::Unknown { .. } => &mut contents.outstanding.acquires,
+            | Answer::Unknown { .. }
+            | Answer::AcquireRejected { .. }
+            | Answer::Observed { .. } => &mut contents.outstanding.acquires,
             Answer::Released { .. }
             | Answer::Renewed { .. }
             | Answer::NotHeld { .. }
             | Answer::Place { .. }
             | Answer::Verified { .. }
             | Answer::VerifiedBusy { .. }
+            | Answer::Extended { .. }
+            | Answer::Declared { .. }
+            | Answer::DeclareRejected { .. }
             | Answer::NotLeader
             | Answer::CloseUnknown
             | Answer::CloseOverloaded => &mut contents.outstanding.others,
         };
         *outstanding = outstanding.saturating_sub(1);
-        match message(answer, self.extensions, self.leader_hint.unwrap_or_default()) {
-            Ok(message) => message.encode(&mut contents.frames),
+        match frame_of(answer, self.extensions, self.leader_hint.unwrap_or_default()) {
+            Ok(frame) => frame.encode(&mut contents.frames),
             Err(ending) => contents.ending = contents.ending.or(Some(ending)),
         }
-        // An acquire gets `Busy` first, then the redirect.
+        // An acquire or observer gets `Busy` first, then the redirect.
         if let (Answer::Busy { .. }, Some(address)) = (answer, self.leader_hint) {
             ServerFrame::Moved { address }.encode(&mut contents.frames);
         }
@@ -243,46 +254,4 @@ impl ResponseWriter<'_> {
     pub(crate) fn done(mut self) -> Option<Waker> {
         self.contents.session.take()
     }
-}
-
-/// Converts an answer to its wire message, or to the close that reports it.
-fn message<'a>(
-    answer: Answer<'a>,
-    extensions: Extensions,
-    leader: &'a str,
-) -> Result<ServerMessage<'a>, Ending> {
-    // Every key entered the engine through `Key`. If one were invalid anyway, a close without a
-    // reason would tell the client that the outcome is unknown.
-    let parse_key = |key| Key::from_bytes(key).map_err(|_| Ending::Quiet);
-    let frame = match answer {
-        Answer::Elsewhere { owner, key } => {
-            return Ok(ServerMessage::Elsewhere { owner, key: parse_key(key)? });
-        }
-        Answer::Unknown { owner, key } => return Ok(ServerMessage::Unknown { owner, key: parse_key(key)? }),
-        Answer::Renewed { token, ends_ms, key } => {
-            return Ok(ServerMessage::Renewed { token, ends_ms, key: parse_key(key)? });
-        }
-        Answer::Granted { token, owner, key, .. } if !extensions.has(Extensions::FIRST) => {
-            ServerFrame::Granted { token, owner, key: parse_key(key)? }
-        }
-        Answer::Granted { token, owner, ends_ms, key } | Answer::Claimed { token, owner, ends_ms, key } => {
-            ServerFrame::GrantedUntil { token, owner, ends_ms, key: parse_key(key)? }
-        }
-        Answer::TimedOut { owner, key } => ServerFrame::TimedOut { owner, key: parse_key(key)? },
-        Answer::Busy { owner, key } | Answer::VerifiedBusy { owner, key } => {
-            ServerFrame::Busy { owner, key: parse_key(key)? }
-        }
-        Answer::Released { token, key } => ServerFrame::Released { token, key: parse_key(key)? },
-        Answer::NotHeld { token, key } => ServerFrame::NotHeld { token, key: parse_key(key)? },
-        Answer::Place { owner, place, waiters, key } => {
-            ServerFrame::Place { owner, place, waiters, key: parse_key(key)? }
-        }
-        Answer::Verified { token, owner, key } => {
-            ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key: parse_key(key)? }
-        }
-        Answer::NotLeader => ServerFrame::Moved { address: leader },
-        Answer::CloseUnknown => return Err(Ending::Quiet),
-        Answer::CloseOverloaded => return Err(Ending::Because(Reason::Overloaded)),
-    };
-    Ok(frame.into())
 }

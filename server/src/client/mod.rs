@@ -37,5 +37,7 @@ pub(crate) mod notices;
 pub(crate) mod output;
 pub(crate) mod rejection_log;
 pub(crate) mod requests;
+pub(crate) mod responses;
+pub(crate) mod revocations;
 pub(crate) mod scratch;
 pub(crate) mod session;

@@ -4,7 +4,9 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use ticketing_protocol::{Decoder, Extensions, Reason, ServerFrame, ServerMessage, ToClient};
+use ticketing_protocol::{
+    Decoder, ErrorReason, Extensions, ResponseFrame, Responses, ServerFrame, ServerMessage,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -105,11 +107,11 @@ impl Output {
         }
     }
 
-    pub(crate) fn push(&mut self, frame: ServerFrame<'_>) {
-        frame.encode(&mut self.frames);
+    pub(crate) fn push<'a>(&mut self, frame: impl Into<ResponseFrame<'a>>) {
+        frame.into().encode(&mut self.frames);
     }
 
-    pub(crate) fn push_error(&mut self, reason: Reason) {
+    pub(crate) fn push_error(&mut self, reason: ErrorReason) {
         self.push(ServerFrame::Error { reason: reason.as_str() });
     }
 
@@ -118,14 +120,14 @@ impl Output {
         let (mut lost, mut end, mut kept, mut frame_bytes) = (Vec::new(), 0, 0, Vec::new());
         let sent = self.sent;
         // The server encoded these frames, so decoding cannot fail.
-        let _ = Decoder::<ToClient>::with(extensions).feed(&self.frames, |message| {
+        let _ = Decoder::<Responses>::with(extensions).feed(&self.frames, |frame| {
             frame_bytes.clear();
-            message.encode(&mut frame_bytes);
+            frame.encode(&mut frame_bytes);
             let start = end;
             end += frame_bytes.len();
             if start < sent {
                 kept = end;
-            } else if let Some(grant) = grant(message) {
+            } else if let Some(grant) = grant(frame) {
                 lost.push(grant);
             }
         });
@@ -136,8 +138,11 @@ impl Output {
 
 /// The new grant in this frame, if any. A response to a verify reports an earlier grant, and is
 /// marked by `ends_ms == 0`.
-fn grant(message: ServerMessage<'_>) -> Option<UndeliveredGrant> {
-    let ServerMessage::Frame(frame) = message else { return None };
+fn grant(frame: ResponseFrame<'_>) -> Option<UndeliveredGrant> {
+    if let ResponseFrame::ShareGranted { token, ends_ms: 1.., key, .. } = frame {
+        return Some(UndeliveredGrant { token, key: key.as_bytes().into() });
+    }
+    let ResponseFrame::Message(ServerMessage::Frame(frame)) = frame else { return None };
     match frame {
         ServerFrame::Granted { token, key, .. } => Some((token, key)),
         ServerFrame::GrantedUntil { token, ends_ms, key, .. } => (ends_ms != 0).then_some((token, key)),
@@ -199,6 +204,28 @@ mod tests {
             prop_assert_eq!(output.discard_unsent(Extensions::ALL), expected);
             prop_assert_eq!(output.rest(), &kept[sent.min(kept.len())..]);
         }
+    }
+
+    #[test]
+    fn unsent_shares_are_undelivered_unless_they_respond_to_a_verify() {
+        let share = |token, ends_ms| ResponseFrame::ShareGranted {
+            token,
+            owner: 1,
+            ends_ms,
+            generation: 1,
+            slot: 0,
+            limit: 2,
+            key: key("k"),
+        };
+        let mut output = Output::default();
+        [share(1, 1000), ResponseFrame::Revoked { token: 9 }, share(2, 0), share(3, 1000)]
+            .into_iter()
+            .for_each(|frame| output.push(frame));
+        output.advance(1);
+        assert_eq!(
+            output.discard_unsent(Extensions::SUPPORTED),
+            [UndeliveredGrant { token: 3, key: (*b"k").into() }]
+        );
     }
 
     #[test]

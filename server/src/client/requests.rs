@@ -1,18 +1,26 @@
 //! Batches of requests from a session to the driver.
 //!
 //! Acquires are counted separately from other requests, because a connection at its limit of
-//! waiting acquires must still be able to send the release that unblocks them.
+//! waiting acquires must still be able to send the release that unblocks them. Observers also
+//! wait for minutes, so they count as acquires.
 
 use ticketing_engine::{Nanos, Request};
-use ticketing_protocol::{ClientFrame, ClientMessage};
+use ticketing_protocol::{ClientFrame, ClientMessage, Key, RequestFrame};
 
-/// Requests that arrived together on one connection. All keys share one buffer, so a request needs
+/// Requests that arrived together on one connection. All keys and values share one buffer, so a request needs
 /// no allocation.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     received: Nanos,
-    items: Vec<(Op, u8)>,
-    keys: Vec<u8>,
+    items: Vec<Item>,
+    texts: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct Item {
+    op: Op,
+    key_bytes: u8,
+    value_bytes: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +32,26 @@ enum Op {
     Verify { owner: u64 },
     Attach { lease_secs: u8, owner: u64 },
     Renew { lease_secs: u8, token: u64 },
+    AcquireWithLimit { wait_secs: u8, lease_secs: u8, limit: u16, owner: u64 },
+    Extend { wait_secs: u8, limit: u16, owner: u64 },
+    Declare { token: u64 },
+    Observe { wait_secs: u8, id: u64, seen: u64 },
+}
+
+impl Op {
+    const fn of(message: ClientMessage<'_>) -> (Self, Key<'_>) {
+        match message {
+            ClientMessage::Frame(ClientFrame::Acquire { wait, lease, owner, key }) => {
+                (Self::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
+            }
+            ClientMessage::Frame(ClientFrame::Release { token, key }) => (Self::Release { token }, key),
+            ClientMessage::Frame(ClientFrame::Cancel { owner, key }) => (Self::Cancel { owner }, key),
+            ClientMessage::Frame(ClientFrame::Place { owner, key }) => (Self::Place { owner }, key),
+            ClientMessage::Frame(ClientFrame::Verify { owner, key }) => (Self::Verify { owner }, key),
+            ClientMessage::Attach { lease, owner, key } => (Self::Attach { lease_secs: lease, owner }, key),
+            ClientMessage::Renew { lease, token, key } => (Self::Renew { lease_secs: lease, token }, key),
+        }
+    }
 }
 
 /// The number of requests that await a response.
@@ -35,23 +63,33 @@ pub(crate) struct Outstanding {
 
 impl Requests {
     /// Adds a request; `received` is when its frame arrived.
-    pub(crate) fn push(&mut self, message: ClientMessage<'_>, received: Nanos) {
-        let (op, key) = match message {
-            ClientMessage::Frame(ClientFrame::Acquire { wait, lease, owner, key }) => {
-                (Op::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
+    pub(crate) fn push(&mut self, frame: RequestFrame<'_>, received: Nanos) {
+        let mut declared: &[u8] = &[];
+        let (op, key) = match frame {
+            RequestFrame::Message(message) => Op::of(message),
+            RequestFrame::Acquire { wait, lease, owner, limit, key } => {
+                (Op::AcquireWithLimit { wait_secs: wait, lease_secs: lease, limit, owner }, key)
             }
-            ClientMessage::Frame(ClientFrame::Release { token, key }) => (Op::Release { token }, key),
-            ClientMessage::Frame(ClientFrame::Cancel { owner, key }) => (Op::Cancel { owner }, key),
-            ClientMessage::Frame(ClientFrame::Place { owner, key }) => (Op::Place { owner }, key),
-            ClientMessage::Frame(ClientFrame::Verify { owner, key }) => (Op::Verify { owner }, key),
-            ClientMessage::Attach { lease, owner, key } => (Op::Attach { lease_secs: lease, owner }, key),
-            ClientMessage::Renew { lease, token, key } => (Op::Renew { lease_secs: lease, token }, key),
+            RequestFrame::ExtendWait { wait, owner, limit, key } => {
+                (Op::Extend { wait_secs: wait, limit, owner }, key)
+            }
+            RequestFrame::Declare { token, key, value } => {
+                declared = value.as_bytes();
+                (Op::Declare { token }, key)
+            }
+            RequestFrame::Observe { wait, id, seen, key } => (Op::Observe { wait_secs: wait, id, seen }, key),
+            // The decoder rejects the ops of extensions that this server does not offer.
+            _ => return,
         };
         // Requests from one read share an arrival time.
         self.received = received;
-        // A key has at most 128 bytes.
-        self.items.push((op, u8::try_from(key.as_bytes().len()).unwrap_or(u8::MAX)));
-        self.keys.extend_from_slice(key.as_bytes());
+        // A key and its value have at most 160 bytes.
+        let length = |text: &[u8]| u8::try_from(text.len()).unwrap_or(u8::MAX);
+        self.items.push(Item { op, key_bytes: length(key.as_bytes()), value_bytes: length(declared) });
+        self.texts.extend_from_slice(key.as_bytes());
+        if !declared.is_empty() {
+            self.texts.extend_from_slice(declared);
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -65,10 +103,17 @@ impl Requests {
     /// The number of responses that these requests will get. A cancel gets none.
     pub(crate) fn outstanding(&self) -> Outstanding {
         let mut outstanding = Outstanding::default();
-        for (op, _) in &self.items {
-            match op {
-                Op::Acquire { .. } | Op::Attach { .. } => outstanding.acquires += 1,
-                Op::Release { .. } | Op::Place { .. } | Op::Verify { .. } | Op::Renew { .. } => {
+        for item in &self.items {
+            match item.op {
+                Op::Acquire { .. } | Op::AcquireWithLimit { .. } | Op::Attach { .. } | Op::Observe { .. } => {
+                    outstanding.acquires += 1;
+                }
+                Op::Release { .. }
+                | Op::Place { .. }
+                | Op::Verify { .. }
+                | Op::Renew { .. }
+                | Op::Extend { .. }
+                | Op::Declare { .. } => {
                     outstanding.others += 1;
                 }
                 Op::Cancel { .. } => {}
@@ -77,40 +122,81 @@ impl Requests {
         outstanding
     }
 
+    /// Each request with its key and its value, which is empty except in a declaration.
+    fn with_texts(&self) -> impl Iterator<Item = (Op, &[u8], &[u8])> {
+        let mut texts = self.texts.as_slice();
+        let mut take = move |bytes: u8| texts.split_off(..usize::from(bytes)).unwrap_or_default();
+        self.items.iter().map(move |item| (item.op, take(item.key_bytes), take(item.value_bytes)))
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        let mut keys = self.keys.as_slice();
-        self.items.iter().map(move |&(_, key_bytes)| {
-            let key;
-            (key, keys) = keys.split_at(usize::from(key_bytes).min(keys.len()));
-            key
-        })
+        self.with_texts().map(|(_, key, _)| key)
     }
 
     /// Iterates in arrival order. `keeps_place` is whether the client can reattach on another connection.
     pub(crate) fn iter(&self, keeps_place: bool) -> impl Iterator<Item = Request<'_>> {
-        self.items.iter().zip(self.keys()).map(move |(&(op, _), key)| match op {
+        let received = self.received;
+        self.with_texts().map(move |(op, key, value)| match op {
             Op::Acquire { wait_secs, lease_secs, owner } => {
-                Request::Acquire { wait_secs, lease_secs, owner, key, received: self.received, keeps_place }
+                Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place }
             }
             Op::Release { token } => Request::Release { token, key },
             Op::Cancel { owner } => Request::Cancel { owner, key },
             Op::Place { owner } => Request::Place { owner, key },
             Op::Verify { owner } => Request::Verify { owner, key },
-            Op::Attach { lease_secs, owner } => {
-                Request::Attach { lease_secs, owner, key, received: self.received }
+            Op::Attach { lease_secs, owner } => Request::Attach { lease_secs, owner, key, received },
+            Op::Renew { lease_secs, token } => Request::Renew { lease_secs, token, key, received },
+            Op::AcquireWithLimit { wait_secs, lease_secs, limit, owner } => {
+                Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place }
             }
-            Op::Renew { lease_secs, token } => {
-                Request::Renew { lease_secs, token, key, received: self.received }
+            Op::Extend { wait_secs, limit, owner } => {
+                Request::Extend { wait_secs, limit, owner, key, received }
             }
+            Op::Declare { token } => Request::Declare { token, key, value },
+            Op::Observe { wait_secs, id, seen } => Request::Observe { wait_secs, id, seen, key, received },
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ticketing_protocol::Key;
+    use ticketing_protocol::Value;
 
     use super::*;
+
+    #[test]
+    fn a_value_does_not_shift_later_keys_and_observers_count_as_acquires() {
+        let [one, two] = ["one", "two"].map(|text| Key::new(text).unwrap());
+        let mut requests = Requests::default();
+        for frame in [
+            RequestFrame::Declare { token: 1, key: one, value: Value::new(one, "a value").unwrap() },
+            RequestFrame::Acquire { wait: 2, lease: 3, owner: 4, limit: 5, key: two },
+            RequestFrame::ExtendWait { wait: 6, owner: 7, limit: 8, key: one },
+            RequestFrame::Observe { wait: 9, id: 10, seen: 11, key: two },
+        ] {
+            requests.push(frame, 77);
+        }
+        assert_eq!(requests.outstanding(), Outstanding { acquires: 2, others: 2 });
+        assert_eq!(requests.keys().collect::<Vec<_>>(), [b"one", b"two", b"one", b"two"]);
+        let (received, keeps_place) = (77, true);
+        assert_eq!(
+            requests.iter(keeps_place).collect::<Vec<_>>(),
+            [
+                Request::Declare { token: 1, key: b"one", value: b"a value" },
+                Request::AcquireWithLimit {
+                    wait_secs: 2,
+                    lease_secs: 3,
+                    limit: 5,
+                    owner: 4,
+                    key: b"two",
+                    received,
+                    keeps_place
+                },
+                Request::Extend { wait_secs: 6, limit: 8, owner: 7, key: b"one", received },
+                Request::Observe { wait_secs: 9, id: 10, seen: 11, key: b"two", received },
+            ]
+        );
+    }
 
     #[test]
     fn requests_round_trip() {
@@ -126,8 +212,8 @@ mod tests {
         ] {
             requests.push(frame.into(), 77);
         }
-        requests.push(ClientMessage::Attach { lease: 8, owner: 6, key: key(&long) }, 77);
-        requests.push(ClientMessage::Renew { lease: 7, token: 7, key: key(short) }, 77);
+        requests.push(ClientMessage::Attach { lease: 8, owner: 6, key: key(&long) }.into(), 77);
+        requests.push(ClientMessage::Renew { lease: 7, token: 7, key: key(short) }.into(), 77);
         assert_eq!(requests.outstanding(), Outstanding { acquires: 2, others: 4 });
         let (long, short) = (long.as_bytes(), short.as_bytes());
         assert_eq!(

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use ticketing_protocol::Reason;
 use ticketing_protocol::limits::PENDING_KEEP_ALIVE;
+use ticketing_protocol::{Extensions, Reason, ResponseFrame};
 use tokio::io::ReadBuf;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
@@ -41,6 +41,8 @@ pub(crate) struct Session<S> {
     mailbox: Arc<Mailbox>,
     shared: Arc<Shared>,
     notices: Notices,
+    /// The position in the server's revocation notices.
+    revocation_cursor: u64,
     input: Input,
     output: Output,
     backlog: Backlog,
@@ -91,7 +93,7 @@ impl Stage {
 enum Step {
     Submit,
     HalfClose,
-    /// Notify the client of a status change.
+    /// Notify the client of a status change or a revocation.
     Announce,
     Finish(Ending),
 }
@@ -107,6 +109,7 @@ impl<S: Transport> Session<S> {
             stream,
             input: Input::new(mailbox.extensions()),
             backlog: Backlog::new(Arc::clone(&shared.counters)),
+            revocation_cursor: shared.revocations.cursor(),
             mailbox,
             shared,
             notices,
@@ -153,12 +156,17 @@ impl<S: Transport> Session<S> {
         }
     }
 
-    /// Notifies the client of a status change.
+    /// Notifies the client of a status change and of new revocations.
     fn announce(&mut self) {
         match self.notices.update(&self.shared, Instant::now()) {
             Change::None => {}
             Change::Leader => self.output.push(self.notices.frame()),
-            Change::Domain => self.drain(Ending::Because(Reason::NotActive)),
+            Change::Domain => self.drain(Ending::Because(Reason::NotActive.into())),
+        }
+        // Read after the status is marked as seen, so that a later revocation wakes the session again.
+        if self.mailbox.extensions().has(Extensions::REVOCATIONS) {
+            let notify = |token| self.output.push(ResponseFrame::Revoked { token });
+            self.shared.revocations.read(&mut self.revocation_cursor, notify);
         }
     }
 
@@ -194,7 +202,7 @@ impl<S: Transport> Session<S> {
 
     fn poll(&mut self, cx: &mut Context<'_>, stopping: Pin<&mut impl Future<Output = ()>>) -> Poll<Step> {
         if matches!(self.stage, Stage::Open) && stopping.poll(cx).is_ready() {
-            self.drain(Ending::Because(Reason::ShuttingDown));
+            self.drain(Ending::Because(Reason::ShuttingDown.into()));
         }
         if !self.input.requests.is_empty() {
             return Poll::Ready(Step::Submit);
@@ -290,7 +298,7 @@ impl<S: Transport> Session<S> {
                 self.liveness
                     .record_input(keep_alives.in_front && pending || keep_alives.behind && has_requests);
             }
-            Err(malformed) => self.drain(Ending::Because(malformed.reason())),
+            Err(error) => self.drain(Ending::Because(error.reason())),
         }
     }
 
@@ -330,7 +338,7 @@ impl<S: Transport> Session<S> {
                 && reading
                 && due(deadline)
             {
-                return Poll::Ready(Step::Finish(Ending::Because(Reason::FrameTimeout)));
+                return Poll::Ready(Step::Finish(Ending::Because(Reason::FrameTimeout.into())));
             }
             if let Some(until) = self.input.muted_until()
                 && due(until)
@@ -379,7 +387,7 @@ impl<S: Transport> Session<S> {
             Ending::Because(reason) => Some(reason),
             Ending::Unread => {
                 self.return_undelivered(false).await;
-                Some(Reason::Overloaded)
+                Some(Reason::Overloaded.into())
             }
         };
         if let Some(reason) = reason {

@@ -143,6 +143,10 @@ pub struct Options {
     /// disables renewal
     #[arg(long, env = "TICKETING_MAX_HOLD", help_heading = STORAGE, value_name = "SECS")]
     pub max_hold: Option<u32>,
+    /// Replaces --max-hold for an elected leader, that is, a holder that has declared a value.
+    /// Defaults to --max-hold if that is set, and otherwise to no limit
+    #[arg(long, env = "TICKETING_MAX_LEADER_HOLD", help_heading = STORAGE, value_name = "SECS")]
+    pub max_leader_hold: Option<u32>,
 
     /// Members of a cluster of 3 or 5 nodes, identical on every node: comma-separated
     /// `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
@@ -245,9 +249,13 @@ pub struct Options {
     /// on failover
     #[arg(long, env = "TICKETING_MAX_PLACES", help_heading = LIMITS, value_name = "N")]
     pub max_places: Option<u32>,
-    /// Maximum held locks. Further acquires are rejected as busy
+    /// Maximum held locks; each holder of a shared lock counts. Further acquires are rejected as busy
     #[arg(long, env = "TICKETING_MAX_HELD", help_heading = LIMITS, value_name = "N")]
     pub max_held: Option<u32>,
+    /// Maximum requests that wait for the leader of an election to change. Further ones are rejected
+    /// as busy
+    #[arg(long, env = "TICKETING_MAX_OBSERVERS", help_heading = LIMITS, value_name = "N")]
+    pub max_observers: Option<u32>,
     /// Maximum tombstones (verified rejections, kept for 10 minutes). One connection may use a
     /// quarter of the free ones; a verify beyond that closes it with `overloaded`
     #[arg(long, env = "TICKETING_MAX_TOMBSTONES", help_heading = LIMITS, value_name = "N")]
@@ -310,6 +318,7 @@ impl Options {
             max_waiters: Some(engine.waiters),
             max_places: Some(engine.places),
             max_held: Some(engine.held),
+            max_observers: Some(engine.observers),
             max_tombstones: Some(engine.tombstones),
             max_unread_output: Some(1024 * 1024),
             ..Self::default()
@@ -366,6 +375,7 @@ impl Options {
             peer_tls_ca peer_round_trip state_dir init token_floor log_memory admin
             admin_allow_remote admin_secret_file log_format log_level threads max_connections max_unauthenticated
             max_in_flight max_waiters_per_key max_waiters max_places max_held max_tombstones max_unread_output
+            max_leader_hold max_observers
         }
     }
 

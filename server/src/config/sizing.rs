@@ -87,6 +87,7 @@ pub(super) fn fit(config: &mut Config, explicit: &Options, resources: Resources)
         max_waiters = engine.waiters,
         max_waiters_per_key = engine.waiters_per_key,
         max_places = engine.places,
+        max_observers = engine.observers,
         max_tombstones = engine.tombstones,
         max_unread_output = limits.unread_output,
         "effective limits"
@@ -156,6 +157,7 @@ fn fit_memory(config: &mut Config, explicit: &Options, memory: u64) -> Vec<Exces
         scaled("max-held", &mut limits.engine.held, |it| it.max_held, key),
         scaled("max-tombstones", &mut limits.engine.tombstones, |it| it.max_tombstones, key),
         scaled("max-waiters", &mut limits.engine.waiters, |it| it.max_waiters, 768),
+        scaled("max-observers", &mut limits.engine.observers, |it| it.max_observers, 768),
         scaled("max-waiters-per-key", &mut limits.engine.waiters_per_key, |it| it.max_waiters_per_key, 0),
         scaled("max-places", &mut limits.engine.places, |it| it.max_places, place),
     ];

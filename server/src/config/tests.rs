@@ -85,6 +85,7 @@ fn every_setting_is_passed_on_from_the_file() {
         restart-grace = 2
         place-grace = 4
         max-hold = 3600
+        max-leader-hold = 7200
         cluster = "a=h:1@h:2,b=h:3@h:4,c=h:5@h:6"
         slot = "a"
         peer-listen = "127.0.0.1:3"
@@ -109,6 +110,7 @@ fn every_setting_is_passed_on_from_the_file() {
         max-waiters = 8
         max-places = 9
         max-held = 10
+        max-observers = 13
         max-tombstones = 11
         max-unread-output = 12
     "#;
@@ -195,6 +197,18 @@ fn conflicting_settings_are_rejected() {
     assert!(rejection(half, None).contains("--tls-cert"));
     assert!(rejection(Options::default(), Some(b"fifteen bytes..")).contains("at least 16"));
     assert!(rejection(Options::default(), Some(b"")).contains("at least 16"));
+}
+
+#[test]
+fn max_leader_hold_defaults_to_an_explicit_max_hold_or_to_no_limit() {
+    let options = |max_hold, max_leader_hold| Options { max_hold, max_leader_hold, ..Options::default() };
+    for (max_hold, max_leader_hold, expected) in
+        [(None, None, u32::MAX), (Some(60), None, 60), (Some(60), Some(90), 90)]
+    {
+        let config = Config::new(options(max_hold, max_leader_hold), secrets(None)).unwrap();
+        assert_eq!(crate::engine::engine(&config).unwrap().max_leader_hold_secs, expected);
+    }
+    assert!(rejection(options(None, Some(0)), None).contains("--max-leader-hold must be at least 1"));
 }
 
 #[test]

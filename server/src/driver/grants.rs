@@ -22,17 +22,29 @@ impl Grants {
         push(&mut self.free, token, received);
     }
 
-    /// Records the hand-offs in a batch that is about to be committed.
+    /// Records the grants to waiters in a batch that is about to be committed.
     pub(crate) fn decided(&mut self, batch: &Batch) {
+        // Both sequences are in token order.
+        let mut free = self.free.iter().map(|&(token, _)| token).peekable();
         for effect in batch.effects() {
-            if let Effect::HandOff { token, lease_secs, .. } = effect {
-                push(&mut self.queued, token, lease_secs);
+            if let Effect::Grant { token, lease_secs, .. }
+            | Effect::Share { token, lease_secs, .. }
+            | Effect::HandOff { token, lease_secs, .. } = effect
+            {
+                while free.next_if(|&earlier| earlier < token).is_some() {}
+                if free.peek() != Some(&token) {
+                    push(&mut self.queued, token, lease_secs);
+                }
             }
         }
     }
 
     /// Observes the latency when a grant is sent.
     pub(crate) fn responded(&mut self, now: Nanos, answer: Answer<'_>, timings: &Timings) {
+        if let Answer::Claimed { token, .. } = answer {
+            // An attach is not measured, but its entry must not accumulate.
+            take(&mut self.queued, token);
+        }
         let Answer::Granted { token, ends_ms, .. } = answer else { return };
         if let Some(received) = take(&mut self.free, token) {
             timings.grant.observe(Duration::from_nanos(now.saturating_sub(received)));

@@ -213,6 +213,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             Event::State(state) => {
                 self.change_epoch(now, &state);
                 self.handle(now, Input::Renewals(state.reads_places()));
+                self.handle(now, Input::ExtendedRecords(state.allows_shares()));
                 (self.places.may_write, self.places.at_once) = (state.reads_places(), state.gives_way);
                 self.publish_status(&state);
                 self.handover.set_active(state.gives_way);
@@ -311,7 +312,8 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                     for request in requests.iter(mailbox.keeper().is_some()) {
                         let token = self.decider.next_token();
                         self.handle(now, Input::Request(mailbox.id, request));
-                        if let Request::Acquire { received, .. } = request
+                        if let Request::Acquire { received, .. } | Request::AcquireWithLimit { received, .. } =
+                            request
                             && self.decider.next_token() != token
                         {
                             work.grants.found_free(token, received);

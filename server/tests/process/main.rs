@@ -8,6 +8,7 @@ mod log;
 mod monitoring;
 mod package;
 mod paths;
+mod primitives;
 mod released_names;
 mod restart;
 mod rotation;

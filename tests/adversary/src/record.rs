@@ -126,6 +126,12 @@ impl Recorder {
             | Reply::Elsewhere { .. }
             | Reply::Unknown { .. }
             | Reply::Renewed { .. }
+            | Reply::ShareGranted { .. }
+            | Reply::WaitExtended { .. }
+            | Reply::Rejected { .. }
+            | Reply::Declared { .. }
+            | Reply::Observed { .. }
+            | Reply::Revoked { .. }
             | Reply::Moved(_)
             | Reply::Leader(_)
             | Reply::Error(_) => None,

@@ -103,6 +103,16 @@ impl Raw {
         raw
     }
 
+    /// Opens a session with extensions 1 to 6 and the empty secret.
+    #[must_use]
+    #[track_caller]
+    pub fn open_with_all_extensions(addr: SocketAddr) -> Self {
+        let mut raw = Self::connect(addr);
+        let greeted = raw.greet_with(b"", ";ext=1;ext=2;ext=3;ext=4;ext=5;ext=6");
+        greeted.unwrap_or_else(|reply| panic!("handshake failed: {reply:?}"));
+        raw
+    }
+
     /// Opens a session, with extension 1 if `extension` is set.
     #[must_use]
     #[track_caller]

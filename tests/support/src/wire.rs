@@ -50,6 +50,36 @@ pub fn renew(key: impl AsRef<[u8]>, token: u64, lease_secs: u8) -> Vec<u8> {
     finish(bytes, key)
 }
 
+/// `S`: acquire with a limit of holders (extension 4).
+#[must_use]
+pub fn acquire_with_limit(
+    key: impl AsRef<[u8]>,
+    owner: u64,
+    wait_secs: u8,
+    lease_secs: u8,
+    limit: u16,
+) -> Vec<u8> {
+    finish([&[b'S', wait_secs, lease_secs][..], &owner.to_be_bytes(), &limit.to_be_bytes()].concat(), key)
+}
+
+/// `X`: extend a wait (extension 4). A `limit` of 0 keeps the waiter's limit.
+#[must_use]
+pub fn extend_wait(key: impl AsRef<[u8]>, owner: u64, wait_secs: u8, limit: u16) -> Vec<u8> {
+    finish([&[b'X', wait_secs][..], &owner.to_be_bytes(), &limit.to_be_bytes()].concat(), key)
+}
+
+/// `D`: declare a value (extension 5). `value` is not validated.
+#[must_use]
+pub fn declare(key: impl AsRef<[u8]>, token: u64, value: impl AsRef<[u8]>) -> Vec<u8> {
+    with_number(b'D', token, [key.as_ref(), b" ", value.as_ref()].concat())
+}
+
+/// `O`: observe the declared leader (extension 5).
+#[must_use]
+pub fn observe(key: impl AsRef<[u8]>, id: u64, wait_secs: u8, seen: u64) -> Vec<u8> {
+    finish([&[b'O', wait_secs][..], &id.to_be_bytes(), &seen.to_be_bytes()].concat(), key)
+}
+
 fn with_number(op: u8, number: u64, key: impl AsRef<[u8]>) -> Vec<u8> {
     let mut bytes = vec![op];
     bytes.extend_from_slice(&number.to_be_bytes());
@@ -104,6 +134,26 @@ pub enum Reply {
         ends_ms: u32,
         key: Vec<u8>,
     },
+    /// `S` (extension 4).
+    ShareGranted {
+        token: u64,
+        owner: u64,
+        ends_ms: u32,
+        generation: u64,
+        slot: u16,
+        limit: u16,
+        key: Vec<u8>,
+    },
+    /// `X` (extension 4).
+    WaitExtended { owner: u64, place: u32, waiters: u32, key: Vec<u8> },
+    /// `F` (extension 4).
+    Rejected { op: char, code: u8, id: u64, key: Vec<u8> },
+    /// `D` (extension 5).
+    Declared { token: u64, key: Vec<u8> },
+    /// `O` (extension 5).
+    Observed { id: u64, token: u64, holders: u32, waiters: u32, key: Vec<u8>, value: Option<String> },
+    /// `Z` (extension 6).
+    Revoked { token: u64 },
     /// `M`.
     Moved(String),
     /// `L`.
@@ -175,10 +225,13 @@ impl Reply {
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<(Self, usize)> {
         let header: usize = match bytes.first()? {
-            b'A' | b'P' => 16,
+            b'S' => 32,
+            b'O' => 24,
+            b'F' => 10,
+            b'A' | b'P' | b'X' => 16,
             b'G' => 20,
             b'K' => 12,
-            b'T' | b'B' | b'R' | b'N' | b'W' | b'U' => 8,
+            b'T' | b'B' | b'R' | b'N' | b'W' | b'U' | b'D' | b'Z' => 8,
             b'M' | b'L' | b'E' => 0,
             op => panic!("the server sent the unknown op {op:#04x}: {:?}", bytes.escape_ascii().to_string()),
         };
@@ -192,6 +245,7 @@ impl Reply {
         let key = after_header[..text].to_vec();
         let u64_at = |at: usize| u64::from_be_bytes(bytes[1 + at..9 + at].try_into().expect("8 bytes"));
         let u32_at = |at: usize| u32::from_be_bytes(bytes[1 + at..5 + at].try_into().expect("4 bytes"));
+        let u16_at = |at: usize| u16::from_be_bytes([bytes[1 + at], bytes[2 + at]]);
         let string = |text: Vec<u8>| String::from_utf8(text).expect("UTF-8 text from the server");
         let reply = match bytes[0] {
             b'A' => Self::Granted { token: u64_at(0), owner: u64_at(8), key },
@@ -204,6 +258,31 @@ impl Reply {
             b'W' => Self::Elsewhere { owner: u64_at(0), key },
             b'U' => Self::Unknown { owner: u64_at(0), key },
             b'K' => Self::Renewed { token: u64_at(0), ends_ms: u32_at(8), key },
+            b'S' => Self::ShareGranted {
+                token: u64_at(0),
+                owner: u64_at(8),
+                ends_ms: u32_at(16),
+                generation: u64_at(20),
+                slot: u16_at(28),
+                limit: u16_at(30),
+                key,
+            },
+            b'X' => Self::WaitExtended { owner: u64_at(0), place: u32_at(8), waiters: u32_at(12), key },
+            b'F' => Self::Rejected { op: bytes[1].into(), code: bytes[2], id: u64_at(2), key },
+            b'D' => Self::Declared { token: u64_at(0), key },
+            b'O' => {
+                let mut parts = key.splitn(2, |&byte| byte == b' ').map(<[u8]>::to_vec);
+                let (key, value) = (parts.next().unwrap_or_default(), parts.next().map(string));
+                Self::Observed {
+                    id: u64_at(0),
+                    token: u64_at(8),
+                    holders: u32_at(16),
+                    waiters: u32_at(20),
+                    key,
+                    value,
+                }
+            }
+            b'Z' => Self::Revoked { token: u64_at(0) },
             b'M' => Self::Moved(string(key)),
             b'L' => Self::Leader(string(key)),
             _ => Self::Error(string(key)),
@@ -229,8 +308,13 @@ impl Reply {
             | Self::Place { key, .. }
             | Self::Elsewhere { key, .. }
             | Self::Unknown { key, .. }
-            | Self::Renewed { key, .. } => Some(key),
-            Self::Moved(_) | Self::Leader(_) | Self::Error(_) => None,
+            | Self::Renewed { key, .. }
+            | Self::ShareGranted { key, .. }
+            | Self::WaitExtended { key, .. }
+            | Self::Rejected { key, .. }
+            | Self::Declared { key, .. }
+            | Self::Observed { key, .. } => Some(key),
+            Self::Revoked { .. } | Self::Moved(_) | Self::Leader(_) | Self::Error(_) => None,
         }
     }
 }
@@ -253,6 +337,19 @@ impl fmt::Debug for Reply {
             Self::Elsewhere { owner, .. } => write!(f, "W(owner {owner}, {key})"),
             Self::Unknown { owner, .. } => write!(f, "U(owner {owner}, {key})"),
             Self::Renewed { token, ends_ms, .. } => write!(f, "K(token {token}, ends {ends_ms} ms, {key})"),
+            Self::ShareGranted { token, owner, ends_ms, generation, slot, limit, .. } => write!(
+                f,
+                "S(token {token}, owner {owner}, ends {ends_ms} ms, generation {generation}, slot {slot} of {limit}, {key})"
+            ),
+            Self::WaitExtended { owner, place, waiters, .. } => {
+                write!(f, "X(owner {owner}, place {place} of {waiters}, {key})")
+            }
+            Self::Rejected { op, code, id, .. } => write!(f, "F({op} {id}, code {code}, {key})"),
+            Self::Declared { token, .. } => write!(f, "D(token {token}, {key})"),
+            Self::Observed { id, token, holders, waiters, value, .. } => {
+                write!(f, "O(id {id}, token {token}, {holders} holders, {waiters} waiters, {key}, {value:?})")
+            }
+            Self::Revoked { token } => write!(f, "Z(token {token})"),
             Self::Moved(address) => write!(f, "M({address})"),
             Self::Leader(address) => write!(f, "L({address})"),
             Self::Error(reason) => write!(f, "E({reason})"),
@@ -285,6 +382,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "unknown op")]
     fn an_unknown_op_panics() {
-        let _ = Reply::parse(b"X");
+        let _ = Reply::parse(b"Y");
     }
 }

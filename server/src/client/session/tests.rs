@@ -1,4 +1,5 @@
 mod breaking;
+mod primitives;
 mod transfers;
 
 use ticketing_engine::{Answer, ConnId, Request};
@@ -112,7 +113,7 @@ async fn settle() {
 }
 
 fn granted(token: u64) -> Answer<'static> {
-    Answer::Granted { token, owner: token, ends_ms: 10_000, key: b"k" }
+    Answer::Granted { token, owner: token, ends_ms: 10_000, share: None, key: b"k" }
 }
 
 fn granted_frame(token: u64) -> Vec<u8> {

@@ -45,6 +45,18 @@ fn is_renewed(renewing: &mut Raw, held: u64) -> bool {
     }
 }
 
+/// Whether the leader grants a share. It must otherwise reject the request as unsupported.
+fn grants_a_share(cluster: &Cluster) -> bool {
+    let addr = cluster.address(cluster.wait_leader());
+    let mut session = cluster.as_client(|| Raw::open_with_all_extensions(addr));
+    session.send(wire::acquire_with_limit("shared", 1, 0, 1, 2));
+    match session.read() {
+        Reply::ShareGranted { .. } => true,
+        Reply::Rejected { op: 'S', code: 1, .. } => false,
+        other => panic!("expected a share or a rejection, got {other:?}"),
+    }
+}
+
 /// Upgrades a cluster under load, rolls it back, upgrades it again, and finishes the upgrade.
 fn upgrade(builder: ClusterBuilder) -> (Cluster, u64) {
     let mut cluster = builder.program(released(1)).start();
@@ -121,6 +133,7 @@ fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
     let running = cluster.load(&load());
     rolling_restart(&mut cluster, &running, None);
     wait_for_features(&cluster);
+    assert!(!grants_a_share(&cluster), "a share would prevent the rollback");
     rolling_restart(&mut cluster, &running, Some(&released(2)));
 
     cluster.node(Host(0)).restart_with(None);
@@ -138,6 +151,7 @@ fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
 fn a_cluster_at_level_2_is_upgraded_under_load_and_then_rejects_that_release() {
     let mut cluster = upgrade_from_level_2(Cluster::builder());
     wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
+    assert!(grants_a_share(&cluster));
     cluster.node(Host(0)).restart_with(Some(released(2)));
     wait_until("the old release is rejected", TIMEOUT, || {
         cluster.server(Host(0)).log().contains("this node supports at most 2: upgrade it")

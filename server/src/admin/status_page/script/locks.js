@@ -10,6 +10,14 @@ function clientLabel({ client, client_name }) {
   return client_name === null ? client : `${visible(client_name)} at ${client}`;
 }
 
+/** The limit of a reader. */
+const UNLIMITED = 65535;
+
+/** Describes all holders of a lock in one line. */
+function holdersLabel(lock) {
+  return lock.holder_count > 1 ? `${clientLabel(lock)} and ${count(lock.holder_count - 1)} more` : clientLabel(lock);
+}
+
 /** The selected key, and whether it was held at the last refresh. */
 let shown = null;
 let isHeld = false;
@@ -30,7 +38,7 @@ function drawTopLocks({ longest_queues, oldest, ending_first }) {
 
 function lockRow(lock, ...columns) {
   const link = element('a', visible(lock.key), { href: hashOf(lock.key), className: 'name', dir: 'ltr' });
-  const title = titled(link, clientLabel(lock));
+  const title = titled(link, holdersLabel(lock));
   return { key: `${lock.token} ${lock.key}`, cells: [title, ...columns.map((column) => column(lock))] };
 }
 
@@ -116,7 +124,8 @@ async function refreshLock() {
   const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${clientLabel(lock)}.` : '');
   setText(byId('lock-state'), lock ? passed() : isHeld ? `Cannot read this lock: ${response.problem}` : free);
   if (!lock) return;
-  setText(byId('holder'), clientLabel(lock));
+  setText(byId('holder'), holdersLabel(lock));
+  drawHolders(lock);
   setText(byId('since'), `${clock(Date.now() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
   setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, unless renewed`);
   setText(byId('waiting'), count(lock.waiters));
@@ -126,6 +135,20 @@ async function refreshLock() {
     return { key: waiter.owner, cells: [clientLabel(waiter), duration(waiter.wait_left_seconds)] };
   });
   fill('queue', waiting, 'No waiters.');
+}
+
+/** Shows the limit and the first holders of a shared lock, or the value of an elected leader. */
+function drawHolders({ holders, holder_count, limit, value }) {
+  byId('sharing').hidden = byId('holders').hidden = limit === 1;
+  byId('one-share').hidden = holder_count < 2;
+  setText(byId('holder-count'), limit === UNLIMITED ? count(holder_count) : `${count(holder_count)} of at most ${count(limit)}`);
+  byId('elected').hidden = value === null;
+  setText(byId('value'), visible(value ?? ''));
+  const rows = holders.slice(0, 10).map((holder) => {
+    const cells = [titled(clientLabel(holder), holder.token), `${holder.slot ?? '–'}`, duration(holder.held_seconds), leaseLeft(holder)];
+    return { key: holder.token, cells };
+  });
+  fill('holders', rows, '');
 }
 
 /** Describes the forced release of this grant, if there was one. */

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use ticketing_chaos::Cluster;
-use ticketing_test_support::{Raw, Reply, Server, Signal};
+use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
 
 use super::released;
 
@@ -104,6 +104,32 @@ fn a_standalone_server_opens_level_1_data() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_standalone_server_opens_level_2_data() {
     open_standalone(2);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_standalone_server_can_roll_back_until_it_grants_a_share() {
+    let dir = tempfile::tempdir().unwrap();
+    let current = Server::builder().data_dir(dir.path()).args(["--log-memory", LOG_MEMORY]);
+    let earlier = current.clone().program(Some(released(2)));
+    let server = current.start();
+    let state = Acknowledged::write(server.addr());
+    server.kill();
+    state.verify(earlier.start().addr());
+
+    let server = current.start();
+    let mut session = Raw::open_with_all_extensions(server.addr());
+    session.send(wire::acquire_with_limit("shared", 1, 0, 250, 2));
+    assert!(matches!(session.read(), Reply::ShareGranted { .. }));
+    server.kill();
+    // Serving without the share would give its key a second, exclusive holder.
+    if let Ok(mut server) = earlier.try_start() {
+        assert!(!server.wait_exit().success());
+    }
+    let server = current.start();
+    let mut session = Raw::open(server.addr());
+    session.acquire("shared", 2, 0, 10);
+    session.expect(&Reply::timed_out(2, "shared"));
 }
 
 #[test]

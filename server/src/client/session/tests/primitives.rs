@@ -1,0 +1,108 @@
+//! A session's part in shares, observations and revocation notices.
+
+use ticketing_engine::{Rejection, Share};
+use ticketing_protocol::{RejectCode, RequestFrame};
+
+use super::*;
+
+fn encoded(frame: ResponseFrame<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    frame.encode(&mut bytes);
+    bytes
+}
+
+impl Fixture {
+    async fn send_frame(&mut self, frame: RequestFrame<'_>) {
+        let mut bytes = Vec::new();
+        frame.encode(&mut bytes);
+        self.send(&bytes).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn parked_observers_do_not_pause_reading() {
+    let mut fixture = Fixture::with(AMPLE_CAPACITY, Extensions::SUPPORTED, |limits| {
+        limits.engine.in_flight_per_connection = 2
+    });
+    for id in 1..=3 {
+        fixture.send_frame(RequestFrame::Observe { wait: 255, id, seen: 0, key: key("k") }).await;
+        assert!(matches!(fixture.driver.try_recv(), Ok(Message::Requests(..))), "observer {id} was not read");
+        fixture.respond(&[]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_response_completes_its_request() {
+    let (name, key) = (key("k"), &b"k"[..]);
+    let acquire = RequestFrame::Acquire { wait: 0, lease: 1, owner: 1, limit: 2, key: name };
+    let value = ticketing_protocol::Value::new(name, "v").unwrap();
+    let declare = RequestFrame::Declare { token: 2, key: name, value };
+    let unsupported =
+        |op, id| ResponseFrame::Rejected { op, code: RejectCode::UPGRADE_UNFINISHED, id, key: name };
+    let mut fixture = Fixture::with(AMPLE_CAPACITY, Extensions::SUPPORTED, |_| {});
+    fixture.expect(b"Lme:1\n").await;
+    for (request, answer, expected) in [
+        (
+            acquire,
+            Answer::AcquireRejected { owner: 1, reason: Rejection::Unsupported, key },
+            unsupported(b'S', 1),
+        ),
+        (
+            declare,
+            Answer::DeclareRejected { token: 2, reason: Rejection::Unsupported, key },
+            unsupported(b'D', 2),
+        ),
+        (declare, Answer::Declared { token: 2, key }, ResponseFrame::Declared { token: 2, key: name }),
+        (
+            RequestFrame::ExtendWait { wait: 1, owner: 1, limit: 0, key: name },
+            Answer::Extended { owner: 1, place: 2, waiters: 3, key },
+            ResponseFrame::WaitExtended { owner: 1, position: 2, waiters: 3, key: name },
+        ),
+        (
+            RequestFrame::Observe { wait: 0, id: 1, seen: 0, key: name },
+            Answer::Observed { id: 1, token: 0, holders: 2, waiters: 3, key, value: b"" },
+            ResponseFrame::Observed { id: 1, token: 0, holders: 2, waiters: 3, key: name, value: None },
+        ),
+    ] {
+        fixture.send_frame(request).await;
+        fixture.requests().await;
+        fixture.respond(&[answer]);
+        fixture.expect(&encoded(expected)).await;
+        let state = fixture.mailbox.take(&mut Vec::new(), std::task::Waker::noop());
+        assert_eq!(state.outstanding, Outstanding::default(), "{answer:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_without_extension_4_sees_a_share_as_a_plain_grant() {
+    let (token, owner, generation, slot, limit) = (9, 7, 5, 1, 3);
+    let verified =
+        Answer::Verified { token, owner, share: Some(Share { generation, slot, limit }), key: b"k" };
+    for (extensions, expected) in [
+        (Extensions::ALL, ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key: key("k") }.into()),
+        (
+            Extensions::SHARES,
+            ResponseFrame::ShareGranted { token, owner, ends_ms: 0, generation, slot, limit, key: key("k") },
+        ),
+    ] {
+        let mut fixture = Fixture::with(AMPLE_CAPACITY, extensions, |_| {});
+        fixture.expect(b"Lme:1\n").await;
+        fixture.respond(&[verified]);
+        fixture.expect(&encoded(expected)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_session_with_extension_6_gets_revocation_notices_and_each_once() {
+    let notices = [1, 2, 3].map(|token| encoded(ResponseFrame::Revoked { token })).concat();
+    for (extensions, expected) in [(Extensions::REVOCATIONS, notices), (Extensions::ELECTIONS, Vec::new())] {
+        let mut fixture = Fixture::with(AMPLE_CAPACITY, extensions, |_| {});
+        fixture.expect(b"Lme:1\n").await;
+        for tokens in [&[1, 2][..], &[3]] {
+            tokens.iter().for_each(|&token| fixture.shared.announce_revocation(token));
+            settle().await;
+        }
+        fixture.client.shutdown().await.unwrap();
+        fixture.expect_end(&expected).await;
+    }
+}
