@@ -1,4 +1,4 @@
-//! Checks on declared values and what observers are told about them.
+//! Checks on declared values and the responses to observers.
 
 use ticketing_engine::ConnId;
 

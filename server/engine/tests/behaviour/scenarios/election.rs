@@ -163,7 +163,11 @@ fn notifications_are_bounded_per_input<M: StateMachine>() {
     let mut fixture = elected::<M>(&Config { limits, ..high_limits() });
     (5..=8).for_each(|id| fixture.observe(9, K, id, 1, 60));
     fixture.release(1, K, 1);
-    assert_eq!(fixture.settle().matches("observed").count(), 2 + 2, "the commit is an input too");
+    assert_eq!(fixture.next_deadline(), Some(fixture.now));
+    // The first commit is the input that notifies the other two.
+    for _ in 0..2 {
+        assert_eq!(fixture.settle().matches("observed").count(), 2);
+    }
     assert_eq!(fixture.next_deadline(), Some(fixture.now + 10 * SECOND));
 }
 

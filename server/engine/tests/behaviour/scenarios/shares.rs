@@ -201,10 +201,13 @@ fn admission_is_bounded_per_input<M: StateMachine>() {
     fixture.settle();
     fixture.release(1, K, 1);
     // The first reader takes over from the writer, outside the bound.
-    assert_eq!(fixture.settle().matches("granted").count(), 3);
-    assert_eq!(fixture.next_deadline(), Some(fixture.now));
-    fixture.tick();
-    assert_eq!(fixture.settle(), "c7: granted k to 7 under 7 for 10000 ms, slot 5 of 65535, generation 2");
+    for grants in [1 + 2, 2] {
+        assert_eq!(fixture.seal().matches("grant").count(), grants);
+        assert_eq!(fixture.next_deadline(), Some(fixture.now));
+        fixture.tick();
+    }
+    assert_eq!(fixture.seal(), "grant k 7 to 7 for 10 s, slot 5 of 65535, generation 2");
+    fixture.commit();
     assert_eq!(fixture.next_deadline(), Some(fixture.now + 10 * SECOND));
 }
 
