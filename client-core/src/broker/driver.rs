@@ -99,6 +99,7 @@ impl<S: Socket> Driver<S> {
             return Ok(None);
         };
         session.set_leadership(now, leadership);
+        apply_revocations(&mut session, &handle, &shared);
         Ok(Some(Self {
             socket,
             session,
@@ -170,11 +171,7 @@ impl<S: Socket> Driver<S> {
             // Update the route before unsent requests are returned for rerouting.
             self.session.set_leadership(now, self.shared.directory.on_notice(&self.handle, notice));
         }
-        let revoked = self.session.take_revoked();
-        // Another cluster's tokens can equal those of this client's tickets.
-        if !revoked.is_empty() && !self.shared.directory.is_foreign(&self.handle) {
-            self.shared.held.revoke(revoked);
-        }
+        apply_revocations(&mut self.session, &self.handle, &self.shared);
         read.map(|()| true)
     }
 
@@ -251,6 +248,15 @@ impl<S: Socket> Driver<S> {
             self.timer_at = next;
         }
         self.timer.as_mut().poll(cx).is_ready()
+    }
+}
+
+/// Ends the leases of the client's locks that the server has reported as revoked.
+fn apply_revocations(session: &mut Session<Caller>, handle: &SessionHandle, shared: &Shared) {
+    let revoked = session.take_revoked();
+    // Another cluster's tokens can equal those of this client's tickets.
+    if !revoked.is_empty() && !shared.directory.is_foreign(handle) {
+        shared.held.revoke(revoked);
     }
 }
 
