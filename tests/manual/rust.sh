@@ -61,6 +61,13 @@ block docs/rust.md rust,no_run "fn nightly" | called_by '
 block docs/rust.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{from_token} {to_token}")|' | called_by '
     move_money(&broker, "b", "a").await?;
     let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
+block docs/rust.md rust,no_run "fn limited_build" | sed 's|/\* … \*/|println!("slot {slot}")|' | called_by '
+    let _other = take("builds").limit(4).await?;
+    limited_build(&broker).await?;' | run | grep -x "slot 1"
+block docs/rust.md rust,no_run "fn candidate" | called_by '
+    candidate(&broker).await?;
+    let _ = tokio::time::timeout(std::time::Duration::from_secs(2), observer(&broker)).await;' |
+    run | tr '\n' ' ' | grep -x "done leader: None "
 
 step fencing
 cargo add --quiet ticketing --features fencing-postgres
