@@ -116,6 +116,11 @@ impl Client {
                 | Answer::Elsewhere { .. }
                 | Answer::Unknown { .. }
                 | Answer::Renewed { .. }
+                | Answer::AcquireRejected { .. }
+                | Answer::Extended { .. }
+                | Answer::Declared { .. }
+                | Answer::DeclareRejected { .. }
+                | Answer::Observed { .. }
                 | Answer::CloseOverloaded => Outcome::Indeterminate,
             }
         });
