@@ -216,8 +216,8 @@ impl TicketBroker {
     /// address. Candidates are elected in FIFO order. Drop the future to withdraw.
     ///
     /// An election is the exclusive lock with the key `name`. `value` is not empty, has no line breaks, and has
-    /// at most 160 bytes together with `name`. The candidate keeps its queue position across failovers. After
-    /// a transient error, such as a longer outage, it joins the back of the queue with a new acquire.
+    /// at most 160 bytes together with `name`. The candidate keeps its queue position across failovers. If it
+    /// loses the position, as in a longer outage, it joins the back of the queue with a new acquire.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -237,6 +237,7 @@ impl TicketBroker {
     /// ```
     ///
     /// # Errors
+    /// - `Busy`: the server rejected the acquire, because it is at a limit or is not the leader. Campaign again.
     /// - `Unsupported`: the servers are not yet upgraded, or have renewal disabled.
     /// - `InvalidInput`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub async fn campaign(&self, name: &str, value: &str) -> Result<Leadership, TicketError> {

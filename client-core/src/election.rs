@@ -109,7 +109,9 @@ pub(crate) async fn campaign(
         if let Some(unresolved) = error.disown() {
             unresolved.abandon();
         }
-        if !(error.is_transient() || error.is_not_held()) || shared.left(until) <= backoff {
+        // `B` is the server's backpressure, so only the caller may retry it.
+        let is_interrupted = (error.is_transient() || error.is_not_held()) && !error.is_busy_response();
+        if !is_interrupted || shared.left(until) <= backoff {
             return Err(error);
         }
         tracing::debug!(%error, "campaign interrupted; queueing again");

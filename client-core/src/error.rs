@@ -325,6 +325,11 @@ impl TicketError {
         Err(first)
     }
 
+    /// Whether the server responded with `B`, as opposed to the other causes of [`ErrorKind::Busy`].
+    pub(crate) fn is_busy_response(&self) -> bool {
+        matches!(self.0.cause, Cause::Busy)
+    }
+
     /// Takes over verification of an indeterminate acquire. The error can still be verified, but never yields
     /// a ticket.
     pub(crate) fn disown(&mut self) -> Option<IndeterminateAcquire> {

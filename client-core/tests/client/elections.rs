@@ -26,11 +26,12 @@ fn campaign(broker: &TicketBroker) -> JoinHandle<Result<Leadership, TicketError>
     tokio::spawn(async move { broker.campaign(NAME, "host a").await })
 }
 
-/// Grants the next acquire, and expects the declaration.
-async fn grant(peer: &mut Peer, token: u64) {
+/// Grants the next acquire, expects the declaration, and returns the owner.
+async fn grant(peer: &mut Peer, token: u64) -> u64 {
     let owner = peer.next_with_limit(1).await;
     peer.grant(owner, token, 10_000, NAME).await;
     assert_eq!(peer.next().await, Request::Declare { token, value: "host a".into() });
+    owner
 }
 
 async fn next_poll(peer: &mut Peer, expected: (u8, u64)) -> u64 {
@@ -70,10 +71,7 @@ async fn a_campaign_returns_after_its_value_is_committed_and_reports_loss_before
 async fn a_candidate_that_loses_its_position_or_its_grant_queues_again_under_a_new_owner() {
     let (server, broker, mut peer) = connected().await;
     let campaign = campaign(&broker);
-    let first = peer.next_with_limit(1).await;
-    peer.busy(first, NAME).await;
     let owner = peer.next_with_limit(1).await;
-    assert_ne!(owner, first);
     drop(peer);
     let mut peer = server.accept(&Intro::complete(&server.address)).await;
     for _ in 0..2 {
@@ -85,13 +83,23 @@ async fn a_candidate_that_loses_its_position_or_its_grant_queues_again_under_a_n
     assert_eq!(peer.next().await, Request::Verify { owner, key: NAME.into() });
     peer.busy(owner, NAME).await;
 
-    grant(&mut peer, 7).await;
+    assert_ne!(grant(&mut peer, 7).await, owner);
     peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
     assert_eq!(peer.next_release().await, 7);
     peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
     grant(&mut peer, 8).await;
     peer.send(ResponseFrame::Declared { token: 8, key: key() }).await;
     assert_eq!(soon("the leadership", campaign).await.unwrap().unwrap().token(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_response_ends_the_campaign_without_a_retry() {
+    let (_server, broker, mut peer) = connected().await;
+    let campaign = campaign(&broker);
+    let owner = peer.next_with_limit(1).await;
+    peer.busy(owner, NAME).await;
+    peer.quiet_for(secs(1)).await;
+    assert!(campaign.await.unwrap().unwrap_err().is_busy());
 }
 
 #[tokio::test(start_paused = true)]
