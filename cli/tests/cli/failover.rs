@@ -80,11 +80,10 @@ fn new_leader_knows_the_holders_client_names() {
     }
     for (holder, (name, signal)) in holders.iter().zip(cases) {
         let page = || cluster.node(leader).admin_get(&format!("/locks/{name}"));
-        wait_until(
-            "the lock is granted",
-            TIMEOUT,
-            || matches!(page(), (200, lock) if !lock.contains("null")),
-        );
+        wait_until("the lock is granted", TIMEOUT, || {
+            let lock: serde_json::Value = serde_json::from_str(&page().1).unwrap_or_default();
+            lock["client_name"] == name && lock["lease_left_seconds"].is_number()
+        });
         holder.signal(signal);
     }
 

@@ -22,7 +22,7 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn parked_observers_do_not_pause_reading() {
     let mut fixture = Fixture::with(AMPLE_CAPACITY, Extensions::SUPPORTED, |limits| {
-        limits.engine.in_flight_per_connection = 2
+        limits.engine.in_flight_per_connection = 2;
     });
     for id in 1..=3 {
         fixture.send_frame(RequestFrame::Observe { wait: 255, id, seen: 0, key: key("k") }).await;
