@@ -7,7 +7,7 @@ use pyo3::inspect::PyStaticExpr;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyFloat, PyInt, PyString};
 use pyo3::{PyTypeInfo, type_hint_union};
-use ticketing::bridge::{self, AcquireArgs};
+use ticketing::bridge::{self, AcquireArgs, CampaignArgs};
 
 use crate::error::{exception, invalid};
 
@@ -31,35 +31,91 @@ impl Seconds<'_, '_> {
     pub(crate) fn read(self, name: &str) -> PyResult<f64> {
         let value = self.0;
         if value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>() {
-            value.extract::<i64>().map(|secs| secs as f64).or_else(|_| {
-                let is_positive = value.py().get_type::<PyInt>().call_method1("__gt__", (value, 0))?;
-                Ok(if is_positive.is_truthy()? { f64::MAX } else { f64::NEG_INFINITY })
-            })
+            let huge = |_| Ok(if is_positive(value)? { f64::MAX } else { f64::NEG_INFINITY });
+            value.extract::<i64>().map(|secs| secs as f64).or_else(huge)
         } else if let Ok(number) = value.cast::<PyFloat>() {
             Ok(number.value())
         } else if let Ok(delta) = value.cast::<PyDelta>() {
             let whole = f64::from(delta.get_days()) * 86_400.0 + f64::from(delta.get_seconds());
             Ok(whole + f64::from(delta.get_microseconds()) / 1e6)
         } else {
-            let found = value.get_type().name()?;
-            let message =
-                format!("{name} must be seconds (int or float) or a datetime.timedelta, not {found}");
-            Err(PyTypeError::new_err(message))
+            Err(wrong_type(name, "seconds (int or float) or a datetime.timedelta", value))
         }
     }
 }
 
-/// The `wait`, `lease`, `min_remaining` and `hold_at_least` of an acquire.
-pub(crate) type Options<'a, 'py> =
-    (Seconds<'a, 'py>, Seconds<'a, 'py>, Option<Seconds<'a, 'py>>, Option<Seconds<'a, 'py>>);
+/// The argument `limit`, saturated to 64 bits. The core validates its range.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit(pub(crate) i64);
 
-pub(crate) fn acquire_args((wait, lease, min_remaining, min_hold): Options<'_, '_>) -> PyResult<AcquireArgs> {
-    Ok(AcquireArgs::new(
+impl<'a, 'py> FromPyObject<'a, 'py> for Limit {
+    type Error = PyErr;
+
+    const INPUT_TYPE: PyStaticExpr = PyInt::TYPE_HINT;
+
+    fn extract(value: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+            return Err(wrong_type("limit", "an int", value));
+        }
+        value.extract().or_else(|_| Ok(if is_positive(value)? { i64::MAX } else { i64::MIN })).map(Self)
+    }
+}
+
+/// The argument `shared`.
+#[derive(Clone, Copy)]
+pub(crate) struct Shared(bool);
+
+impl<'a, 'py> FromPyObject<'a, 'py> for Shared {
+    type Error = PyErr;
+
+    const INPUT_TYPE: PyStaticExpr = PyBool::TYPE_HINT;
+
+    fn extract(value: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        value.cast::<PyBool>().map(|it| Self(it.is_true())).map_err(|_| wrong_type("shared", "a bool", value))
+    }
+}
+
+fn is_positive(int: Borrowed<'_, '_, PyAny>) -> PyResult<bool> {
+    int.py().get_type::<PyInt>().call_method1("__gt__", (int, 0))?.is_truthy()
+}
+
+fn wrong_type(name: &str, expected: &str, value: Borrowed<'_, '_, PyAny>) -> PyErr {
+    match value.get_type().name() {
+        Ok(found) => PyTypeError::new_err(format!("{name} must be {expected}, not {found}")),
+        Err(error) => error,
+    }
+}
+
+/// The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared` and `limit` of an acquire.
+pub(crate) type Options<'a, 'py> = (
+    Seconds<'a, 'py>,
+    Seconds<'a, 'py>,
+    Option<Seconds<'a, 'py>>,
+    Option<Seconds<'a, 'py>>,
+    Shared,
+    Option<Limit>,
+);
+
+pub(crate) fn acquire_args(options: Options<'_, '_>) -> PyResult<AcquireArgs> {
+    let (wait, lease, min_remaining, min_hold, Shared(shared), limit) = options;
+    let mut args = AcquireArgs::new(
         wait.read("wait")?,
         lease.read("lease")?,
         min_remaining.map_or(Ok(0.0), |secs| secs.read("min_remaining"))?,
         min_hold.map_or(Ok(0.0), |secs| secs.read("hold_at_least"))?,
-    ))
+    );
+    args.shared = shared;
+    if let Some(Limit(limit)) = limit {
+        args.limit = limit;
+    }
+    Ok(args)
+}
+
+pub(crate) fn campaign_args(wait: Option<Seconds<'_, '_>>, lease: Seconds<'_, '_>) -> PyResult<CampaignArgs> {
+    let mut args = CampaignArgs::default();
+    args.wait = wait.map(|secs| secs.read("wait")).transpose()?;
+    args.lease = lease.read("lease")?;
+    Ok(args)
 }
 
 pub(crate) fn text(name: &str, string: &Bound<'_, PyString>) -> PyResult<String> {
@@ -86,6 +142,12 @@ pub(crate) fn to_secs(name: &str, value: Seconds<'_, '_>) -> PyResult<f64> {
 pub(crate) fn defaults() -> (u64, u64) {
     let options = ticketing::AcquireOptions::default();
     (options.wait.as_secs(), options.lease.as_secs())
+}
+
+/// The default `lease` of a campaign.
+#[pyfunction]
+pub(crate) fn default_campaign_lease() -> u64 {
+    ticketing::CampaignOptions::default().lease.as_secs()
 }
 
 /// Maps any name to a valid key.

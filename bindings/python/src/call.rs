@@ -8,6 +8,7 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use ticketing::bridge::{self, Event, Output};
 
+use crate::args::Limit;
 use crate::error::exception;
 use crate::handle::Handle;
 use crate::request::Request;
@@ -47,7 +48,7 @@ pub(crate) struct Call(bridge::Call);
 
 #[pymethods]
 impl Call {
-    /// Returns the result (a `Handle`, a queue position or `None`), or raises the error.
+    /// Returns the result (a `Handle`, a queue position, a key status or `None`), or raises the error.
     fn claim(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         convert(py, self.0.claim().map_err(exception)?)
     }
@@ -77,6 +78,10 @@ impl Call {
     fn position(&self) -> Request {
         self.0.position().into()
     }
+
+    fn set_limit(&self, limit: Limit) -> Request {
+        self.0.set_limit(limit.0).into()
+    }
 }
 
 fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
@@ -84,6 +89,9 @@ fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
         Handle(handle).into_py_any(py)
     } else if let Output::Position(position) = output {
         (position.place, position.waiters).into_py_any(py)
+    } else if let Output::Status(status) = output {
+        let token = status.leader_token();
+        (status.leader.map(|leader| leader.value), token, status.holders, status.waiters).into_py_any(py)
     } else {
         Ok(py.None())
     }

@@ -8,7 +8,7 @@ use pyo3::types::{PyInt, PyString};
 use ticketing::ConnectionStatus;
 use ticketing::bridge::{self, Config, TlsConfig};
 
-use crate::args::{Options, Seconds, acquire_args, text, unsigned};
+use crate::args::{Options, Seconds, acquire_args, campaign_args, text, unsigned};
 use crate::error::{Unresolved, exception};
 use crate::request::Request;
 
@@ -67,6 +67,26 @@ impl Client {
 
     fn release(&self, key: &Bound<'_, PyString>, token: &Bound<'_, PyInt>) -> PyResult<Request> {
         Ok(self.0.release(text("key", key)?, unsigned("token", token)?).into())
+    }
+
+    fn campaign(
+        &self,
+        name: &Bound<'_, PyString>,
+        value: &Bound<'_, PyString>,
+        wait: Option<Seconds<'_, '_>>,
+        lease: Seconds<'_, '_>,
+    ) -> PyResult<Request> {
+        Ok(self.0.campaign(text("name", name)?, text("value", value)?, campaign_args(wait, lease)?).into())
+    }
+
+    /// The result is the leader's value and token (`None` and 0 if there is none), the holders and the waiters.
+    fn status(&self, key: &Bound<'_, PyString>) -> PyResult<Request> {
+        Ok(self.0.status(text("key", key)?).into())
+    }
+
+    /// Like `status`, but first waits until the leader's token differs from `seen`.
+    fn watch(&self, name: &Bound<'_, PyString>, seen: Option<u64>) -> PyResult<Request> {
+        Ok(self.0.watch(text("name", name)?, seen).into())
     }
 
     fn wait_ready(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {

@@ -2,25 +2,27 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyString;
-use ticketing::Grant;
+use ticketing::{ExtendedGrant, Grant};
 
 use crate::args::text;
 use crate::error::exception;
 
-/// The fields of Python's `Grant`.
-pub(crate) type Fields = (String, u64, u64, Option<String>, f64);
+/// The fields of Python's `Grant` and, for a share, its generation, slot and limit.
+pub(crate) type Fields = ((String, u64, u64, Option<String>, f64), Option<(u64, u16, u16)>);
 
-pub(crate) fn fields(Grant { key, token, owner, domain, remaining }: Grant) -> Fields {
-    (key, token, owner, domain.as_ref().map(ToString::to_string), remaining.as_secs_f64())
+pub(crate) fn fields(ExtendedGrant { grant, share, .. }: ExtendedGrant) -> Fields {
+    let Grant { key, token, owner, domain, remaining } = grant;
+    let share = share.map(|share| (share.generation, share.slot, share.limit));
+    ((key, token, owner, domain.as_ref().map(ToString::to_string), remaining.as_secs_f64()), share)
 }
 
 #[pyfunction]
 pub(crate) fn parse_grant(json: &Bound<'_, PyString>) -> PyResult<Fields> {
-    Grant::from_json(&text("grant", json)?).map(fields).map_err(exception)
+    ExtendedGrant::from_json(&text("grant", json)?).map(fields).map_err(exception)
 }
 
 /// Rewrites the JSON of a grant in the form that all SDKs produce.
 #[pyfunction]
 pub(crate) fn format_grant(json: &str) -> PyResult<String> {
-    Ok(Grant::from_json(json).map_err(exception)?.to_json())
+    Ok(ExtendedGrant::from_json(json).map_err(exception)?.to_json())
 }

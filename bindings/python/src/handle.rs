@@ -9,7 +9,7 @@ use crate::error::exception;
 use crate::grant::{Fields, fields};
 use crate::request::Request;
 
-/// One held lock, or a set. `key`, `token` and `owner` describe the first lock.
+/// One held lock, or a set. A method that describes one lock describes the first.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Handle(pub(crate) bridge::Handle);
 
@@ -25,6 +25,18 @@ impl Handle {
 
     fn owner(&self) -> u64 {
         self.0.first().owner
+    }
+
+    fn generation(&self) -> u64 {
+        self.0.first().generation
+    }
+
+    fn slot(&self) -> u16 {
+        self.0.first().slot
+    }
+
+    fn limit(&self) -> u16 {
+        self.0.first().share.map_or(1, |share| share.limit)
     }
 
     fn tokens(&self) -> Vec<(&str, u64)> {
@@ -76,7 +88,7 @@ impl Handle {
     }
 
     fn detach(&self) -> PyResult<Vec<Fields>> {
-        Ok(self.0.detach().map_err(exception)?.into_iter().map(|it| fields(it.grant)).collect())
+        Ok(self.0.detach().map_err(exception)?.into_iter().map(fields).collect())
     }
 
     fn discard(&self) {

@@ -29,7 +29,7 @@ mod module {
 
     #[pymodule_export]
     use super::{
-        args::{defaults, key_for, to_secs},
+        args::{default_campaign_lease, defaults, key_for, to_secs},
         call::{Call, Queue},
         client::Client,
         error::{Unresolved, kinds, register_error},

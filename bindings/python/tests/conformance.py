@@ -70,6 +70,8 @@ class Reply:
             "ticket",
             token=str(ticket.token),
             owner=str(ticket.owner),
+            generation=str(ticket.generation),
+            slot=ticket.slot,
             domain=ticket.domain,
             remaining_ms=ticket.remaining() * 1000,
         )
@@ -88,6 +90,7 @@ class Session:
         self.blocks: dict[int, tuple[Callable[[], None], asyncio.Future[None]]] = {}
         self.kept: dict[int, ticketing.Kept] = {}
         self.errors: dict[int, ticketing.TicketIndeterminate] = {}
+        self.watches: dict[int, ticketing.Watch] = {}
 
     def build(self, call: Line) -> None:
         tls: bool | ticketing.TlsOptions = False
@@ -112,15 +115,24 @@ class Session:
     def create_acquire(self, call: Line) -> ticketing.Acquire | ticketing.AcquireAll:
         broker = self.brokers[call["broker"]]
         if call["call"] == "try_acquire":
-            return broker.try_acquire(key(call), seconds(call, "lease"), **options(call, "hold_at_least"))
+            optional = options(call, "hold_at_least") | share_options(call)
+            return broker.try_acquire(key(call), seconds(call, "lease"), **optional)
         if call["call"] == "acquire_all":
             return broker.acquire_all(call["keys"], **acquire_options(call))
         return broker.acquire(key(call), **acquire_options(call))
 
+    def create_block(self, call: Line) -> ticketing.Lock | ticketing.Locks | ticketing.Campaign:
+        broker = self.brokers[call["broker"]]
+        if call["call"] == "campaign":
+            return broker.campaign(
+                key(call), call["value"], raise_on_release_error=True, **options(call, "wait", "lease")
+            )
+        keys: str | list[str] = call["keys"] if call["call"] == "acquire_all" else key(call)
+        return broker.lock(keys, raise_on_release_error=True, **acquire_options(call))
+
     async def start_block(self, call: Line, reply: Reply) -> None:
         """Returns once the block has been entered. It runs until `exit`."""
-        keys = call["keys"] if call["call"] == "acquire_all" else key(call)
-        lock = self.brokers[call["broker"]].lock(keys, raise_on_release_error=True, **acquire_options(call))
+        lock = self.create_block(call)
         loop = asyncio.get_running_loop()
         entered: asyncio.Future[Held] = loop.create_future()
         task_exit, thread_exit = asyncio.Event(), threading.Event()
@@ -128,7 +140,13 @@ class Session:
         async def in_task() -> None:
             async with lock as ticket:
                 entered.set_result(ticket)
-                await task_exit.wait()
+                try:
+                    await task_exit.wait()
+                except asyncio.CancelledError:
+                    # A loss cancels a leader's task, but the scenario decides when the block ends.
+                    if not ticket.is_lost():
+                        raise
+                    await task_exit.wait()
 
         def in_thread() -> None:
             with lock as ticket:
@@ -170,7 +188,7 @@ class Session:
 
     async def call(self, call: Line, reply: Reply) -> None:
         task = self.tasks[reply.number] = asyncio.create_task(self.execute(call, reply))
-        if self.threads is not None and call["call"] in ACQUIRES and not call.get("block"):
+        if self.threads is not None and call["call"] in ACQUIRES and not is_block(call):
             # Acquires must start in the order in which they were received.
             while not task.done() and not ((acquire := self.acquires.get(reply.number)) and acquire._call):
                 await asyncio.sleep(0)
@@ -192,12 +210,17 @@ class Session:
         blocking = getattr(target, f"{method}_sync")
         return await asyncio.get_running_loop().run_in_executor(self.threads, blocking, *arguments)
 
+    async def next_leader(self, watch: ticketing.Watch) -> ticketing.Leader | None:
+        if self.threads is None:
+            return await anext(watch)
+        return await asyncio.get_running_loop().run_in_executor(self.threads, watch.__next__)
+
     async def dispatch(self, call: Line, reply: Reply) -> None:
         kind = call["call"]
         if kind == "broker":
             self.build(call)
             reply.send("done")
-        elif call.get("block"):
+        elif is_block(call):
             await self.start_block(call, reply)
         elif kind == "exit":
             end, block = self.blocks.pop(call["of"])
@@ -213,11 +236,24 @@ class Session:
             acquire = self.acquires[reply.number] = self.create_acquire(call)
             self.store_ticket(await (acquire if self.threads is None else self.invoke(acquire, "wait")), reply)
         elif kind == "cancel":
-            (self.tasks if self.threads is None else self.acquires)[call["of"]].cancel()
-            reply.send("done")
-        elif kind == "place":
-            place, waiters = await self.invoke(self.acquires[call["of"]], "place")
+            target = self.tasks[call["of"]] if self.threads is None else self.acquires.get(call["of"])
+            if target is not None:
+                target.cancel()
+            reply.send("inexpressible" if target is None else "done")
+        elif kind in ("place", "set_limit"):
+            limit = [call["limit"]] if kind == "set_limit" else []
+            place, waiters = await self.invoke(self.acquires[call["of"]], kind, *limit)
             reply.send("place", place=place, waiters=waiters)
+        elif kind == "status":
+            status = await self.invoke(self.brokers[call["broker"]], "status", key(call))
+            reply.send("status", holders=status.holders, waiters=status.waiters, **leader_fields(status.leader))
+        elif kind == "leader":
+            reply.send("leader", **leader_fields(await self.invoke(self.brokers[call["broker"]], "leader", key(call))))
+        elif kind == "watch":
+            self.watches[reply.number] = self.brokers[call["broker"]].watch(key(call))
+            reply.send("done")
+        elif kind == "next":
+            reply.send("leader", **leader_fields(await self.next_leader(self.watches[call["of"]])))
         elif kind == "remaining":
             reply.send("remaining", remaining_ms=self.tickets[call["of"]].remaining() * 1000)
         elif kind == "renew":
@@ -270,6 +306,16 @@ class Session:
         await asyncio.gather(*(block for _, block in self.blocks.values()), return_exceptions=True)
 
 
+def is_block(call: Line) -> bool:
+    # Of the multi-key methods, only `lock` has `shared` and `limit`, which it rejects.
+    is_shared_set = call["call"] == "acquire_all" and bool(share_options(call))
+    return call.get("block") is True or call["call"] == "campaign" or is_shared_set
+
+
+def leader_fields(leader: ticketing.Leader | None) -> Line:
+    return {} if leader is None else {"token": str(leader.token), "value": leader.value}
+
+
 def key(call: Line) -> str:
     """The call's key. Invalid UTF-8 is decoded to lone surrogates, as Python does for file names."""
     if "key_hex" in call:
@@ -287,9 +333,13 @@ def options(call: Line, *names: str) -> dict[str, Any]:
     return {name: seconds(call, name) for name in names if name in call}
 
 
+def share_options(call: Line) -> dict[str, Any]:
+    return {name: call[name] for name in ("shared", "limit") if name in call}
+
+
 def acquire_options(call: Line) -> dict[str, Any]:
     required = {"wait": seconds(call, "wait"), "lease": seconds(call, "lease")}
-    return required | options(call, "min_remaining", "hold_at_least")
+    return required | options(call, "min_remaining", "hold_at_least") | share_options(call)
 
 
 async def run_case(server: str, table: str, case: str, form: str) -> Line:

@@ -151,6 +151,12 @@ class Server(Process):
         """The admin API's description of a held lock."""
         return self._get(f"/locks/{urllib.parse.quote(key, safe='')}")
 
+    def force_release(self, key: str, token: int) -> None:
+        """Releases a grant as an operator does."""
+        url = f"http://{self.admin}/locks/{urllib.parse.quote(key, safe='')}?token={token}&reason=test"
+        request = urllib.request.Request(url, method="DELETE", headers={"ticketing-operator": "test"})
+        urllib.request.urlopen(request).close()
+
     def status(self) -> dict[str, Any]:
         return self._get("/status")
 

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any
 
 import psycopg
@@ -133,6 +134,44 @@ def test_grant_is_accepted_as_json(database: Database) -> None:
     assert stored_tokens(database) == dict.fromkeys("abcdefg", MAX_TOKEN)
     with pytest.raises(fencing.StaleToken):
         sell(database, grant("a") | {"token": str(MAX_TOKEN - 1)}, "too late")
+
+
+@pytest.mark.parametrize("form", [lambda ticket: ticket, ticketing.Ticket.detach], ids=["ticket", "grant"])
+def test_share_is_fenced_by_generation_and_slot(
+    database: Database, broker: ticketing.TicketBroker, form: Callable[[ticketing.Ticket], fencing.Held]
+) -> None:
+    first, second = (broker.acquire_sync("seat:12", limit=2) for _ in range(2))
+    stale, current = form(first), form(second)
+    # In descending token order, which would fail if they were fenced by token.
+    sell(database, current, "second permit")
+    sell(database, stale, "first permit")
+    broker.release_sync("seat:12", stale.token)
+    with broker.lock("seat:12", limit=2) as successor:
+        sell(database, successor, "next holder of the first slot")
+    with pytest.raises(fencing.StaleToken):
+        sell(database, stale, "too late")
+    sell(database, current, "second permit again")
+    broker.release_sync("seat:12", current.token)
+    with broker.lock("seat:12") as writer:
+        sell(database, writer, "writer")
+    with pytest.raises(fencing.StaleToken):
+        sell(database, current, "too late")
+    assert database.buyer() == "writer"
+    for ticket in (first, second):
+        with suppress(ticketing.TicketNotHeld):
+            ticket.detach()
+
+
+def test_leadership_is_fenced_by_its_token(database: Database, broker: ticketing.TicketBroker) -> None:
+    with broker.campaign("seat:12", "a") as leadership:
+        sell(database, leadership, "a")
+        assert stored_tokens(database) == {"seat:12": leadership.token}
+
+
+def test_unrelated_attributes_do_not_make_a_share(database: Database) -> None:
+    booking: Any = SimpleNamespace(key="seat:12", token=9, domain=DOMAIN, generation=1, slot=3, limit=5)
+    sell(database, booking, "a")
+    assert stored_tokens(database) == {"seat:12": 9}
 
 
 def test_missing_table_error_includes_the_schema(bare: Database) -> None:

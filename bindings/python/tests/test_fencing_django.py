@@ -65,6 +65,13 @@ SCRIPT = """
             guard([held(8, "b"), held(9, "a")])
     except fencing.StaleToken as error:
         print(error.key, error.seen)
+    permit = lambda token, slot: Grant.from_dict(held(token, "c").to_dict() | {"generation": 5, "slot": slot, "limit": 2})
+    try:
+        for token, slot in ((7, 0), (6, 1), (5, 0)):
+            with transaction.atomic():
+                guard(permit(token, slot))
+    except fencing.StaleToken as error:
+        print(error.key, error.token, error.seen)
     connection.close()
 """
 
@@ -78,5 +85,5 @@ def test_django(database: Database) -> None:
     else:
         config |= {"ENGINE": "django.db.backends.sqlite3"}
     lines = stdout_of(python(SCRIPT, json.dumps(config))).splitlines()
-    assert lines == [f"{2**64 - 2} {2**64 - 1}", "transaction aborted", "no transaction", "no table", "b 9"]
+    assert lines == [f"{2**64 - 2} {2**64 - 1}", "transaction aborted", "no transaction", "no table", "b 9", "c 5 7"]
     assert (database.buyer(), database.mark()) == ("b", 2**64 - 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 
+import ticketing
 from fences import DOMAIN, OTHER, Database, FakeTicket, port
 from support import block, blocks
 from ticketing import fencing
@@ -79,4 +80,20 @@ def test_redis_script() -> None:
     error = redis.command("EVAL", script, "2", "f", "d", DOMAIN, "7", "short")
     assert "20 digits" in str(error)
     assert redis.command("GET", "{seat:12}") == str(2**64 - 1)
+    redis.close()
+
+
+def test_redis_script_fences_readers_by_generation(broker: ticketing.TicketBroker) -> None:
+    (script,) = blocks("docs/fencing.md", "lua")
+    redis = Redis()
+    redis.command("DEL", "{catalog}fence")
+
+    def write(ticket: ticketing.Ticket) -> object:
+        return redis.command("EVAL", script, "2", "{catalog}fence", "{catalog}", DOMAIN, f"{ticket.generation:020}", "x")
+
+    with broker.lock("catalog", shared=True) as first, broker.lock("catalog", shared=True) as second:
+        assert write(second) == write(first) == ["written"]
+    with broker.lock("catalog") as writer:
+        assert write(writer) == ["written"]
+        assert write(second) == ["stale", f"{writer.token:020}"]
     redis.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import pickle
 from collections.abc import Callable
 from typing import Any
 
@@ -35,6 +36,34 @@ async def test_every_form_can_be_adopted(broker: ticketing.TicketBroker, key: st
     grants = broker.acquire_all_sync([key], lease=30).detach()
     with broker.adopt_sync([form(grant) for grant in grants]) as tickets:
         assert tickets.tokens == {key: grants[0].token}
+
+
+@pytest.mark.parametrize("form", [*FORMS.values(), dataclasses.asdict], ids=[*FORMS, "asdict"])
+def test_share_survives_every_form(broker: ticketing.TicketBroker, key: str, form: Callable[[Grant], Any]) -> None:
+    with broker.lock(key, limit=3) as first:
+        grant = broker.acquire_sync(key, limit=3).detach()
+        with broker.adopt_sync(form(grant)) as ticket:
+            assert isinstance(ticket, ticketing.Ticket) and ticket.token == grant.token > first.token
+            for held in (grant, ticket):
+                assert (held.generation, held.slot, held.limit) == (first.token, 1, 3)
+
+
+def test_share_survives_json_and_pickling() -> None:
+    exclusive = Grant("k", 2**64 - 1, 7, "ab" * 16, 29.123456789)
+    fields = exclusive.to_dict() | {"generation": str(2**64 - 2), "slot": 2, "limit": 65_535}
+    share = Grant.from_dict(fields)
+    assert share.to_dict() == fields and share != exclusive
+    assert Grant.from_json(share.to_json()) == pickle.loads(pickle.dumps(share)) == share
+    assert b"ticketing._" not in pickle.dumps(share)
+    assert share.from_json(exclusive.to_json()) == exclusive
+
+
+def test_exclusive_grant_has_only_five_fields() -> None:
+    """Applications store grants, so their shape cannot change."""
+    grant = Grant("k", 9, 7, None, 1.5)
+    assert (grant.generation, grant.slot, grant.limit) == (9, 0, 1)
+    assert dataclasses.astuple(grant) == tuple(vars(grant).values()) == ("k", 9, 7, None, 1.5)
+    assert pickle.loads(pickle.dumps(grant)) == grant
 
 
 def test_invalid_grants_are_rejected(broker: ticketing.TicketBroker, key: str) -> None:

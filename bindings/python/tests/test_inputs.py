@@ -87,6 +87,8 @@ async def test_invalid_input_is_rejected_before_sending(
     bad += [{"lease": lease} for lease in BAD_LEASES + BAD_DELTAS]
     bad += [{"wait": wait} for wait in BAD_WAITS + BAD_DELTAS]
     bad += [{"min_remaining": seconds} for seconds in (30.001, -1, float("nan"), 2**70)]
+    bad += [{"limit": limit} for limit in (0, -1, 65_536, 2**32 + 2, 2**64 + 2, -(10**9999))]
+    bad += [{"shared": True, "limit": 2}]
     for arguments in bad:
         arguments = {"key": "k", "wait": 30, "lease": 30, **arguments}
         with pytest.raises(ticketing.TicketInvalidInput) as caught:
@@ -121,6 +123,12 @@ async def test_wrong_types_raise_type_error(
             await untyped.acquire("k", lease=value)
         with pytest.raises(TypeError):
             untyped.acquire_sync("k", wait=value)
+    for limit in ("2", 2.0, True):
+        with pytest.raises(TypeError, match="limit must be an int"):
+            await untyped.acquire("k", limit=limit)
+    for shared in (None, "no", 1):
+        with pytest.raises(TypeError, match="shared must be a bool"):
+            await untyped.acquire("k", shared=shared)
     for key in (None, b"k", 7, ["k"]):
         with pytest.raises(TypeError):
             await untyped.acquire(key)

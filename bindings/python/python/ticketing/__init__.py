@@ -23,6 +23,7 @@ Connection events are logged to the `ticketing` logger.
 
 from ._acquire import Acquire, AcquireAll
 from ._broker import TicketBroker, connect
+from ._election import Campaign, Leadership, Watch
 from ._errors import (
     TicketAuthError,
     TicketBusy,
@@ -48,14 +49,18 @@ from ._lock import Lock, Locks
 from ._loss import Kept
 from ._ticket import Ticket, Tickets
 from ._ticketing import VERSION as __version__
-from ._types import ConnectionStatus, Place, Seconds, TlsOptions
+from ._types import ConnectionStatus, KeyStatus, Leader, Place, Seconds, TlsOptions
 
 __all__ = [
     "Acquire",
     "AcquireAll",
+    "Campaign",
     "ConnectionStatus",
     "Grant",
     "Kept",
+    "KeyStatus",
+    "Leader",
+    "Leadership",
     "Lock",
     "Locks",
     "Place",
@@ -81,6 +86,7 @@ __all__ = [
     "TicketWrongDomain",
     "Tickets",
     "TlsOptions",
+    "Watch",
     "__version__",
     "connect",
     "key_for",

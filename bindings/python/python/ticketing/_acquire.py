@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._calls import run, run_sync, submit, submit_sync, wait
-from ._errors import TicketWarning
+from ._errors import TicketInvalidInput, TicketWarning
 from ._holding import TicketBase
 from ._ticket import Ticket, Tickets
 from ._ticketing import Call, Request
@@ -154,7 +154,7 @@ class Acquire(AcquireBase[Ticket]):
     ...     return await task
 
     Without an event loop, one thread calls `wait_sync`, while other threads can
-    query the queue position or cancel the acquire.
+    query the queue position, change the limit or cancel the acquire.
     """
 
     # Shown in the repr of a task.
@@ -174,6 +174,26 @@ class Acquire(AcquireBase[Ticket]):
     def place_sync(self) -> Place:
         """Blocking variant of `place`."""
         return NOT_QUEUED if self._call is None else Place(*run_sync(self._call.position))
+
+    async def set_limit(self, limit: int) -> Place:
+        """Changes the limit of this pending shared acquire, and returns its queue position, which is unaffected.
+
+        `limit` is 2 to 65,535. An increase takes effect once the holders with a lower limit
+        have left. A grant that is already decided keeps the previous limit.
+
+        Raises `TicketInvalidInput` if the limit is out of range, or the acquire is exclusive or
+        has not started. After the errors of `place`, the limit may still change.
+        """
+        return Place(*await run(self._limit_request, limit))
+
+    def set_limit_sync(self, limit: int) -> Place:
+        """Blocking variant of `set_limit`."""
+        return Place(*run_sync(self._limit_request, limit))
+
+    def _limit_request(self, limit: int) -> Request:
+        if self._call is None:
+            raise TicketInvalidInput("cannot change the limit of an acquire that has not started: pass `limit` to it")
+        return self._call.set_limit(limit)
 
 
 class AcquireAll(AcquireBase[Tickets]):

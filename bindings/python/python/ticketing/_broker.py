@@ -9,16 +9,18 @@ from typing import Any, NoReturn, cast, overload
 
 from ._acquire import Acquire, AcquireAll
 from ._calls import run, run_sync
+from ._election import Campaign, Watch, key_status
 from ._errors import TicketClosed, TicketInvalidInput
 from ._grant import Grant, grant_json
 from ._keys import StringLike, is_key_list, to_key, to_keys
 from ._lock import Lock, Locks
 from ._process import clients, current_process
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client, defaults
-from ._types import ConnectionStatus, Seconds, TlsOptions
+from ._ticketing import Client, default_campaign_lease, defaults
+from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions
 
 DEFAULT_WAIT, DEFAULT_LEASE = defaults()
+DEFAULT_CAMPAIGN_LEASE = default_campaign_lease()
 
 
 class TicketBroker:
@@ -80,6 +82,8 @@ class TicketBroker:
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
+        shared: bool = False,
+        limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
@@ -92,6 +96,11 @@ class TicketBroker:
         re-entrant: its holder queues like any other caller.
 
         A key is 1 to 128 bytes of UTF-8 without a space, CR or LF. See `key_for`.
+
+        The lock is exclusive by default. With `shared=True` it is a read lock, which any
+        number of shared holders can have at once. With `limit` (1 to 65,535) it is a permit of
+        a semaphore with at most that many holders. Set only one of the two. All acquires of a
+        key wait in one FIFO queue, and the smallest limit among the holders applies.
 
         With `hold_at_least` (at most 250 s), the lock stays held for that long after the
         grant, even if it is released earlier; a shorter `lease` is raised to it. If the
@@ -111,10 +120,11 @@ class TicketBroker:
         - `TicketIndeterminate`: the request was sent but no response arrived. See its `verify`.
         - `TicketInsufficientLease`: the grant arrived too late to be useful, and was released
         - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
+        - `TicketUnsupported`: a share or a wait above 255 s needs feature level 4 on the servers
         - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
           errors): every connection fails for that reason
         """
-        options = wait, lease, min_remaining, hold_at_least
+        options = wait, lease, min_remaining, hold_at_least, shared, limit
         return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def acquire_sync(
@@ -123,12 +133,14 @@ class TicketBroker:
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
+        shared: bool = False,
+        limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `acquire`. Blocks only the calling thread."""
-        options = wait, lease, min_remaining, hold_at_least
+        options = wait, lease, min_remaining, hold_at_least, shared, limit
         return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def try_acquire(
@@ -136,22 +148,27 @@ class TicketBroker:
         key: str | StringLike,
         lease: Seconds = DEFAULT_LEASE,
         *,
+        shared: bool = False,
+        limit: int | None = None,
         hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
-        """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is held."""
-        return Acquire(self._client.acquire, (to_key(key), (0, lease, None, hold_at_least)), raise_on_release_error)
+        """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is not available."""
+        options = 0, lease, None, hold_at_least, shared, limit
+        return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def try_acquire_sync(
         self,
         key: str | StringLike,
         lease: Seconds = DEFAULT_LEASE,
         *,
+        shared: bool = False,
+        limit: int | None = None,
         hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `try_acquire`."""
-        options = 0, lease, None, hold_at_least
+        options = 0, lease, None, hold_at_least, shared, limit
         return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def acquire_all(
@@ -177,7 +194,7 @@ class TicketBroker:
         Raises the same errors as `acquire`, for the lock that was not acquired. After
         `TicketIndeterminate`, that lock is also released in the background.
         """
-        options = wait, lease, min_remaining, hold_at_least
+        options = wait, lease, min_remaining, hold_at_least, False, None
         return AcquireAll(self._client.acquire_all, (to_keys(keys), options), raise_on_release_error)
 
     def acquire_all_sync(
@@ -191,7 +208,7 @@ class TicketBroker:
         raise_on_release_error: bool = False,
     ) -> Tickets:
         """Blocking variant of `acquire_all`."""
-        options = wait, lease, min_remaining, hold_at_least
+        options = wait, lease, min_remaining, hold_at_least, False, None
         return Tickets(run_sync(self._client.acquire_all, to_keys(keys), options), raise_on_release_error)
 
     # A `str` is a single key, although it is also an `Iterable[str]`.
@@ -202,6 +219,8 @@ class TicketBroker:
         wait: Seconds = ...,
         lease: Seconds = ...,
         *,
+        shared: bool = ...,
+        limit: int | None = ...,
         min_remaining: Seconds | None = ...,
         hold_at_least: Seconds | None = ...,
         raise_on_release_error: bool = ...,
@@ -227,6 +246,8 @@ class TicketBroker:
         wait: Seconds = DEFAULT_WAIT,
         lease: Seconds = DEFAULT_LEASE,
         *,
+        shared: bool = False,
+        limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
         raise_on_release_error: bool = False,
@@ -236,7 +257,7 @@ class TicketBroker:
 
         A string or string-like object is one key. A collection or an iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
-        The other arguments are those of `acquire`.
+        The other arguments are those of `acquire`; `shared` and `limit` need a single key.
 
         >>> async def transfer(broker: "TicketBroker") -> None:
         ...     async with broker.lock("account:7") as ticket:
@@ -244,10 +265,60 @@ class TicketBroker:
         ...     async with broker.lock(["account:7", "account:12"]) as both:
         ...         print("write with the tokens", both.tokens)
         """
-        options = wait, lease, min_remaining, hold_at_least
+        options = wait, lease, min_remaining, hold_at_least, shared, limit
         if is_key_list(key):
             return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error)
         return Lock(self._client, key, options, keep, raise_on_release_error)
+
+    def campaign(
+        self,
+        name: str | StringLike,
+        value: str | StringLike,
+        wait: Seconds | None = None,
+        lease: Seconds = DEFAULT_CAMPAIGN_LEASE,
+        *,
+        raise_on_release_error: bool = False,
+    ) -> Campaign:
+        """Returns a context manager and decorator that waits to win the election `name`. See `Campaign`.
+
+        An election is the exclusive lock with the key `name`, and candidates win in FIFO order.
+        The winner publishes `value`, such as its address: one non-empty line, with at most 160
+        bytes of UTF-8 together with `name`. `wait` is at most 24 h, or `None` for no limit.
+        `lease` (1 to 250 s) is auto-renewed, and bounds the time to replace a crashed leader.
+
+        Entering raises `TicketBusy` if the server rejects the candidate, `TicketUnsupported`,
+        `TicketInvalidInput`, `TicketClosed` and the configuration errors. When `wait` elapses,
+        it raises the error of the last attempt, usually `TicketTimeout`.
+        """
+        return Campaign(self._client, name, (value, wait, lease), None, raise_on_release_error)
+
+    async def leader(self, name: str | StringLike) -> Leader | None:
+        """Returns the leader of the election `name`, or `None`. Raises the same errors as `status`."""
+        return (await self.status(to_key(name, "name"))).leader
+
+    def leader_sync(self, name: str | StringLike) -> Leader | None:
+        """Blocking variant of `leader`."""
+        return self.status_sync(to_key(name, "name")).leader
+
+    def watch(self, name: str | StringLike) -> Watch:
+        """Follows the leader of the election `name`, with `async for` or `for`. See `Watch`."""
+        return Watch(self._client, to_key(name, "name"))
+
+    async def status(self, key: str | StringLike) -> KeyStatus:
+        """Returns the number of holders and waiters of any key, and its leader.
+
+        The read is linearizable, but can be outdated on arrival: only a lock and its fencing
+        token protect data.
+
+        Raises `TicketNotConnected` if there is no response within 5 s, `TicketBusy` if the server
+        is at a limit, `TicketUnsupported`, `TicketInvalidInput`, `TicketClientCapacity`,
+        `TicketClosed`, and the configuration errors.
+        """
+        return key_status(*await run(self._client.status, to_key(key)))
+
+    def status_sync(self, key: str | StringLike) -> KeyStatus:
+        """Blocking variant of `status`."""
+        return key_status(*run_sync(self._client.status, to_key(key)))
 
     @overload
     async def adopt(self, grant: Grant | Mapping[str, Any], lease: Seconds = ...) -> Ticket: ...

@@ -159,7 +159,7 @@ class TicketForked(TicketClosed, RuntimeError):
 
 
 class TicketUnsupported(TicketError):
-    """The server does not support a required protocol extension."""
+    """The server lacks a required protocol extension, or the upgrade of its cluster is unfinished."""
 
     kind = "unsupported"
 

@@ -35,8 +35,26 @@ class Grant:
     #: A lower bound on the remaining lease when the ticket was detached, in seconds.
     remaining: float
 
+    @property
+    def generation(self) -> int:
+        """See `Ticket.generation`."""
+        return self.token
+
+    @property
+    def slot(self) -> int:
+        """See `Ticket.slot`."""
+        return 0
+
+    @property
+    def limit(self) -> int:
+        """See `Ticket.limit`."""
+        return 1
+
     def to_json(self) -> str:
-        """Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings."""
+        """Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings.
+
+        A share adds `generation`, also a decimal string, and the numbers `slot` and `limit`.
+        """
         return format_grant(json.dumps(vars(self)))
 
     def to_dict(self) -> dict[str, Any]:
@@ -46,12 +64,32 @@ class Grant:
     @classmethod
     def from_json(cls, text: str | bytes) -> Grant:
         """Parses the JSON form. Raises `TicketInvalidInput`, which names the invalid field."""
-        return cls(*parse_grant(grant_json(text)))
+        return cls._from_native(*parse_grant(grant_json(text)))
 
     @classmethod
     def from_dict(cls, fields: Mapping[str, Any]) -> Grant:
         """The inverse of `to_dict`. Raises `TicketInvalidInput`, which names the invalid field."""
-        return cls(*parse_grant(grant_json(fields)))
+        return cls._from_native(*parse_grant(grant_json(fields)))
+
+    @classmethod
+    def _from_native(cls, fields: tuple[str, int, int, str | None, float], share: tuple[int, int, int] | None) -> Grant:
+        if share is not None:
+            return SharedGrant(*fields, *share)
+        return Grant(*fields) if cls is SharedGrant else cls(*fields)
+
+
+@dataclass(frozen=True)
+class SharedGrant(Grant):
+    """The grant of a share. A subclass, because `asdict`, `astuple` and pickles expose the fields of `Grant`."""
+
+    # A field needs a default to hide a property of the base class.
+    generation: int = 0  # pyright: ignore[reportIncompatibleMethodOverride]
+    slot: int = 0  # pyright: ignore[reportIncompatibleMethodOverride]
+    limit: int = 1  # pyright: ignore[reportIncompatibleMethodOverride]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Pickles outlive releases, so they must not name this private class.
+        return Grant.from_json, (self.to_json(),)
 
 
 def grant_json(grant: Any) -> str:

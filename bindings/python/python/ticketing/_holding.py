@@ -32,8 +32,8 @@ class TicketBase(LossSource):
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
-    #: While a pytest fixture is active, the latest handle of each key.
-    _recorded: ClassVar[dict[str, Handle] | None] = None
+    #: While a pytest fixture is active, the latest handle of each key and slot.
+    _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
     def __init__(self, handle: Handle, raise_on_release_error: bool = False) -> None:
         self._handle = handle
@@ -50,7 +50,7 @@ class TicketBase(LossSource):
         #: Stored only here: the callback may reference the ticket, and must not keep it alive.
         self._on_lost: LossCallback | None = None
         if self._recorded is not None:
-            self._recorded.update((key, handle) for key, _ in handle.tokens())
+            self._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
 
     def _use(self) -> None:
         """Raises if this is the first use of a task result and its lease has expired."""
@@ -182,7 +182,7 @@ class TicketBase(LossSource):
 
     def _detach(self) -> list[Grant]:
         self._use()
-        return [Grant(*fields) for fields in self._handle.detach()]
+        return [Grant._from_native(*fields) for fields in self._handle.detach()]
 
     def __enter__(self: H) -> H:
         self._check(self._handle.enter)

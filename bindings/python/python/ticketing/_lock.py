@@ -9,14 +9,14 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ._calls import run, run_sync
 from ._errors import TicketNotHeld
 from ._holding import TicketBase
 from ._keys import describe_keys, to_key
 from ._loss import LossCanceller
-from ._misuse import source_line, warn_discarded, warn_in_loop
+from ._misuse import LOCK_USAGE, source_line, warn_discarded, warn_in_loop
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, to_secs
 from ._types import Options, Seconds
@@ -24,14 +24,15 @@ from ._types import Options, Seconds
 if sys.version_info >= (3, 14):
     import annotationlib
 
+A = TypeVar("A")
 H = TypeVar("H", bound=TicketBase)
 P = ParamSpec("P")
 R = TypeVar("R")
 S = TypeVar("S")
 
 
-class LockBase(Generic[H]):
-    """Base class of `Lock` and `Locks`."""
+class LockBase(Generic[H, A]):
+    """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket, and `A` the options of the request."""
 
     __slots__ = (
         "_canceller", "_client", "_in_use", "_keep", "_keys", "_options", "_origin", "_raise_on_release_error",
@@ -39,9 +40,10 @@ class LockBase(Generic[H]):
     )  # fmt: skip
 
     _result_type: type[H]
+    _usage: ClassVar[str] = LOCK_USAGE
 
     def __init__(
-        self, client: Client, keys: Any, options: Options, keep: Seconds | None, raise_on_release_error: bool
+        self, client: Client, keys: Any, options: A, keep: Seconds | None, raise_on_release_error: bool
     ) -> None:
         self._keep = None if keep is None else to_secs("keep", keep)
         self._client = client
@@ -58,7 +60,7 @@ class LockBase(Generic[H]):
     def __del__(self) -> None:
         origin = getattr(self, "_origin", None)
         if origin is not None and origin == source_line(1):
-            warn_discarded(self._keys, "was never acquired")
+            warn_discarded(self._keys, "was never acquired", self._usage)
 
     def _request(self) -> Request:
         raise NotImplementedError
@@ -69,9 +71,9 @@ class LockBase(Generic[H]):
         try:
             handle.enter()
             if self._keep is not None:
-                kept = ticket.keep(self._keep)
-                if cancels_task:
-                    self._canceller = LossCanceller(handle, kept._monitor)
+                ticket.keep(self._keep)
+            if cancels_task and ticket._renewal is not None:
+                self._canceller = LossCanceller(handle, ticket._renewal)
         except BaseException:
             handle.abandon()
             raise
@@ -174,7 +176,7 @@ class LockBase(Generic[H]):
         self._origin = None
         # Held during the acquire too: two concurrent blocks would release each other's ticket.
         if not self._in_use.acquire(blocking=False):
-            raise RuntimeError("this Lock is already in use; call lock() again for a new one")
+            raise RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
 
     def _take_ticket(self) -> H | None:
         ticket, self._ticket = self._ticket, None
@@ -186,7 +188,7 @@ class LockBase(Generic[H]):
         return f"<{type(self).__name__} key={self._keys!r}>"
 
 
-class Lock(LockBase[Ticket]):
+class Lock(LockBase[Ticket, Options]):
     """Holds a lock around a block or a function. Returned by `TicketBroker.lock`.
 
     >>> async def sell(broker: "TicketBroker") -> None:
@@ -232,7 +234,7 @@ class Lock(LockBase[Ticket]):
         return self._client.acquire(to_key(self._keys), self._options)
 
 
-class Locks(LockBase[Tickets]):
+class Locks(LockBase[Tickets, Options]):
     """Holds multiple locks around a block or a function. Returned by `TicketBroker.lock` for multiple keys.
 
     Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all

@@ -154,7 +154,7 @@ class LossCanceller:
     def __init__(self, handle: Handle, monitor: Monitor) -> None:
         task = asyncio.current_task()
         if task is None:
-            raise RuntimeError("a lock with `keep` must be acquired in a task, which is cancelled if the lock is lost")
+            raise RuntimeError("an auto-renewed block must run in a task, which is cancelled if the lock is lost")
         self._task = task
         if sys.version_info >= (3, 11):
             self._initial_cancels = task.cancelling()

@@ -47,6 +47,27 @@ class Ticket(TicketBase):
         return self._handle.token()
 
     @property
+    def generation(self) -> int:
+        """The value to fence a share by, in place of `token`. For an exclusive lock it equals the token.
+
+        Concurrent holders have the same generation: the token of the grant that started
+        their uninterrupted run of shares. Raises the same error as `token`.
+        """
+        self._use()
+        return self._handle.generation()
+
+    @property
+    def slot(self) -> int:
+        """A number below `limit` that no concurrent holder has. Raises the same error as `token`."""
+        self._use()
+        return self._handle.slot()
+
+    @property
+    def limit(self) -> int:
+        """The maximum number of holders that this lock tolerates: 1 if exclusive, and 65,535 if `shared`."""
+        return self._handle.limit()
+
+    @property
     def owner(self) -> int:
         """The owner ID that identifies the acquire on the server."""
         return self._handle.owner()

@@ -9,8 +9,8 @@ from typing import NamedTuple, TypeAlias, Union
 
 #: A duration: whole or fractional seconds, or a `timedelta`.
 Seconds = Union[int, float, datetime.timedelta]
-#: The `wait`, `lease`, `min_remaining` and `hold_at_least` of an acquire.
-Options: TypeAlias = "tuple[Seconds, Seconds, Seconds | None, Seconds | None]"
+#: The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared` and `limit` of an acquire.
+Options: TypeAlias = tuple[Seconds, Seconds, Seconds | None, Seconds | None, bool, int | None]
 
 
 class Place(NamedTuple):
@@ -19,6 +19,28 @@ class Place(NamedTuple):
     #: 1 is the head of the queue. 0 means that the acquire is not queued: not yet sent, or completed.
     place: int
     #: The number of waiters for the key.
+    waiters: int
+
+
+@dataclass(frozen=True)
+class Leader:
+    """The winner of an election. See `TicketBroker.campaign`."""
+
+    #: The value that the leader published.
+    value: str
+    #: The leader's fencing token, which exceeds that of every earlier leader.
+    token: int
+
+
+@dataclass(frozen=True)
+class KeyStatus:
+    """The state of a key at one instant during a query. It can be outdated on arrival."""
+
+    #: The winner of the key's election. `None` if the key is free, or its holder has published no value.
+    leader: Leader | None
+    #: The number of holders: 0 if the key is free, and more than 1 only for shares.
+    holders: int
+    #: The length of the queue.
     waiters: int
 
 

@@ -144,7 +144,7 @@ def releasing_leftovers(address: str) -> Generator[None, None, None]:
 
     These are detached locks, locks within their minimum hold, and lost locks that were left to expire.
     """
-    handles: dict[str, Handle] = {}
+    handles: dict[tuple[str, int], Handle] = {}
     TicketBase._recorded = handles
     try:
         yield
@@ -152,7 +152,7 @@ def releasing_leftovers(address: str) -> Generator[None, None, None]:
         TicketBase._recorded = None
         # The test may have stopped the server.
         with TicketBroker(address) as broker, contextlib.suppress(TicketError):
-            for key, handle in list(handles.items()):
+            for (key, _), handle in list(handles.items()):
                 if not handle.remaining():
                     with contextlib.suppress(TicketNotHeld):
                         broker.release_sync(key, dict(handle.tokens())[key])

@@ -6,15 +6,23 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias, cast
 
+from .._grant import Grant
+from .._ticket import Ticket
 from .._ticketing import Fence
 from ._errors import ForeignDomain, NoTransaction, StaleToken, UnusableFence
 
 #: The default name of the fence table.
 TABLE: str = Fence.default_table()
 
+#: The attributes of a shared ticket or grant that the core needs, which are also its JSON fields.
+_SHARE_FIELDS = ("key", "token", "domain", "generation", "slot", "limit")
+
 
 class Held(Protocol):
-    """One lock to check: a `Ticket`, a `Grant`, or any object with these three attributes."""
+    """One lock to check: a `Ticket`, a `Grant`, or any object with these three attributes.
+
+    Any other object is fenced as an exclusive lock, so pass a share as its ticket, grant or JSON.
+    """
 
     @property
     def key(self) -> str:
@@ -126,7 +134,10 @@ def _split(ticket: Any) -> tuple[list[tuple[str, str, str | None]], list[str]]:
     # A named tuple with a token is one lock.
     is_list = isinstance(ticket, (list, tuple)) and not hasattr(cast("object", ticket), "token")
     for claim in cast("Sequence[Any]", ticket if is_list else [ticket]):
-        if hasattr(claim, "token"):
+        # By type: an application's own object can have an unrelated `limit` or `slot`.
+        if isinstance(claim, (Ticket, Grant)) and claim.limit > 1:
+            grants.append(json.dumps({name: getattr(claim, name) for name in _SHARE_FIELDS}))
+        elif hasattr(claim, "token"):
             locks.append(_lock(claim.key, claim.token, claim.domain))
         elif hasattr(claim, "tokens"):
             locks += (_lock(key, token, claim.domain) for key, token in claim.tokens.items())

@@ -43,7 +43,8 @@ def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None
     token seen, the update of that token and the write are then atomic.
 
     `ticket` can also be a multi-lock, a grant, the JSON of a grant (text or parsed), or a list of
-    those. Every key is fenced, in key order.
+    those. Every key is fenced, in key order. A share is fenced by its generation, so concurrent
+    holders pass. A permit of a semaphore is also fenced against earlier holders of its slot.
 
     The connection must be from sqlite3, psycopg, psycopg2 or PyMySQL, and must not autocommit
     each statement.

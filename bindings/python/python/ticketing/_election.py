@@ -1,0 +1,99 @@
+"""Leader election: campaigning, and observing the leader."""
+
+from __future__ import annotations
+
+from ._calls import run, run_sync
+from ._keys import to_key
+from ._lock import LockBase
+from ._misuse import warn_in_loop
+from ._ticket import Ticket
+from ._ticketing import Client, Handle, Request
+from ._types import KeyStatus, Leader, Seconds
+
+
+class Leadership(Ticket):
+    """The leadership of an election, inside a `Campaign` block: a `Ticket` that is already auto-renewed.
+
+    Fence the leader's writes with its `token`, which exceeds that of every earlier leader, or
+    pass it to a fencing helper. The end of the block resigns, and `release` resigns earlier.
+    """
+
+    __slots__ = ()
+
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False) -> None:
+        super().__init__(handle, raise_on_release_error)
+        self._renewal = handle.monitor()
+
+
+class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds]]):
+    """Holds the leadership of an election around a block or a function. Returned by `TicketBroker.campaign`.
+
+    Behaves like a `Lock` with `keep`, with a `Leadership` as its ticket. A loss cancels the
+    task of an `async with` block or a decorated `async def`, which then raises `TicketNotHeld`.
+    A thread must check `is_lost` or wait in `lost_sync`.
+
+    >>> import asyncio
+    >>> async def schedule(broker: "TicketBroker") -> None:
+    ...     async with broker.campaign("scheduler", "10.0.0.5:8080") as leadership:
+    ...         while True:
+    ...             print("start the due jobs with the token", leadership.token)
+    ...             await asyncio.sleep(1)
+    """
+
+    __slots__ = ()
+    _result_type = Leadership
+    _usage = "campaign({!r}, value)"
+
+    def _request(self) -> Request:
+        value, wait, lease = self._options
+        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), wait, lease)
+
+
+class Watch:
+    """An endless iterator over the leaders of an election. Returned by `TicketBroker.watch`.
+
+    It yields the current leader at once, and then each change. `None` means that there is no
+    leader. A leader that is replaced between two steps is skipped. Use `async for`, or `for`
+    without an event loop. Nothing is pending between steps, so a watch needs no closing.
+
+    A step raises the errors of `TicketBroker.status`, including `TicketClosed` when the client
+    closes. Only the first result can fail with `TicketNotConnected`: afterwards the watch waits
+    through outages. It stays usable after an error or a cancellation, and misses no change.
+
+    >>> async def follow(broker: "TicketBroker") -> None:
+    ...     async for leader in broker.watch("scheduler"):
+    ...         print("no leader" if leader is None else leader.value)
+    """
+
+    __slots__ = ("_client", "_name", "_seen")
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client = client
+        self._name = name
+        #: The leader token of the previous result.
+        self._seen: int | None = None
+
+    def __aiter__(self) -> Watch:
+        return self
+
+    async def __anext__(self) -> Leader | None:
+        return self._advance(*await run(self._client.watch, self._name, self._seen))
+
+    def __iter__(self) -> Watch:
+        warn_in_loop("`for`", "use `async for`", until="the leader changes")
+        return self
+
+    def __next__(self) -> Leader | None:
+        return self._advance(*run_sync(self._client.watch, self._name, self._seen))
+
+    def _advance(self, value: str | None, token: int, holders: int, waiters: int) -> Leader | None:
+        self._seen = token
+        return key_status(value, token, holders, waiters).leader
+
+    def __repr__(self) -> str:
+        return f"<Watch name={self._name!r}>"
+
+
+def key_status(value: str | None, token: int, holders: int, waiters: int) -> KeyStatus:
+    """Converts the result of `Client.status` or `Client.watch`."""
+    return KeyStatus(None if value is None else Leader(value, token), holders, waiters)
