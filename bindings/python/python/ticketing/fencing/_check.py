@@ -134,8 +134,7 @@ def _split(ticket: Any) -> tuple[list[tuple[str, str, str | None]], list[str]]:
     # A named tuple with a token is one lock.
     is_list = isinstance(ticket, (list, tuple)) and not hasattr(cast("object", ticket), "token")
     for claim in cast("Sequence[Any]", ticket if is_list else [ticket]):
-        # By type: an application's own object can have an unrelated `limit` or `slot`.
-        if isinstance(claim, (Ticket, Grant)) and claim.limit > 1:
+        if _is_share(claim):
             grants.append(json.dumps({name: getattr(claim, name) for name in _SHARE_FIELDS}))
         elif hasattr(claim, "token"):
             locks.append(_lock(claim.key, claim.token, claim.domain))
@@ -149,6 +148,11 @@ def _split(ticket: Any) -> tuple[list[tuple[str, str, str | None]], list[str]]:
             expected = "a ticket, a multi-lock, a grant, its JSON, or a list of those"
             raise TypeError(f"ticket must be {expected}, not {type(claim).__name__}")
     return locks, grants
+
+
+def _is_share(claim: object) -> bool:
+    # By type, because an application's own object can have an unrelated `limit` or `slot`.
+    return isinstance(claim, (Ticket, Grant)) and claim.limit > 1
 
 
 def _lock(key: object, token: object, domain: object) -> tuple[str, str, str | None]:
