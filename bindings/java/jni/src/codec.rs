@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use ticketing::bridge::{ErrorCode, ErrorInfo, seconds};
-use ticketing::{ConnectionStatus, Domain, ExtendedGrant, Grant};
+use ticketing::{ConnectionStatus, Domain, ExtendedGrant, Grant, KeyStatus, Leader, Share};
 
 pub(crate) type Result<T> = std::result::Result<T, ErrorInfo>;
 
@@ -46,9 +46,21 @@ impl Decode for u64 {
     }
 }
 
+impl Decode for i64 {
+    fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
+        args.get(name).map(u64::cast_signed)
+    }
+}
+
+impl Decode for u16 {
+    fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
+        args.get::<u64>(name)?.try_into().map_err(|_| malformed(name))
+    }
+}
+
 impl Decode for usize {
     fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
-        let count = args.get::<u64>(name)?.cast_signed();
+        let count = args.get::<i64>(name)?;
         count
             .try_into()
             .map_err(|_| ErrorInfo::invalid(format!("invalid {name} {count}: must not be negative")))
@@ -94,17 +106,25 @@ impl<T: Decode> Decode for Vec<T> {
     }
 }
 
-impl Decode for Grant {
+impl Decode for Share {
+    fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
+        Ok(Self::new(args.get("generation")?, args.get("slot")?, args.get("limit")?))
+    }
+}
+
+impl Decode for ExtendedGrant {
     fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
         let invalid = || ErrorInfo::invalid("invalid grant: the domain must be 32 hexadecimal digits");
         let parse = |digits: String| Domain::parse(&digits).ok_or_else(invalid);
-        Ok(Self {
+        let mut grant = Self::from(Grant {
             key: args.get("key")?,
             token: args.get("token")?,
             owner: args.get("owner")?,
             domain: args.get::<Option<_>>("domain")?.map(parse).transpose()?,
             remaining: seconds("remaining", args.get("remaining")?)?,
-        })
+        });
+        grant.share = args.get("share")?;
+        Ok(grant)
     }
 }
 
@@ -171,15 +191,28 @@ impl<T: Encode> Encode for Vec<T> {
     }
 }
 
-impl Encode for Grant {
+impl Encode for Share {
     fn encode(self, reply: Reply) -> Reply {
-        reply.put(self.key.as_str()).put(self.token).put(self.owner).put(self.domain).put(self.remaining)
+        reply.put(self.generation).put(u64::from(self.slot)).put(u64::from(self.limit))
     }
 }
 
 impl Encode for ExtendedGrant {
     fn encode(self, reply: Reply) -> Reply {
-        self.grant.encode(reply)
+        let Grant { key, token, owner, domain, remaining } = self.grant;
+        reply.put(key.as_str()).put(token).put(owner).put(domain).put(remaining).put(self.share)
+    }
+}
+
+impl Encode for Leader {
+    fn encode(self, reply: Reply) -> Reply {
+        reply.put(self.value.as_str()).put(self.token)
+    }
+}
+
+impl Encode for KeyStatus {
+    fn encode(self, reply: Reply) -> Reply {
+        reply.put(self.leader).put(u64::from(self.holders)).put(u64::from(self.waiters))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ticketing::bridge::{
     Call, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table, TlsConfig,
 };
-use ticketing::{Grant, key_for};
+use ticketing::{ExtendedGrant, key_for};
 
 use crate::codec::{Args, Reply, Result, malformed};
 use crate::objects::{CALLS, CLIENTS, HANDLES, UNRESOLVED, handle, put_error};
@@ -78,9 +78,9 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             reply.put(was_held)
         }
         "key_for" => reply.put(key_for(args.get::<String>("name")?).as_str()),
-        "format_grant" => reply.put(args.get::<Grant>("grant")?.to_json().as_str()),
-        "parse_grant" => reply.put(Grant::from_json(&args.get::<String>("JSON")?)?),
-        "parse_grants" => reply.put(Grant::list_from_json(&args.get::<String>("JSON")?)?),
+        "format_grant" => reply.put(args.get::<ExtendedGrant>("grant")?.to_json().as_str()),
+        "parse_grant" => reply.put(ExtendedGrant::from_json(&args.get::<String>("JSON")?)?),
+        "parse_grants" => reply.put(ExtendedGrant::list_from_json(&args.get::<String>("JSON")?)?),
         "fence_schema" => fencing::schema(args, reply)?,
         "fence_step" => fencing::step(args, reply)?,
         unknown => return Err(malformed(unknown)),
@@ -104,9 +104,10 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             reply.put(HANDLES.insert(handle)).put(grants)
         }
         Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),
+        Output::Status(status) => reply.put(status),
         Output::Lost(loss) => put_error(reply, &loss),
         Output::Done | Output::NotAcquired => reply,
-        Output::Status(_) | _ => return Err(malformed("output")),
+        _ => return Err(malformed("output")),
     })
 }
 

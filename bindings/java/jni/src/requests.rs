@@ -1,7 +1,7 @@
 //! The operations that complete through the queue.
 
-use ticketing::Grant;
-use ticketing::bridge::{AcquireArgs, Client, ErrorInfo, Request, Table, seconds};
+use ticketing::ExtendedGrant;
+use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, ErrorInfo, Request, Table, seconds};
 
 use crate::codec::{Args, Decode, Result, malformed};
 use crate::objects::{CALLS, UNRESOLVED, handle};
@@ -12,14 +12,21 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     Ok(match args.get::<String>("request")?.as_str() {
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),
-        "adopt" => client(args)?.adopt(args.get::<Grant>("grant")?, args.get("lease")?),
-        "adopt_all" => client(args)?.adopt_all(args.get::<Vec<Grant>>("grant")?, args.get("lease")?),
+        "adopt" => client(args)?.adopt(args.get::<ExtendedGrant>("grant")?, args.get("lease")?),
+        "adopt_all" => client(args)?.adopt_all(args.get::<Vec<ExtendedGrant>>("grant")?, args.get("lease")?),
+        "campaign" => client(args)?.campaign(args.get("name")?, args.get("value")?, args.get("options")?),
+        "status" => client(args)?.status(args.get("key")?),
+        "watch" => client(args)?.watch(args.get("name")?, args.get("seen")?),
         "release_token" => client(args)?.release(args.get("key")?, args.get("token")?),
         "wait_ready" => client(args)?.wait_ready(args.get("timeout")?),
         "close" => client(args)?.close(),
         "position" => {
             let (client, key) = (client(args)?, args.get("key")?);
-            CALLS.get(args.get("call")?).map_or_else(|| client.position(key), |acquire| acquire.position())
+            match (CALLS.get(args.get("call")?), args.get("limit")?) {
+                (Some(acquire), Some(limit)) => acquire.set_limit(limit),
+                (Some(acquire), None) => acquire.position(),
+                (None, _) => client.position(key),
+            }
         }
         "renew" => handle(args, Table::get)?.renew(args.get("lease")?),
         "release" => handle(args, Table::remove)?.release(),
@@ -38,11 +45,22 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
 
 impl Decode for AcquireArgs {
     fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
-        let Self { wait, lease, min_remaining, hold_at_least, .. } = Self::default();
+        let Self { wait, lease, min_remaining, hold_at_least, limit, shared, .. } = Self::default();
         let mut or = |default| args.get::<Option<f64>>(name).map(|secs| secs.unwrap_or(default));
-        let options = Self::new(or(wait)?, or(lease)?, or(min_remaining)?, or(hold_at_least)?);
-        // Auto-renewal starts after the grant, but an invalid limit must fail before anything is sent.
+        let mut options = Self::new(or(wait)?, or(lease)?, or(min_remaining)?, or(hold_at_least)?);
+        // Auto-renewal starts after the grant, but an invalid time limit must fail before anything is sent.
         seconds("keep", or(0.0)?)?;
+        options.limit = args.get::<Option<_>>("limit")?.unwrap_or(limit);
+        options.shared = args.get::<Option<_>>("shared")?.unwrap_or(shared);
+        Ok(options)
+    }
+}
+
+impl Decode for CampaignArgs {
+    fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
+        let mut options = Self::default();
+        options.wait = args.get("wait")?;
+        options.lease = args.get::<Option<_>>("lease")?.unwrap_or(options.lease);
         Ok(options)
     }
 }

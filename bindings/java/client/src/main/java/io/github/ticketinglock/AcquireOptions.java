@@ -7,7 +7,8 @@ import org.jspecify.annotations.Nullable;
 
 /** The immutable options of an acquire, which validates them. A wait or lease is rounded up to whole seconds. */
 public final class AcquireOptions {
-    private static final AcquireOptions DEFAULTS = new AcquireOptions(null, null, null, null, Duration.ZERO);
+    private static final AcquireOptions DEFAULTS =
+            new AcquireOptions(null, null, null, null, Duration.ZERO, null, null);
 
     // Null selects the default of the core.
     private final @Nullable Duration wait;
@@ -15,38 +16,47 @@ public final class AcquireOptions {
     private final @Nullable Duration minRemaining;
     private final @Nullable Duration holdAtLeast;
     final Duration keep;
+    private final @Nullable Long limit;
+    private final @Nullable Boolean shared;
 
     private AcquireOptions(
             @Nullable Duration wait,
             @Nullable Duration lease,
             @Nullable Duration minRemaining,
             @Nullable Duration holdAtLeast,
-            Duration keep) {
+            Duration keep,
+            @Nullable Long limit,
+            @Nullable Boolean shared) {
         this.wait = wait;
         this.lease = lease;
         this.minRemaining = minRemaining;
         this.holdAtLeast = holdAtLeast;
         this.keep = keep;
+        this.limit = limit;
+        this.shared = shared;
     }
 
-    /** Returns a wait of 30 s and a lease of 60 s, without auto-renewal. */
+    /** Returns the options of an exclusive lock with a wait of 30 s and a lease of 60 s, without auto-renewal. */
     public static AcquireOptions defaults() {
         return DEFAULTS;
     }
 
-    /** Sets the maximum time in the queue, at most 24 hours. Zero is a single attempt. */
+    /**
+     * Sets the maximum time in the queue, at most 24 hours. Zero is a single attempt. Above 255 s, the acquire fails
+     * with {@code UNSUPPORTED} unless the cluster has feature level 4.
+     */
     public AcquireOptions withWait(Duration wait) {
-        return new AcquireOptions(requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep);
+        return new AcquireOptions(requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep, limit, shared);
     }
 
     /** Sets the lease TTL, 1 to 250 s. */
     public AcquireOptions withLease(Duration lease) {
-        return new AcquireOptions(wait, requireNonNull(lease, "lease"), minRemaining, holdAtLeast, keep);
+        return new AcquireOptions(wait, requireNonNull(lease, "lease"), minRemaining, holdAtLeast, keep, limit, shared);
     }
 
     /** Fails the acquire with {@code INSUFFICIENT_LEASE} if the grant has less lease time left than this. */
     public AcquireOptions withMinRemaining(Duration time) {
-        return new AcquireOptions(wait, lease, requireNonNull(time, "time"), holdAtLeast, keep);
+        return new AcquireOptions(wait, lease, requireNonNull(time, "time"), holdAtLeast, keep, limit, shared);
     }
 
     /**
@@ -54,16 +64,38 @@ public final class AcquireOptions {
      * takes effect later. A shorter lease is raised to this time.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
-        return new AcquireOptions(wait, lease, minRemaining, requireNonNull(time, "time"), keep);
+        return new AcquireOptions(wait, lease, minRemaining, requireNonNull(time, "time"), keep, limit, shared);
     }
 
     /** Calls {@link LockHandle#keep} on the grant, and releases it if that fails. Zero disables auto-renewal. */
     public AcquireOptions withKeep(Duration upTo) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"));
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"), limit, shared);
+    }
+
+    /**
+     * Acquires a semaphore permit: the key has at most {@code limit} (1 to 65,535) holders at a time, including this
+     * one. The smallest limit among the holders applies. The default, 1, is an exclusive lock. A multi-lock acquire
+     * is always exclusive.
+     */
+    public AcquireOptions withLimit(int limit) {
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, (long) limit, shared);
+    }
+
+    /**
+     * Sets whether to acquire a read lock, which excludes writers but not other readers. It cannot be combined with a
+     * {@linkplain #withLimit limit} or used in a multi-lock acquire. Default: false.
+     */
+    public AcquireOptions withShared(boolean shared) {
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared);
+    }
+
+    /** Returns whether a grant with this limit excludes every holder that these options exclude. */
+    boolean isSatisfiedBy(int grantedLimit) {
+        return Boolean.TRUE.equals(shared) || grantedLimit <= (limit == null ? 1 : limit);
     }
 
     @Nullable
     Object[] fields() {
-        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep};
+        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep, limit, shared};
     }
 }

@@ -14,6 +14,9 @@ import java.util.concurrent.locks.Lock;
  *
  * <p>Unlike a local lock, this one can be lost. Re-entry then throws the {@linkplain LockHandle#checkHeld loss}, and
  * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown.
+ *
+ * <p>A view with {@linkplain AcquireOptions#withShared shared} options is a read lock. There are no upgrades: a thread
+ * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders.
  */
 public final class FencedLock implements Lock {
     private static final Duration MAX_WAIT = Duration.ofSeconds(255);
@@ -122,6 +125,10 @@ public final class FencedLock implements Lock {
         Hold hold = HOLDS.get(owner());
         if (hold != null) {
             hold.ticket.checkHeld();
+            if (!options.isSatisfiedBy(hold.ticket.grants().get(0).limit())) {
+                throw new IllegalMonitorStateException(
+                        "cannot upgrade the shared lock \"" + key + "\" that this thread holds: unlock it first");
+            }
             HOLDS.put(owner(), new Hold(hold.ticket, hold.count + 1));
         }
         return hold != null;

@@ -40,7 +40,8 @@ public final class Fencing {
     }
 
     /**
-     * Checks every lock against its fence, in key order. The rows stay locked until the transaction ends.
+     * Checks every lock against its fence, in key order. The rows stay locked until the transaction ends. A shared
+     * lock is checked by its {@linkplain Ticket#generation generation}, and a permit also by its slot.
      *
      * @throws FencingException if the write must not proceed; the transaction is rolled back
      * @throws SQLException an error of the driver, such as a deadlock; the caller must roll back

@@ -47,7 +47,7 @@ public final class FencingException extends RuntimeException {
         return key;
     }
 
-    /** Returns the fencing token of that lock. */
+    /** Returns the fencing token of that lock, or its generation if the fence compared that. */
     public long token() {
         return token;
     }

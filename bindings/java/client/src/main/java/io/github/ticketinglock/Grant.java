@@ -11,6 +11,9 @@ import org.jspecify.annotations.Nullable;
 /**
  * A held lock as plain data, which is never released automatically. Its JSON form is the same in every language.
  *
+ * <p>The {@link #generation}, {@link #slot} and {@link #limit} of a shared lock are not components. The constructor
+ * creates an exclusive grant, so copy or serialize a shared one only with {@link #toJson} and {@link #fromJson}.
+ *
  * @param key the lock key
  * @param token the fencing token
  * @param owner the owner ID of the acquire
@@ -40,6 +43,24 @@ public record Grant(
         return TicketBroker.copy(grants, "grants").stream().map(Grant::toJson).collect(joining(",", "[", "]"));
     }
 
+    /** Returns the {@linkplain Ticket#generation generation}, which is the token for an exclusive lock. */
+    public long generation() {
+        Share share = Share.of(this);
+        return share == null ? token : share.generation();
+    }
+
+    /** Returns the {@linkplain Ticket#slot slot}, which is 0 for an exclusive lock. */
+    public int slot() {
+        Share share = Share.of(this);
+        return share == null ? 0 : share.slot();
+    }
+
+    /** Returns the {@linkplain AcquireOptions#withLimit limit}: 1 for an exclusive lock, and 65,535 for a reader. */
+    public int limit() {
+        Share share = Share.of(this);
+        return share == null ? 1 : share.limit();
+    }
+
     /** Returns the JSON form. */
     public String toJson() {
         return Native.call("format_grant", this).text();
@@ -48,11 +69,27 @@ public record Grant(
     /** Shows the token and the owner as unsigned numbers, as every other client does. */
     @Override
     public String toString() {
-        return "Grant[key=%s, token=%s, owner=%s, domain=%s, remaining=%s]"
-                .formatted(key, Long.toUnsignedString(token), Long.toUnsignedString(owner), domain, remaining);
+        String share = limit() == 1
+                ? ""
+                : ", generation=%s, slot=%s, limit=%s".formatted(Long.toUnsignedString(generation()), slot(), limit());
+        return "Grant[key=%s, token=%s, owner=%s, domain=%s, remaining=%s%s]"
+                .formatted(key, Long.toUnsignedString(token), Long.toUnsignedString(owner), domain, remaining, share);
     }
 
     static Grant read(Reply reply) {
-        return new Grant(reply.text(), reply.number(), reply.number(), reply.optional(Reply::text), reply.duration());
+        Grant grant =
+                new Grant(reply.text(), reply.number(), reply.number(), reply.optional(Reply::text), reply.duration());
+        if (reply.flag()) {
+            Share.read(reply).attachTo(grant);
+        }
+        return grant;
+    }
+
+    @Nullable
+    Object[] fields() {
+        Share share = Share.of(this);
+        Object[] shareFields =
+                share == null ? null : new Object[] {share.generation(), (long) share.slot(), (long) share.limit()};
+        return new @Nullable Object[] {key, token, owner, domain, remaining, shareFields};
     }
 }

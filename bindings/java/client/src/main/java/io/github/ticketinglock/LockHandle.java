@@ -106,8 +106,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     public void keep(Duration upTo) {
         Native.call("keep", identity(), requireNonNull(upTo, "upTo"));
-        // The pending call keeps this handle reachable, so that the collector cannot stop the renewal.
-        onLoss();
+        pin();
     }
 
     /**
@@ -167,6 +166,11 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
             }
             Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());
         }
+    }
+
+    /** Keeps this handle reachable through a pending call, so that the collector cannot stop its auto-renewal. */
+    void pin() {
+        onLoss();
     }
 
     List<Grant> detachAll() {

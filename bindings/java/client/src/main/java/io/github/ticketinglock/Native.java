@@ -34,8 +34,8 @@ final class Native {
                 out = write(out, element);
             }
             return out;
-        } else if (value instanceof Grant it) {
-            return write(out, new @Nullable Object[] {it.key(), it.token(), it.owner(), it.domain(), it.remaining()});
+        } else if (value instanceof Grant grant) {
+            return write(out, grant.fields());
         } else if (value instanceof List<?> list) {
             Object[] elements = list.toArray();
             return write(write(out, (long) elements.length), elements);

@@ -16,6 +16,19 @@ public final class Ticket extends LockHandle {
         return grants().get(0).token();
     }
 
+    /**
+     * Returns the number to fence with. Concurrent holders of a shared lock have the same generation: the token of the
+     * grant that started their uninterrupted run. For an exclusive lock, it is the token.
+     */
+    public long generation() {
+        return grants().get(0).generation();
+    }
+
+    /** Returns a number below the limit that no concurrent holder has. It is 0 for an exclusive lock. */
+    public int slot() {
+        return grants().get(0).slot();
+    }
+
     /** Returns the owner ID of the acquire. */
     public long owner() {
         return grants().get(0).owner();

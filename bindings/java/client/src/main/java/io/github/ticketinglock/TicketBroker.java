@@ -71,10 +71,11 @@ public final class TicketBroker implements AutoCloseable {
     /** The asynchronous form of {@link #acquire(String, AcquireOptions)}. */
     public AcquireFuture acquireAsync(String key, AcquireOptions options) {
         Call<Ticket> call = acquireCall(key, options);
-        return call.submit(new AcquireFuture(() -> positionCall(key, call.id()).submit()));
+        return call.submit(
+                new AcquireFuture(limit -> positionCall(key, call.id(), limit).submit()));
     }
 
-    /** Acquires a lock without queueing, and returns empty if it is held. The wait of the options is ignored. */
+    /** Acquires a lock without queueing, or returns empty if it would have to wait. Ignores the options' wait. */
     public Optional<Ticket> tryAcquire(String key, AcquireOptions options) {
         return attemptCall(key, options, Duration.ZERO).join();
     }
@@ -140,7 +141,61 @@ public final class TicketBroker implements AutoCloseable {
 
     /** Returns the number of waiters for a key. */
     public long waiters(String key) {
-        return positionCall(requireNonNull(key, "key"), 0).join().waiters();
+        return positionCall(requireNonNull(key, "key"), 0, null).join().waiters();
+    }
+
+    /** Campaigns with the {@linkplain CampaignOptions#defaults default options}, until the election is won. */
+    public Ticket campaign(String name, String value) throws InterruptedException {
+        return campaign(name, value, CampaignOptions.defaults());
+    }
+
+    /**
+     * Waits to become the leader of the election {@code name}, and publishes {@code value}: one non-empty line, with at
+     * most 160 bytes of UTF-8 together with the name.
+     *
+     * <p>The ticket is the leadership. It is auto-renewed until it is lost or closed, and closing it resigns. Stop the
+     * leader's work on a {@linkplain LockHandle#onLoss loss}, and fence its writes with the token.
+     *
+     * @throws TicketException {@code TIMEOUT} if the wait elapsed, {@code UNSUPPORTED} below feature level 4, or
+     *     another {@linkplain Kind acquire error}
+     */
+    public Ticket campaign(String name, String value, CampaignOptions options) throws InterruptedException {
+        return campaignCall(name, value, options).await();
+    }
+
+    /** The asynchronous form of {@link #campaign(String, String, CampaignOptions)}. */
+    public CompletableFuture<Ticket> campaignAsync(String name, String value, CampaignOptions options) {
+        return campaignCall(name, value, options).submit();
+    }
+
+    /** Returns the leader of an election, or empty if there is none. The errors are those of {@link #status}. */
+    public Optional<Leader> leader(String name) {
+        return status(requireNonNull(name, "name")).leader();
+    }
+
+    /** The asynchronous form of {@link #leader}. */
+    public CompletableFuture<Optional<Leader>> leaderAsync(String name) {
+        return statusCall(requireNonNull(name, "name")).map(KeyStatus::leader).submit();
+    }
+
+    /** Follows the leader of an election. Nothing is sent until the first result is requested. */
+    public LeaderWatch watch(String name) {
+        return new LeaderWatch(client, context.executor(), requireNonNull(name, "name"));
+    }
+
+    /**
+     * Returns the leader and the number of holders and waiters of any key. The read is linearizable.
+     *
+     * @throws TicketException {@code NOT_CONNECTED} after 5 s without a response, {@code BUSY} at a server limit,
+     *     or {@code UNSUPPORTED} by the server
+     */
+    public KeyStatus status(String key) {
+        return statusCall(key).join();
+    }
+
+    /** The asynchronous form of {@link #status}. */
+    public CompletableFuture<KeyStatus> statusAsync(String key) {
+        return statusCall(key).submit();
     }
 
     /**
@@ -199,9 +254,21 @@ public final class TicketBroker implements AutoCloseable {
         return context.run("release_token", client, requireNonNull(key, "key"), token);
     }
 
-    private Call<QueuePosition> positionCall(String key, long acquire) {
-        return context.call(
-                (reply, unused) -> new QueuePosition(reply.number(), reply.number()), "position", client, key, acquire);
+    private Call<QueuePosition> positionCall(String key, long acquire, @Nullable Long limit) {
+        return context.call((reply, unused) -> QueuePosition.read(reply), "position", client, key, acquire, limit);
+    }
+
+    private Call<Ticket> campaignCall(String name, String value, CampaignOptions options) {
+        Object[] candidate = {requireNonNull(name, "name"), requireNonNull(value, "value")};
+        @Nullable Object[] fields = requireNonNull(options, "options").fields();
+        return context.call(Ticket::new, "campaign", client, candidate, fields).map(leadership -> {
+            leadership.pin();
+            return leadership;
+        });
+    }
+
+    private Call<KeyStatus> statusCall(String key) {
+        return context.call((reply, unused) -> new KeyStatus(reply), "status", client, requireNonNull(key, "key"));
     }
 
     private Call<@Nullable Void> closeCall() {

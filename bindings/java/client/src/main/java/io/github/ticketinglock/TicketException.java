@@ -40,7 +40,7 @@ public final class TicketException extends RuntimeException {
         CLIENT_CAPACITY,
         /** The client is closed. */
         CLOSED,
-        /** The server lacks a required protocol extension. */
+        /** The server lacks a required protocol extension, or the cluster a required feature level. */
         UNSUPPORTED,
         /** A bug in this library. The outcome of the call is unknown. */
         INTERNAL

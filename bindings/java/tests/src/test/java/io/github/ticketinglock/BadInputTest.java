@@ -35,6 +35,12 @@ class BadInputTest {
             assertNullRejected("options", () -> broker.tryAcquire("k", null));
             assertNullRejected("keys", () -> broker.acquireAll(null, LONG));
             assertNullRejected("element of keys", () -> broker.acquireAll(Arrays.asList("a", null), LONG));
+            assertNullRejected("name", () -> broker.campaign(null, "v"));
+            assertNullRejected("value", () -> broker.campaign("e", null));
+            assertNullRejected("options", () -> broker.campaign("e", "v", null));
+            assertNullRejected("name", () -> broker.leader(null));
+            assertNullRejected("name", () -> broker.watch(null));
+            assertNullRejected("key", () -> broker.status(null));
             assertNullRejected("grant", () -> broker.adopt(null, TIMEOUT));
             assertNullRejected("timeout", () -> broker.waitReady(null));
             assertNullRejected("lease", () -> ticket.renew(null));
@@ -54,6 +60,7 @@ class BadInputTest {
                 () -> broker.acquire(text),
                 () -> broker.acquireAll(List.of("a", text), LONG),
                 () -> broker.release(text, 1),
+                () -> broker.campaign("e", text),
                 () -> broker.getLock(text).lock(),
                 () -> TicketBroker.keyFor(text),
                 () -> TicketBroker.builder(server.address()).secret(text).build());
@@ -89,6 +96,10 @@ class BadInputTest {
             }
             assertInvalid("lease", () -> ticket.renew(Duration.ofSeconds(250, 1)));
             assertInvalid("wait", () -> broker.acquire("k", LONG.withWait(ChronoUnit.FOREVER.getDuration())));
+            assertInvalid(
+                    "wait",
+                    () -> broker.acquire("k", LONG.withWait(Duration.ofHours(24).plusNanos(1))));
+            broker.acquire("k", LONG.withWait(Duration.ofHours(24))).close();
             broker.waitReady(ChronoUnit.FOREVER.getDuration());
         }
     }

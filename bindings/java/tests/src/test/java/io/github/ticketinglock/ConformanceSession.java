@@ -13,6 +13,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -23,7 +24,8 @@ import java.util.function.Function;
 /** Executes the calls of one conformance case. tests/conformance/README.md specifies them. */
 final class ConformanceSession implements AutoCloseable {
     private final Map<String, TicketBroker> brokers = new ConcurrentHashMap<>();
-    private final Map<String, CompletableFuture<?>> acquires = new ConcurrentHashMap<>();
+    private final Map<String, CompletableFuture<?>> pending = new ConcurrentHashMap<>();
+    private final Map<String, LeaderWatch> watches = new ConcurrentHashMap<>();
     private final Map<String, LockHandle> handles = new ConcurrentHashMap<>();
     private final Map<String, CompletableFuture<TicketException>> losses = new ConcurrentHashMap<>();
     private final Map<String, TicketException> errors = new ConcurrentHashMap<>();
@@ -67,11 +69,17 @@ final class ConformanceSession implements AutoCloseable {
                 errors.get(of)
                         .verifyAsync(duration(call, "timeout"))
                         .thenApply(it -> it.map(ticket -> store(call, ticket)).orElse(outcome("not_acquired")));
-            case "cancel" -> done(() -> acquires.get(of).cancel(true));
-            case "place" ->
-                ((AcquireFuture) acquires.get(of))
-                        .position()
-                        .thenApply(it -> outcome("place", "place", it.place(), "waiters", it.waiters()));
+            case "cancel" -> done(() -> pending.get(of).cancel(true));
+            case "place" -> place(((AcquireFuture) pending.get(of)).position());
+            case "set_limit" -> place(((AcquireFuture) pending.get(of)).setLimit(limit(call)));
+            case "campaign" -> acquired(call, broker.campaignAsync(key, text(call, "value"), campaignOptions(call)));
+            case "status" ->
+                broker.statusAsync(key)
+                        .thenApply(it -> withLeader(
+                                outcome("status", "holders", it.holders(), "waiters", it.waiters()), it.leader()));
+            case "leader" -> leader(call, broker.leaderAsync(key));
+            case "watch" -> done(() -> watches.put(text(call, "id"), broker.watch(key)));
+            case "next" -> leader(call, watches.get(of).nextAsync());
             case "exit" -> handle.closeAsync().thenApply(as("released"));
             case "release" -> handle.releaseAsync().thenApply(as("released"));
             case "release_token" ->
@@ -119,7 +127,29 @@ final class ConformanceSession implements AutoCloseable {
         AcquireOptions options = AcquireOptions.defaults().withLease(duration(call, "lease"));
         options = call.has("wait") ? options.withWait(duration(call, "wait")) : options;
         options = call.has("min_remaining") ? options.withMinRemaining(duration(call, "min_remaining")) : options;
+        options = call.has("limit") ? options.withLimit(limit(call)) : options;
+        options = call.has("shared") ? options.withShared(call.get("shared").getAsBoolean()) : options;
         return call.has("hold_at_least") ? options.withHoldAtLeast(duration(call, "hold_at_least")) : options;
+    }
+
+    private static CampaignOptions campaignOptions(JsonObject call) {
+        CampaignOptions options = CampaignOptions.defaults();
+        options = call.has("wait") ? options.withWait(duration(call, "wait")) : options;
+        return call.has("lease") ? options.withLease(duration(call, "lease")) : options;
+    }
+
+    private static CompletableFuture<Map<String, Object>> place(CompletableFuture<QueuePosition> query) {
+        return query.thenApply(it -> outcome("place", "place", it.place(), "waiters", it.waiters()));
+    }
+
+    private CompletableFuture<Map<String, Object>> leader(JsonObject call, CompletableFuture<Optional<Leader>> query) {
+        pending.put(text(call, "id"), query);
+        return query.thenApply(leader -> withLeader(outcome("leader"), leader));
+    }
+
+    private static Map<String, Object> withLeader(Map<String, Object> outcome, Optional<Leader> leader) {
+        leader.ifPresent(it -> outcome.putAll(fields("token", unsigned(it.token()), "value", it.value())));
+        return outcome;
     }
 
     private static CompletableFuture<Map<String, Object>> waitReady(TicketBroker broker, Duration timeout) {
@@ -165,12 +195,12 @@ final class ConformanceSession implements AutoCloseable {
 
     private CompletableFuture<Map<String, Object>> acquired(
             JsonObject call, CompletableFuture<? extends LockHandle> acquire) {
-        acquires.put(text(call, "id"), acquire);
+        pending.put(text(call, "id"), acquire);
         return acquire.thenApply(handle -> store(call, handle));
     }
 
     private Map<String, Object> store(JsonObject call, LockHandle handle) {
-        if (text(call, "block").equals("true")) {
+        if (text(call, "block").equals("true") || text(call, "call").equals("campaign")) {
             handle.enter();
             losses.put(text(call, "id"), handle.onLoss());
         }
@@ -178,6 +208,7 @@ final class ConformanceSession implements AutoCloseable {
         Map<String, Object> outcome;
         if (handle instanceof Ticket ticket) {
             outcome = outcome("ticket", "token", unsigned(ticket.token()), "owner", unsigned(ticket.owner()));
+            outcome.putAll(fields("generation", unsigned(ticket.generation()), "slot", ticket.slot()));
         } else {
             List<List<String>> tokens = ((Tickets) handle)
                     .tokens().entrySet().stream()
@@ -254,6 +285,14 @@ final class ConformanceSession implements AutoCloseable {
             BigDecimal nanos = new BigDecimal(text(call, name)).movePointRight(9);
             return Duration.ofNanos(nanos.setScale(0, RoundingMode.UP).longValueExact());
         } catch (NumberFormatException | ArithmeticException notADuration) {
+            throw new Inexpressible();
+        }
+    }
+
+    private static int limit(JsonObject call) {
+        try {
+            return call.get("limit").getAsBigDecimal().intValueExact();
+        } catch (ArithmeticException notAnInt) {
             throw new Inexpressible();
         }
     }

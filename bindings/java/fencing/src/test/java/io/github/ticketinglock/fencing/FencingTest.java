@@ -132,6 +132,26 @@ class FencingTest {
     }
 
     @Test
+    void permitsAreFencedByGenerationAndSlot(TicketBroker broker) throws Exception {
+        AcquireOptions permit = AcquireOptions.defaults().withLimit(2).withLease(Duration.ofSeconds(250));
+        Ticket first = broker.acquire("a", permit);
+        Ticket second = broker.acquire("a", permit);
+        Fencing.guard(connection, second);
+        write("concurrent", first.grants().get(0));
+
+        first.release();
+        Grant successor = broker.acquire("a", permit).detach();
+        write("same slot", Grant.fromJson(successor.toJson()));
+        assertRejected(STALE_TOKEN, () -> Fencing.guard(connection, first));
+        Fencing.guard(connection, second);
+
+        second.release();
+        broker.release("a", successor.token());
+        write("writer", broker.acquire("a").detach());
+        assertRejected(STALE_TOKEN, () -> Fencing.guard(connection, second));
+    }
+
+    @Test
     void aMissingTableIsReportedWithItsSchema() throws SQLException {
         List<Grant> grants = List.of(grant("a", 1));
         String schema = Fencing.schema(driver.database, "other");

@@ -48,7 +48,7 @@ public suspend fun <T> TicketBroker.withLock(
     block: suspend CoroutineScope.(Tickets) -> T,
 ): T = acquireAllAsync(keys, options).withLock(block)
 
-/** Like [withLock], but never queues, and returns null if the lock is held. */
+/** Like [withLock], but never queues, and returns null if it would have to wait. */
 public suspend fun <T> TicketBroker.tryWithLock(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),

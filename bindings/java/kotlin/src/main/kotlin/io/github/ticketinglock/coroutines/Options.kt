@@ -1,6 +1,7 @@
 package io.github.ticketinglock.coroutines
 
 import io.github.ticketinglock.AcquireOptions
+import io.github.ticketinglock.CampaignOptions
 import kotlin.time.Duration
 import kotlin.time.toJavaDuration
 
@@ -11,6 +12,8 @@ public fun acquireOptions(
     keep: Duration? = null,
     minRemaining: Duration? = null,
     holdAtLeast: Duration? = null,
+    limit: Int? = null,
+    shared: Boolean? = null,
 ): AcquireOptions {
     var options = AcquireOptions.defaults()
     if (wait != null) options = options.withWait(wait.toJavaDuration())
@@ -18,5 +21,24 @@ public fun acquireOptions(
     if (keep != null) options = options.withKeep(keep.toJavaDuration())
     if (minRemaining != null) options = options.withMinRemaining(minRemaining.toJavaDuration())
     if (holdAtLeast != null) options = options.withHoldAtLeast(holdAtLeast.toJavaDuration())
+    if (limit != null) options = options.withLimit(limit)
+    if (shared != null) options = options.withShared(shared)
+    return options
+}
+
+@Deprecated("Only for binary compatibility", level = DeprecationLevel.HIDDEN)
+public fun acquireOptions(
+    wait: Duration? = null,
+    lease: Duration? = null,
+    keep: Duration? = null,
+    minRemaining: Duration? = null,
+    holdAtLeast: Duration? = null,
+): AcquireOptions = acquireOptions(wait, lease, keep, minRemaining, holdAtLeast, limit = null)
+
+/** Creates [CampaignOptions], which documents each option. Null selects the default. */
+public fun campaignOptions(wait: Duration? = null, lease: Duration? = null): CampaignOptions {
+    var options = CampaignOptions.defaults()
+    if (wait != null) options = options.withWait(wait.toJavaDuration())
+    if (lease != null) options = options.withLease(lease.toJavaDuration())
     return options
 }

@@ -207,6 +207,8 @@ class LocksTest {
                 "keep" to acquireOptions(keep = negative),
                 "min_remaining" to acquireOptions(minRemaining = negative),
                 "hold_at_least" to acquireOptions(holdAtLeast = negative),
+                "limit" to acquireOptions(limit = 0),
+                "shared" to acquireOptions(limit = 2, shared = true),
             )
         for ((name, options) in invalid) {
             val error = assertThrows<TicketException> { broker.withLock("a", options) {} }

@@ -9,7 +9,9 @@ import java.io.File
 import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.toJavaDuration
+import kotlinx.coroutines.CompletableDeferred
 import kotlinx.coroutines.delay
+import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertFalse
@@ -38,6 +40,17 @@ private suspend fun report(broker: TicketBroker, write: suspend () -> Unit): Boo
 private suspend fun resume(broker: TicketBroker, json: String): Long =
     broker.adoptAsync(Grant.fromJson(json), 30.seconds.toJavaDuration()).withLock { it.token() }
 
+private suspend fun build(broker: TicketBroker): Int =
+    broker.withLock("catalog", acquireOptions(shared = true)) {
+        broker.withLock("builds", acquireOptions(limit = 4, wait = 1.hours)) { permit -> permit.slot() }
+    }
+
+private suspend fun lead(broker: TicketBroker, schedule: suspend (token: Long) -> Unit) =
+    broker.campaign("scheduler", "10.0.0.5:8080") { leadership -> schedule(leadership.token()) }
+
+private suspend fun follow(broker: TicketBroker, route: (address: String?) -> Unit) =
+    broker.watchFlow("scheduler").collect { leader -> route(leader?.value()) }
+
 /** Runs the examples of docs/kotlin.md. */
 @ExtendWith(TicketingExtension::class)
 @Timeout(120)
@@ -47,6 +60,13 @@ class ManualTest {
         sell(server.address())
         val grant = broker.acquire("a").detach()
         assertEquals(grant.token(), resume(broker, grant.toJson()))
+        assertEquals(0, build(broker))
+        lead(broker) {
+            val address = CompletableDeferred<String?>()
+            val follower = launch { follow(broker) { address.complete(it) } }
+            assertEquals("10.0.0.5:8080", address.await())
+            follower.cancel()
+        }
         assertTrue(report(broker) {})
         assertFalse(report(broker) { broker.closeAsync().also { delay(1.hours) } })
     }
