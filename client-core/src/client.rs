@@ -237,7 +237,8 @@ impl TicketBroker {
     /// ```
     ///
     /// # Errors
-    /// - `Busy`: the server rejected the acquire, because it is at a limit or is not the leader. Campaign again.
+    /// - `Busy`: the server rejected the acquire, because it is at a limit, is shutting down or has just lost its
+    ///   leadership. Campaign again.
     /// - `Unsupported`: the servers are not yet upgraded, or have renewal disabled.
     /// - `InvalidInput`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub async fn campaign(&self, name: &str, value: &str) -> Result<Leadership, TicketError> {

@@ -47,7 +47,7 @@ impl Leadership {
         self.ticket.token()
     }
 
-    /// The underlying lock, for the fencing helpers.
+    /// The underlying lock.
     pub const fn ticket(&self) -> &Ticket {
         &self.ticket
     }

@@ -86,6 +86,8 @@ pub(crate) enum Cause {
         "the server ended the wait early because it was not extended in time; the lock was not acquired; retry"
     )]
     WaitNotExtended,
+    #[error("the grant was released by force before it arrived; the lock was not acquired")]
+    RevokedOnArrival,
     #[error("timed out waiting for a usable connection; nothing was sent")]
     NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
@@ -187,7 +189,7 @@ impl Cause {
                 ErrorKind::NotConnected
             }
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
-            Self::InsufficientLease { .. } => ErrorKind::InsufficientLease,
+            Self::InsufficientLease { .. } | Self::RevokedOnArrival => ErrorKind::InsufficientLease,
             Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
             Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
             Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,

@@ -5,7 +5,8 @@
 //! registers its tickets in its own shard, whose mutex stays uncontended and in that core's cache: about
 //! 50 ns per acquire-release cycle. Threads contend only when a ticket moves between them.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use slab::Slab;
@@ -15,6 +16,9 @@ use crate::loss_reason::LossReason;
 
 /// With more threads than this, threads share shards.
 const SHARDS: usize = 16;
+
+/// How many revocation notices are remembered for grants that have no ticket yet.
+const MAX_RECENT_REVOCATIONS: usize = 256;
 
 /// The number of threads that have been assigned a shard.
 static THREADS: AtomicUsize = AtomicUsize::new(0);
@@ -27,6 +31,10 @@ thread_local! {
 #[derive(Debug, Default)]
 pub(crate) struct HeldLocks {
     closed: AtomicBool,
+    /// The latest revoked tokens, because a notice can overtake its grant.
+    revoked: Mutex<VecDeque<u64>>,
+    /// The greatest revoked token. Tokens increase, so a new grant almost never needs to search `revoked`.
+    max_revoked: AtomicU64,
     shards: [Shard; SHARDS],
 }
 
@@ -68,12 +76,19 @@ pub(crate) struct Entry {
 }
 
 impl HeldLocks {
-    /// Registers a lock. Returns `None` after shutdown has started.
-    pub(crate) fn register(&self, lock: Lock, lease: Arc<LeaseState>) -> Option<Entry> {
-        let shard = SHARD.with(|shard| *shard);
-        let mut locks = self.shards.get(shard)?.lock();
-        let hold = Hold { lock, lease, not_before: 0, is_running: false };
-        (!locks.is_closed).then(|| Entry { shard, index: locks.holds.insert(hold) })
+    /// Registers a lock, and ends its lease if it is already revoked. Returns `None` after shutdown has started.
+    pub(crate) fn register(&self, lock: Lock, lease: &Arc<LeaseState>) -> Option<Entry> {
+        let (shard, token) = (SHARD.with(|shard| *shard), lock.token);
+        let hold = Hold { lock, lease: Arc::clone(lease), not_before: 0, is_running: false };
+        let index = {
+            let mut locks = self.shards.get(shard)?.lock();
+            (!locks.is_closed).then(|| locks.holds.insert(hold))?
+        };
+        // `revoke` records a token before it scans the shards, so either it finds this lock or this finds it.
+        if token <= self.max_revoked.load(Ordering::Acquire) && self.revoked().contains(&token) {
+            lease.end(LossReason::Revoked);
+        }
+        Some(Entry { shard, index })
     }
 
     /// Changes the release conditions of a lock. Returns `None` if shutdown has taken it.
@@ -89,6 +104,15 @@ impl HeldLocks {
     /// Ends the leases of the locks with these tokens. Revocations are rare, so this scans the registry instead
     /// of making every acquire maintain an index.
     pub(crate) fn revoke(&self, mut tokens: Vec<u64>) {
+        let mut recent = self.revoked();
+        for &token in &tokens {
+            if recent.len() == MAX_RECENT_REVOCATIONS {
+                recent.pop_front();
+            }
+            recent.push_back(token);
+            self.max_revoked.fetch_max(token, Ordering::AcqRel);
+        }
+        drop(recent);
         tokens.sort_unstable();
         let mut leases = Vec::new();
         for shard in &self.shards {
@@ -123,6 +147,10 @@ impl HeldLocks {
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
+
+    fn revoked(&self) -> MutexGuard<'_, VecDeque<u64>> {
+        self.revoked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Shard {
@@ -139,7 +167,17 @@ mod tests {
     use super::*;
 
     fn register(held: &HeldLocks, token: u64) -> Option<Entry> {
-        held.register(Lock { key: "k".into(), token }, LeaseState::new(1))
+        held.register(Lock { key: "k".into(), token }, &LeaseState::new(1))
+    }
+
+    #[test]
+    fn only_the_latest_revocations_are_remembered() {
+        let (held, count) = (HeldLocks::default(), MAX_RECENT_REVOCATIONS as u64);
+        held.revoke((1..=count + 1).collect());
+        for (token, is_revoked) in [(1, false), (2, true), (count + 1, true), (count + 2, false)] {
+            let hold = held.take(&register(&held, token).unwrap()).unwrap();
+            assert_eq!(hold.lease.expiry() == 0, is_revoked, "token {token}");
+        }
     }
 
     /// Threads register and remove locks concurrently with shutdown.

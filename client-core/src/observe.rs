@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_protocol::Extensions;
+use ticketing_protocol::{Extensions, RejectCode};
 
 use crate::broker::{BrokerRef, Phase, Route, Shared};
 use crate::clock::SECOND;
@@ -72,7 +72,8 @@ pub(crate) async fn observe(
     }
 }
 
-/// The request changes nothing, so it is retried until a leader responds.
+/// The request changes nothing, so it is retried until a leader responds. `B` is that leader's backpressure,
+/// which only the caller may retry.
 async fn query(shared: &Arc<Shared>, key: &Arc<str>, wait_secs: u8, seen: u64) -> Result<KeyStatus, Cause> {
     let until = shared.now().saturating_add(QUERY_TIMEOUT);
     loop {
@@ -93,10 +94,12 @@ async fn query(shared: &Arc<Shared>, key: &Arc<str>, wait_secs: u8, seen: u64) -
         let response = response.await;
         guard.cancel = None;
 
-        let is_busy = matches!(response, Ok(Response::Busy));
         let why = match response {
             Ok(Response::Observed(status)) => return Ok(status),
-            Ok(Response::Rejected(code)) => return Err(code.into()),
+            // Shutdown cancels the poll.
+            Ok(Response::Busy) if shared.is_closing() => return Err(Cause::Closed),
+            Ok(Response::Busy) => return Err(Cause::Busy),
+            Ok(Response::Rejected(code)) if code != RejectCode::NOT_LEADER => return Err(code.into()),
             Ok(Response::Unanswered(Unanswered { why: UnansweredReason::Lost(why), .. })) => Some(why),
             Ok(_) | Err(_) => None,
         };
@@ -104,19 +107,10 @@ async fn query(shared: &Arc<Shared>, key: &Arc<str>, wait_secs: u8, seen: u64) -
         if shared.is_closing() {
             return Err(Cause::Closed);
         }
-        // A non-leader follows its `B` with a redirect, which has arrived by now. A leader is at a limit.
-        if is_busy && is_leader(shared, &handle) {
-            return Err(Cause::Busy);
-        }
         if shared.now() >= until {
             return Err(Cause::NotConnected(why));
         }
     }
-}
-
-fn is_leader(shared: &Shared, handle: &Arc<SessionHandle>) -> bool {
-    let route = shared.directory.route();
-    route.leads && route.pick_where(0, |other| Arc::ptr_eq(other, handle)).is_some()
 }
 
 /// Cancels a long poll whose caller has gone, so that it stops counting toward the server's limit.

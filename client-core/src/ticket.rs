@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ticketing_protocol::handshake::Domain;
@@ -63,7 +63,8 @@ use crate::share::Share;
 pub struct Ticket {
     key: Arc<str>,
     token: u64,
-    share: Option<Share>,
+    /// Boxed, so that an exclusive ticket stays small.
+    share: Option<Box<HeldShare>>,
     /// The lock's entry in the client's registry. `None` once the ticket no longer owns the lock.
     entry: Option<Entry>,
     /// Keeps the client's tasks alive until `drop` has queued the release.
@@ -78,8 +79,15 @@ pub struct Ticket {
     monitors: Monitors,
 }
 
+struct HeldShare {
+    share: Share,
+    /// See [`Ticket::claim_key`].
+    claim_key: OnceLock<String>,
+}
+
 impl Ticket {
-    /// Accepts a grant. Releases it instead if too little of the lease remains or the client is closed.
+    /// Accepts a grant. Releases it instead if too little of the lease remains, it is already revoked, or the
+    /// client is closed.
     pub(crate) fn accept(
         hold: GrantGuard,
         broker_ref: Arc<BrokerRef>,
@@ -93,7 +101,7 @@ impl Ticket {
         let lease = (hold.lock(), hold.share, LeaseState::new(ends_at), now);
         let ticket = Self::register(lease, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         hold.take();
-        Ok(ticket)
+        if ticket.lease.expiry() == 0 { Err(Cause::RevokedOnArrival) } else { Ok(ticket) }
     }
 
     /// Takes ownership of a lock, given its share, its lease and the time of its grant. `None` if the client is
@@ -105,13 +113,12 @@ impl Ticket {
         domain: Option<Domain>,
         params: AcquireParams,
     ) -> Option<Self> {
-        let entry =
-            Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token }, Arc::clone(&lease))?);
+        let entry = Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token }, &lease)?);
         let (is_entered, monitors) = Default::default();
         Some(Self {
             key,
             token,
-            share,
+            share: share.map(|share| Box::new(HeldShare { share, claim_key: OnceLock::new() })),
             entry,
             broker_ref,
             owner,
@@ -211,6 +218,12 @@ impl Ticket {
         Arc::clone(&self.key)
     }
 
+    /// The key of this ticket's fencing claim, which includes the share.
+    pub(crate) fn claim_key(&self) -> &str {
+        let Some(held) = &self.share else { return &self.key };
+        held.claim_key.get_or_init(|| held.share.to_claim_key(&self.key))
+    }
+
     /// The lock key.
     #[must_use]
     pub fn key(&self) -> &str {
@@ -227,19 +240,19 @@ impl Ticket {
     /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
     #[must_use]
     pub fn generation(&self) -> u64 {
-        self.share.map_or(self.token, |share| share.generation)
+        self.share().map_or(self.token, |share| share.generation)
     }
 
     /// The [slot](Share::slot) of a share, and otherwise 0.
     #[must_use]
     pub fn slot(&self) -> u16 {
-        self.share.map_or(0, |share| share.slot)
+        self.share().map_or(0, |share| share.slot)
     }
 
     /// The share, or `None` for an exclusive lock.
     #[must_use]
     pub fn share(&self) -> Option<Share> {
-        self.share
+        self.share.as_ref().map(|held| held.share)
     }
 
     /// The owner ID of the acquire, as sent to the server.
@@ -434,7 +447,7 @@ impl Ticket {
     }
 
     fn grant_with(&self, remaining: Duration) -> ExtendedGrant {
-        let Self { token, owner, domain, share, .. } = *self;
+        let (&Self { token, owner, domain, .. }, share) = (self, self.share());
         ExtendedGrant { grant: Grant { key: self.key().to_owned(), token, owner, domain, remaining }, share }
     }
 }
@@ -468,7 +481,7 @@ impl fmt::Debug for Ticket {
         f.debug_struct("Ticket")
             .field("key", &self.key())
             .field("token", &self.token())
-            .field("share", &self.share)
+            .field("share", &self.share())
             .field("owner", &self.owner)
             .field("domain", &self.domain)
             .field("remaining", &self.remaining())

@@ -55,7 +55,9 @@ impl IndeterminateAcquire {
         let span = tracing::debug_span!("verify", key = &*self.key, owner = self.owner);
         match self.query(timeout).instrument(span).await {
             // The lock is released, by this call or an earlier one.
-            Ok(_) | Err(Cause::InsufficientLease { .. } | Cause::Invalid(Invalid::AlreadyVerified))
+            Ok(_)
+            | Err(Cause::InsufficientLease { .. } | Cause::RevokedOnArrival)
+            | Err(Cause::Invalid(Invalid::AlreadyVerified))
                 if self.is_disowned =>
             {
                 Ok(Verdict::NotAcquired)

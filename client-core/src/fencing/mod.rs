@@ -20,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! A guard also accepts a grant, a multi-lock or a list of grants (see [`Claims`]), and fences every key.
-//! For a shared lock or a semaphore permit, pass `&ticket.to_grant()`, which carries its generation and slot.
+//! A guard also accepts a leadership, a grant, a multi-lock or a list of grants (see [`Claims`]), and fences
+//! every key. A shared lock or a semaphore permit is fenced by its generation and slot.
 //!
 //! Each database has a Cargo feature and a module with a `guard` function and the `SCHEMA` of the fence
 //! table. See docs/fencing.md for the rule and its rationale.

@@ -28,13 +28,13 @@ const REDIRECT_GRACE: u64 = 100 * MILLISECOND;
 
 /// Tracks `M` frames, which do not identify a request.
 ///
-/// A non-leader sends `M` after the `B` of each acquire, and instead of the response to a renewal,
-/// release or verify. However, a `B` sent before the server stepped down has no `M`, and a release that
-/// arrived in time gets its normal response. Unanswered requests are therefore rerouted once there is
-/// an `M` for each of them, or at the latest after a grace period.
+/// A non-leader sends `M` after the `B` of each acquire and the `F` of each observation, and instead of the
+/// response to a renewal, release, declaration or verify. However, a `B` sent before the server stepped down
+/// has no `M`, and a release that arrived in time gets its normal response. Unanswered requests are therefore
+/// rerouted once there is an `M` for each of them, or at the latest after a grace period.
 #[derive(Debug, Default)]
 pub(super) struct Redirects {
-    /// Number of `M` frames not attributed to an acquire.
+    /// Number of `M` frames not attributed to an acquire or observation.
     pub(super) count: usize,
     pub(super) has_new: bool,
     /// End of the grace period.

@@ -57,7 +57,7 @@ impl<R: Reply> Session<R> {
             closing: false,
             notice: None,
             acknowledges: false,
-            after_busy: false,
+            after_rejection: false,
             redirects: Redirects::default(),
             revoked: Vec::new(),
         };
@@ -172,7 +172,7 @@ impl<R: Reply> Session<R> {
     pub(crate) fn read(&mut self, now: u64, bytes: &[u8]) -> Result<(), ConnectionError> {
         let Self { decoder, state } = self;
         let first = !decoder.is_mid_frame() && bytes.first() == Some(&b'\n');
-        state.after_busy = false;
+        state.after_rejection = false;
         // Frames after a fatal one are ignored.
         let mut outcome = Ok(());
         let read = decoder.feed(bytes, |frame| {

@@ -1,6 +1,6 @@
 //! Matches server frames to pending requests.
 
-use ticketing_protocol::{ResponseFrame, ServerFrame, ServerMessage};
+use ticketing_protocol::{RejectCode, ResponseFrame, ServerFrame, ServerMessage};
 
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
@@ -27,9 +27,9 @@ impl<R: Reply> SessionState<R> {
     /// # Errors
     /// A fatal error; the session must be closed.
     pub(super) fn handle_frame(&mut self, frame: ResponseFrame<'_>) -> Result<(), ConnectionError> {
-        let after_busy = std::mem::take(&mut self.after_busy);
+        let after_rejection = std::mem::take(&mut self.after_rejection);
         match frame {
-            ResponseFrame::Message(message) => self.handle_message(message, after_busy),
+            ResponseFrame::Message(message) => self.handle_message(message, after_rejection),
             ResponseFrame::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
                 self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key.as_str())
             }
@@ -37,6 +37,7 @@ impl<R: Reply> SessionState<R> {
                 self.wait_extended(owner, position, waiters, key.as_str())
             }
             ResponseFrame::Rejected { op, code, id, key } => {
+                self.after_rejection = code == RejectCode::NOT_LEADER;
                 let correlation_key = match op {
                     b'D' | b'K' | b'R' => CorrelationKey::Token(id),
                     b'P' => CorrelationKey::Place(id),
@@ -72,7 +73,7 @@ impl<R: Reply> SessionState<R> {
     fn handle_message(
         &mut self,
         message: ServerMessage<'_>,
-        after_busy: bool,
+        after_rejection: bool,
     ) -> Result<(), ConnectionError> {
         let frame = match message {
             ServerMessage::Frame(frame) => frame,
@@ -101,7 +102,7 @@ impl<R: Reply> SessionState<R> {
                 })
             }
             ServerFrame::Busy { owner, key } => {
-                self.after_busy = true;
+                self.after_rejection = true;
                 self.complete(
                     CorrelationKey::Owner(owner),
                     key.as_str(),
@@ -131,7 +132,7 @@ impl<R: Reply> SessionState<R> {
                 self.complete(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
             }
             ServerFrame::Moved { address } => {
-                self.redirects.count += usize::from(!after_busy);
+                self.redirects.count += usize::from(!after_rejection);
                 self.redirects.has_new = true;
                 self.notice = Some(LeaderNotice::Moved(address.into()));
                 Ok(())

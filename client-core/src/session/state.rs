@@ -41,8 +41,8 @@ pub(super) struct SessionState<R> {
     pub(super) notice: Option<LeaderNotice>,
     /// Whether each `L` is acknowledged.
     pub(super) acknowledges: bool,
-    /// Whether the last frame of this read was a `B`.
-    pub(super) after_busy: bool,
+    /// Whether the last frame of this read was a `B` or `F` that a non-leader follows with its own `M`.
+    pub(super) after_rejection: bool,
     pub(super) redirects: Redirects,
     /// The tokens of revocation notices, until they are taken.
     pub(super) revoked: Vec<u64>,
@@ -139,12 +139,13 @@ impl<R: Reply> SessionState<R> {
         }
     }
 
-    /// Queues an extension of the wait of an `S` acquire, unless one is pending. It repeats the limit if
-    /// `has_moved`, because a new leader knows only the original one.
+    /// Queues an extension of the wait of an `S` acquire, unless one is pending. After an attach (`has_moved`),
+    /// it is always sent and repeats the limit: a new leader knows only the original limit, and a pending
+    /// extension precedes the attach.
     pub(super) fn extend_wait(&mut self, index: usize, has_moved: bool) {
         let Some(Slot { request, .. }) = self.requests.get(index) else { return };
         let Some((owner, limit)) = request.kind.extensible() else { return };
-        if self.requests.has_own(CorrelationKey::Extend(owner)) {
+        if !has_moved && self.requests.has_own(CorrelationKey::Extend(owner)) {
             return;
         }
         let limit = if has_moved && limit > 1 { limit } else { 0 };

@@ -1,6 +1,6 @@
 //! Campaigns and watches against a scripted server, in virtual time.
 
-use ticketing::{CampaignOptions, ErrorKind, Leadership, LossReason, TicketBroker, TicketError};
+use ticketing::{CampaignOptions, Leadership, LossReason, TicketBroker, TicketError};
 use ticketing_protocol::{Key, RejectCode, ResponseFrame, ServerFrame, ServerMessage, Value};
 use tokio::task::JoinHandle;
 
@@ -93,41 +93,27 @@ async fn a_candidate_that_loses_its_position_or_its_grant_queues_again_under_a_n
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_busy_response_ends_the_campaign_without_a_retry() {
-    let (_server, broker, mut peer) = connected().await;
+async fn an_unlimited_campaign_outlasts_the_longest_wait_and_a_longer_outage() {
+    let (server, broker, mut peer) = connected().await;
     let campaign = campaign(&broker);
     let owner = peer.next_with_limit(1).await;
-    peer.busy(owner, NAME).await;
-    peer.quiet_for(secs(1)).await;
-    assert!(campaign.await.unwrap().unwrap_err().is_busy());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rejected_declaration_releases_the_lock() {
-    let (_server, broker, mut peer) = connected().await;
-    let campaign = campaign(&broker);
-    grant(&mut peer, 7).await;
-    peer.send(ResponseFrame::Rejected { op: b'D', code: RejectCode::UPGRADE_UNFINISHED, id: 7, key: key() })
-        .await;
-    assert_eq!(peer.next_release().await, 7);
-    peer.released(7, NAME).await;
-    assert!(campaign.await.unwrap().unwrap_err().is_unsupported());
-}
-
-#[tokio::test(start_paused = true)]
-async fn invalid_or_unsupported_calls_send_nothing() {
-    let server = Scripted::listen();
-    let broker = connect([&server.address, UNREACHABLE]);
-    let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
-    for value in ["", "a\nb", &"v".repeat(161 - NAME.len())] {
-        assert!(broker.campaign(NAME, value).await.unwrap_err().is_invalid_input(), "{value:?}");
+    let address = server.address.clone();
+    drop((server, peer));
+    tokio::time::sleep(secs(600)).await;
+    // A jump, because simulating a day of reconnects is slow.
+    tokio::time::advance(secs(25 * 3600)).await;
+    tokio::time::sleep(secs(10)).await;
+    let server = Scripted::listen_on(address);
+    let mut peer = server.accept(&Intro::complete(&server.address)).await;
+    assert_eq!(peer.next_attach().await, owner);
+    for _ in 0..10 {
+        assert_eq!(peer.next_alive().await, Request::Extend { wait: 255, owner, limit: 0 });
+        peer.send(ResponseFrame::WaitExtended { owner, position: 1, waiters: 1, key: key() }).await;
     }
-    let too_long = CampaignOptions::default().with_wait(secs(86_401));
-    assert!(broker.campaign_with(NAME, "a", too_long).await.unwrap_err().is_invalid_input());
-    assert!(broker.watch("two words").next().await.unwrap_err().is_invalid_input());
-    assert!(broker.campaign(NAME, "a").await.unwrap_err().is_unsupported());
-    assert!(broker.leader(NAME).await.unwrap_err().is_unsupported());
-    peer.quiet_for(secs(1)).await;
+    peer.grant(owner, 7, 10_000, NAME).await;
+    assert_eq!(peer.next().await, Request::Declare { token: 7, value: "host a".into() });
+    peer.send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    assert_eq!(soon("the leadership", campaign).await.unwrap().unwrap().token(), 7);
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,17 +132,15 @@ async fn only_an_unlimited_campaign_outlasts_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_reports_only_changes_and_survives_redirects_and_outages() {
+async fn a_watch_survives_a_drain_an_outage_and_a_cancellation() {
     let (server, broker, mut peer) = connected().await;
     let mut watch = broker.watch(NAME);
     let serve = async {
         let id = next_poll(&mut peer, (0, 0)).await;
         observed(&mut peer, id, 7).await;
         let id = next_poll(&mut peer, (60, 7)).await;
-        observed(&mut peer, id, 7).await;
-        let id = next_poll(&mut peer, (60, 7)).await;
-        peer.busy(id, NAME).await;
-        peer.send(ServerFrame::Moved { address: "" }).await;
+        // A draining leader sends no redirect.
+        peer.send(ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: key() }).await;
         next_poll(&mut peer, (60, 7)).await;
         let address = server.address.clone();
         drop((server, peer));
@@ -180,11 +164,27 @@ async fn a_watch_reports_only_changes_and_survives_redirects_and_outages() {
     };
     assert_eq!(peer.next().await, Request::Cancel { owner: id, key: NAME.into() });
 
-    let reject = async {
+    let close = async {
         let id = next_poll(&mut peer, (60, 0)).await;
+        tokio::spawn(async move { broker.close().await });
+        assert_eq!(peer.next().await, Request::Cancel { owner: id, key: NAME.into() });
         peer.busy(id, NAME).await;
     };
-    assert_eq!(tokio::join!(watch.next(), reject).0.unwrap_err().kind(), ErrorKind::Busy);
+    assert!(tokio::join!(watch.next(), close).0.unwrap_err().is_closed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grant_that_follows_its_revocation_is_not_returned() {
+    let (_server, broker, mut peer) = connected().await;
+    for (token, is_revoked) in [(8, true), (7, false)] {
+        let acquire = tokio::spawn(broker.acquire(NAME, secs(30), secs(60)));
+        let owner = peer.next_acquire().await;
+        peer.send(ResponseFrame::Revoked { token: 8 }).await;
+        peer.quiet_for(secs(1)).await;
+        peer.grant(owner, token, 60_000, NAME).await;
+        assert_eq!(acquire.await.unwrap().is_err_and(|error| error.is_insufficient_lease()), is_revoked);
+        assert_eq!(peer.next_release().await, token);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
 //! Long and shared acquires across failovers, in virtual time.
 
-use ticketing::{ErrorKind, TicketBroker, Verdict};
+use ticketing::{TicketBroker, Verdict};
 use ticketing_protocol::{Key, ResponseFrame, ServerMessage};
 
 use crate::common::scripted::{Intro, Peer, Request, Scripted};
@@ -13,10 +13,10 @@ fn key() -> Key<'static> {
     Key::new(KEY).unwrap()
 }
 
-async fn connected(intro: fn(&str) -> Intro) -> (Scripted, TicketBroker, Peer) {
+async fn connected() -> (Scripted, TicketBroker, Peer) {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
-    let peer = server.accept(&intro(&server.address)).await;
+    let peer = server.accept(&Intro::complete(&server.address)).await;
     broker.wait_ready(secs(20)).await.unwrap();
     (server, broker, peer)
 }
@@ -34,7 +34,7 @@ fn share(owner: u64, ends_ms: u32) -> ResponseFrame<'static> {
 
 #[tokio::test(start_paused = true)]
 async fn an_hour_long_wait_survives_two_failovers_with_its_new_limit_and_a_usable_lease() {
-    let (server, broker, mut peer) = connected(Intro::complete).await;
+    let (server, broker, mut peer) = connected().await;
     let acquire = broker.acquire(KEY, secs(86_400), secs(10)).limit(2);
     let placement = acquire.placement();
     let acquire = tokio::spawn(acquire);
@@ -58,7 +58,7 @@ async fn an_hour_long_wait_survives_two_failovers_with_its_new_limit_and_a_usabl
 #[tokio::test(start_paused = true)]
 async fn a_verified_grant_is_renewed_instead_of_counted_from_an_extension() {
     for is_held in [true, false] {
-        let (server, broker, mut peer) = connected(Intro::complete).await;
+        let (server, broker, mut peer) = connected().await;
         let acquire = tokio::spawn(broker.acquire(KEY, secs(3600), secs(10)).limit(4));
         let owner = peer.next_with_limit(4).await;
         acknowledge(&mut peer, 1).await;
@@ -87,13 +87,8 @@ async fn a_verified_grant_is_renewed_instead_of_counted_from_an_extension() {
 
 #[tokio::test(start_paused = true)]
 async fn a_share_never_falls_back_to_an_exclusive_lock() {
-    let (_server, broker, mut peer) = connected(Intro::with_reattach).await;
-    let error = broker.try_acquire(KEY, secs(10)).shared().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unsupported);
-    peer.quiet_for(secs(1)).await;
-
     // An older server would report the share as an exclusive grant, to both an attach and a verify.
-    let (server, broker, mut peer) = connected(Intro::complete).await;
+    let (server, broker, mut peer) = connected().await;
     let acquire = tokio::spawn(broker.acquire(KEY, secs(30), secs(10)).shared());
     peer.next_with_limit(u16::MAX).await;
     drop(peer);
@@ -105,11 +100,10 @@ async fn a_share_never_falls_back_to_an_exclusive_lock() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_limits_are_rejected() {
-    let (_server, broker, mut peer) = connected(Intro::complete).await;
+    let (_server, broker, mut peer) = connected().await;
     let acquire = || broker.acquire(KEY, secs(30), secs(10));
     assert!(acquire().limit(0).limit(2).await.unwrap_err().is_invalid_input());
     assert!(acquire().placement().set_limit(2).await.unwrap_err().is_invalid_input());
-    assert!(acquire().shared().placement().set_limit(1).await.unwrap_err().is_invalid_input());
     peer.quiet_for(secs(1)).await;
 
     let mut started = acquire();

@@ -3,6 +3,7 @@
 use std::thread;
 
 use ticketing::blocking::TicketBroker;
+use ticketing::bridge::fencing::Claims;
 use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, Config, ErrorCode, ErrorInfo, Handle, Output};
 use ticketing::{AcquireOptions, CampaignOptions, ErrorKind, ExtendedGrant, KeyStatus};
 use ticketing_test_support::{Server, wait_until};
@@ -81,6 +82,22 @@ fn resigning_elects_the_next_candidate() {
         assert_eq!(watch.next().unwrap(), Some(("host b".into(), second.token())));
     });
     assert_eq!(watch.next().unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_ticket_presents_the_same_claims_as_its_grant() {
+    let server = Server::start(&[]);
+    let broker = ticketing::TicketBroker::connect([server.addr().to_string()]).unwrap();
+    let assert_same = |claims: Claims, ticket: &ticketing::Ticket| {
+        assert_eq!(format!("{claims:?}"), format!("{:?}", Claims::from(&ticket.to_grant())));
+    };
+    let mut tickets = Vec::new();
+    for (key, limit) in [("a", 1), ("b", 3), ("b", 3), ("b", u16::MAX)] {
+        tickets.push(broker.acquire(key, TIMEOUT, secs(60)).limit(limit).await.unwrap());
+    }
+    tickets.iter().for_each(|ticket| assert_same(ticket.into(), ticket));
+    let leadership = broker.campaign("e", "host a").await.unwrap();
+    assert_same((&leadership).into(), leadership.ticket());
 }
 
 fn handle(result: Result<Output, ErrorInfo>) -> Handle {

@@ -7,14 +7,15 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 
 use super::dialect::Dialect;
 use super::error::InvalidInput;
-use crate::{ExtendedGrant, Grant, Share, Ticket, Tickets, key_for};
+use crate::{ExtendedGrant, Grant, Leadership, Share, Ticket, Tickets, key_for};
 
 /// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
-    /// The lock key.
+    /// The lock key. In the claim of a shared [`Ticket`], a space and the ticket's [`Share`] follow, so pass it
+    /// on unchanged.
     pub key: &'a str,
-    /// The fencing token, or the generation of a share.
+    /// The fencing token.
     pub token: u64,
     /// The fencing domain, if the server reported one.
     pub domain: Option<Domain>,
@@ -22,7 +23,13 @@ pub struct Claim<'a> {
 
 impl<'a> From<&'a Ticket> for Claim<'a> {
     fn from(ticket: &'a Ticket) -> Self {
-        Self { key: ticket.key(), token: ticket.generation(), domain: ticket.domain() }
+        Self { key: ticket.claim_key(), token: ticket.token(), domain: ticket.domain() }
+    }
+}
+
+impl<'a> From<&'a Leadership> for Claim<'a> {
+    fn from(leadership: &'a Leadership) -> Self {
+        leadership.ticket().into()
     }
 }
 
@@ -36,9 +43,6 @@ impl<'a> From<&'a Grant> for Claim<'a> {
 ///
 /// Converts from anything that converts to a [`Claim`], from [`Tickets`], from an [`ExtendedGrant`], and from a
 /// list of either kind of grant. For any other combination of claims, `collect` an iterator.
-///
-/// A [`Claim`] has no slot, so a shared [`Ticket`] is checked only by its generation. To also fence the permits
-/// of a semaphore against each other, pass [`&ticket.to_grant()`](Ticket::to_grant).
 #[derive(Clone, Debug, Default)]
 pub struct Claims(Vec<OwnedClaim>);
 
@@ -48,6 +52,13 @@ struct OwnedClaim {
     token: u64,
     domain: Option<Domain>,
     share: Option<Share>,
+}
+
+impl From<Claim<'_>> for OwnedClaim {
+    fn from(Claim { key, token, domain }: Claim<'_>) -> Self {
+        let (lock_key, share) = Share::from_claim_key(key).unzip();
+        Self { key: lock_key.unwrap_or(key).to_owned(), token, domain, share }
+    }
 }
 
 impl From<ExtendedGrant> for OwnedClaim {
@@ -141,9 +152,7 @@ fn parse_domain(text: String) -> Result<Domain, InvalidInput> {
 
 impl<'a, T: Into<Claim<'a>>> FromIterator<T> for Claims {
     fn from_iter<I: IntoIterator<Item = T>>(claims: I) -> Self {
-        let owned =
-            |Claim { key, token, domain }| OwnedClaim { key: key.to_owned(), token, domain, share: None };
-        Self(claims.into_iter().map(Into::into).map(owned).collect())
+        Self(claims.into_iter().map(|claim| OwnedClaim::from(claim.into())).collect())
     }
 }
 
@@ -155,7 +164,7 @@ impl<'a, T: Into<Claim<'a>>> From<T> for Claims {
 
 impl From<&Tickets> for Claims {
     fn from(tickets: &Tickets) -> Self {
-        Self(tickets.each().iter().map(|ticket| ticket.to_grant().into()).collect())
+        tickets.each().iter().collect()
     }
 }
 
@@ -168,6 +177,12 @@ impl From<&ExtendedGrant> for Claims {
 impl From<&[ExtendedGrant]> for Claims {
     fn from(grants: &[ExtendedGrant]) -> Self {
         Self(grants.iter().cloned().map(OwnedClaim::from).collect())
+    }
+}
+
+impl From<&Vec<ExtendedGrant>> for Claims {
+    fn from(grants: &Vec<ExtendedGrant>) -> Self {
+        grants.as_slice().into()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Declarations, observations and revocation notices.
 
-use ticketing_protocol::Value;
+use ticketing_protocol::{RejectCode, Value};
 
 use super::*;
 
@@ -27,16 +27,16 @@ fn declaration_and_renewal_of_one_token_are_matched_separately() {
 }
 
 #[test]
-fn redirect_reroutes_a_declaration_unless_it_follows_a_busy_observation() {
+fn redirect_reroutes_a_declaration_unless_it_follows_a_rejected_observation() {
     let mut rig = Rig::with_extensions(Extensions::SUPPORTED);
     rig.observe(1);
     rig.declare(2, 7);
     rig.write_all();
     let mut bytes = Vec::new();
-    busy(1).encode(&mut bytes);
+    ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id: 1, key: key() }.encode(&mut bytes);
     ServerFrame::Moved { address: "there:1" }.encode(&mut bytes);
     rig.session.read(rig.now, &bytes).unwrap();
-    assert_eq!(rig.outcomes(), ["1 busy"]);
+    assert_eq!(rig.outcomes(), ["1 rejected 5"]);
     rig.receive(ServerFrame::Moved { address: "there:1" }).unwrap();
     assert_eq!(rig.outcomes(), ["2 moved sent 0"]);
 }

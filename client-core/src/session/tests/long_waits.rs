@@ -104,6 +104,16 @@ fn attach_is_followed_by_an_extension_with_the_current_limit() {
 }
 
 #[test]
+fn repeated_attach_repeats_the_limit_while_an_extension_is_pending() {
+    let mut rig = Rig::with_extensions(Extensions::SUPPORTED);
+    for _ in 0..2 {
+        rig.attach_with_limit(1, HOUR, 50);
+        assert_eq!(rig.write_all(), ["W 1 lease 10", "X 1 wait 255 limit 50"]);
+        rig.receive(ticketing_protocol::ServerMessage::Unknown { owner: 1, key: key() }).unwrap();
+    }
+}
+
+#[test]
 fn responses_to_limit_changes_are_matched_in_order() {
     let mut rig = waiting(HOUR);
     rig.idle(60);
