@@ -110,8 +110,8 @@ impl<'a> Client<'a> {
         let fields = self.fields(&name, &step.call)?;
         let pending = self.runner.call(step.call.kind(), fields, self.case_state)?;
         self.ids.insert(name.clone(), pending.id);
-        // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
-        let needs_async = matches!(step.call, Call::Cancel(_) | Call::Place(_));
+        // A caller that is blocked in an acquire can neither cancel it nor reach its queue entry.
+        let needs_async = matches!(step.call, Call::Cancel(_) | Call::Place(_) | Call::SetLimit { .. });
         let may_be_inexpressible = step.may_be_inexpressible || needs_async;
         let is_block = step.call.is_block();
         self.started.insert(name.clone(), StartedCall { pending, may_be_inexpressible, is_block });
@@ -161,6 +161,8 @@ impl<'a> Client<'a> {
                 "lease": acquire.lease.0,
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
+                "limit": acquire.limit,
+                "shared": acquire.shared,
             }),
             Call::AcquireAll(acquire) => json!({
                 "keys": acquire.keys,
@@ -168,13 +170,24 @@ impl<'a> Client<'a> {
                 "lease": acquire.lease.0,
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
+                "limit": acquire.limit,
+                "shared": acquire.shared,
             }),
             Call::Adopt { grant, lease, .. } => json!({
                 "grant": grant.as_str().map_or_else(|| grant.to_string(), str::to_owned),
                 "lease": lease.0,
             }),
             Call::KeyFor(name) => json!({ "name": name }),
-            Call::TryAcquire { lease, .. } | Call::Renew { lease, .. } => json!({ "lease": lease.0 }),
+            Call::TryAcquire { lease, limit, shared, .. } => {
+                json!({ "lease": lease.0, "limit": limit, "shared": shared })
+            }
+            Call::Campaign { value, wait, lease, .. } => json!({
+                "value": value,
+                "wait": wait.as_ref().map(|seconds| &seconds.0),
+                "lease": lease.as_ref().map(|seconds| &seconds.0),
+            }),
+            Call::SetLimit { limit, .. } => json!({ "limit": limit }),
+            Call::Renew { lease, .. } => json!({ "lease": lease.0 }),
             Call::Keep { up_to, .. } => json!({ "up_to": up_to.0 }),
             Call::ReleaseToken { token, .. } => json!({ "token": token.0.to_string() }),
             Call::Cancel(_)
@@ -185,6 +198,10 @@ impl<'a> Client<'a> {
             | Call::Detach(_)
             | Call::Remaining(_)
             | Call::Lost(_)
+            | Call::Status(_)
+            | Call::Leader(_)
+            | Call::Watch(_)
+            | Call::Next(_)
             | Call::Close { .. } => json!({}),
         });
         fields.extend(of.map(|&id| ("of".to_owned(), id.into())));

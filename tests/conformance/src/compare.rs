@@ -21,6 +21,15 @@ impl Detail {
 
         let token = self.token.or(is_ticket.then(Number::default)).map(|token| token.0.to_string());
         compare(&mut mismatches, "token", &token, &reply.token);
+        if is_ticket {
+            let generation = self.generation.map(|generation| generation.0.to_string()).or(token);
+            compare(&mut mismatches, "generation", &generation, &reply.generation);
+            compare(&mut mismatches, "slot", &self.slot.or(Some(0)), &reply.slot);
+        } else if matches!(self.kind, Kind::Status | Kind::Leader) {
+            let (expected, got) = ((&token, &self.value), (&reply.token, &reply.value));
+            compare(&mut mismatches, "leader", &Some(expected), &Some(got));
+        }
+        compare(&mut mismatches, "holders", &self.holders, &reply.holders);
         let owner = self.expected_owner().and_then(|owner| owners.get(&owner));
         compare(&mut mismatches, "owner", &owner.map(|owner| owner.to_string()), &reply.owner);
         let transient = self.kind.is_error().then(|| self.kind.is_transient());
@@ -77,13 +86,14 @@ impl Detail {
 impl GrantPattern {
     /// Whether `value` has exactly the fields of a grant, with the expected types and values.
     fn matches(&self, owners: &Owners, value: &Value) -> bool {
-        let expected = json!({
+        let mut expected = json!({
             "key": self.key,
             "token": self.token.0.to_string(),
             "owner": owners.get(&self.owner).map(|owner| owner.to_string()),
             "domain": self.domain,
             "remaining": value["remaining"],
         });
+        self.share.iter().for_each(|(name, field)| expected[name] = field.clone());
         let is_in_range = |secs: f64| self.remaining_ms.contains_ms(secs * 1000.0);
         *value == expected && value["remaining"].as_f64().is_some_and(is_in_range)
     }

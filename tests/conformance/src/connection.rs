@@ -121,8 +121,9 @@ impl<'a> Connection<'a> {
 
     async fn open(&mut self, open: &Open) -> Result<(), Stop> {
         let (line, domain, nonce) = (open.line.clone(), open.domain.clone(), open.nonce.clone());
-        let Open { ext, places, renewals, shares, revocations, .. } = *open;
-        self.greet(&Greet { line, ext, places, renewals, shares, revocations, domain, nonce }).await?;
+        let Open { ext, places, renewals, shares, elections, revocations, .. } = *open;
+        self.greet(&Greet { line, ext, places, renewals, shares, elections, revocations, domain, nonce })
+            .await?;
         let secret = open.secret.clone();
         self.expect_response(&ExpectResponse { secret, ..ExpectResponse::default() }).await?;
         let leader = open.leader.clone().unwrap_or_else(|| self.own_address.to_owned());
@@ -141,8 +142,9 @@ impl<'a> Connection<'a> {
                     None => line += &format!(";domain={DOMAIN}"),
                 }
                 line += &format!(";node=1;self={}", self.own_address);
-                let Greet { ext, places, renewals, shares, revocations, .. } = *greet;
-                line += &extensions([ext.unwrap_or(true), places, renewals, shares, false, revocations]);
+                let Greet { ext, places, renewals, shares, elections, revocations, .. } = *greet;
+                let (renewals, shares) = (renewals || elections, shares || elections);
+                line += &extensions([ext.unwrap_or(true), places, renewals, shares, elections, revocations]);
                 let nonce = greet.nonce.clone();
                 line + " " + &nonce.unwrap_or_else(|| handshake::nonce(rand::random()))
             }

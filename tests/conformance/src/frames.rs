@@ -56,6 +56,11 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
         Response::GrantedUntil { token, owner, ends_ms, key } => {
             frame(b'G', &[&token.0.to_be_bytes(), &owners.of(owner)?, &ends_ms.to_be_bytes()], key.bytes())
         }
+        Response::Share { token, owner, ends_ms, generation, slot, limit, key } => {
+            let grant = [&token.0.to_be_bytes()[..], &owners.of(owner)?, &ends_ms.to_be_bytes()].concat();
+            let share = [&generation.0.to_be_bytes()[..], &slot.to_be_bytes(), &limit.to_be_bytes()].concat();
+            frame(b'S', &[&grant, &share], key.bytes())
+        }
         Response::TimedOut(AcquireRef { owner, key }) => frame(b'T', &[&owners.of(owner)?], key.bytes()),
         Response::Busy(AcquireRef { owner, key }) => frame(b'B', &[&owners.of(owner)?], key.bytes()),
         Response::Released(GrantRef { token, key }) => frame(b'R', &[&token.0.to_be_bytes()], key.bytes()),
@@ -71,8 +76,15 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
         Response::Extended { owner, place, waiters, key } => {
             frame(b'X', &[&owners.of(owner)?, &place.to_be_bytes(), &waiters.to_be_bytes()], key.bytes())
         }
-        Response::Rejected { code, owner, key } => {
-            frame(b'F', &[&[b'S', *code], &owners.of(owner)?], key.bytes())
+        Response::Declared(GrantRef { token, key }) => frame(b'D', &[&token.0.to_be_bytes()], key.bytes()),
+        Response::Observed { owner, token, value, holders, waiters, key } => {
+            let token = token.map_or(0, |token| token.0).to_be_bytes();
+            let value = value.as_ref().map(|value| format!(" {value}")).unwrap_or_default();
+            let text = [key.bytes(), value.as_bytes()].concat();
+            frame(b'O', &[&owners.of(owner)?, &token, &holders.to_be_bytes(), &waiters.to_be_bytes()], &text)
+        }
+        Response::Rejected { op, code, owner, key } => {
+            frame(b'F', &[op.to_string().as_bytes(), &[*code], &owners.of(owner)?], key.bytes())
         }
         Response::Revoked(token) => frame(b'Z', &[&token.0.to_be_bytes()], b""),
         Response::Moved(address) => frame(b'M', &[], address.as_bytes()),
@@ -103,17 +115,30 @@ impl Pattern {
                 pattern.owner(owner, owners);
                 pattern.key(key);
             }
-            Request::LongAcquire { owner, key, lease } => {
-                pattern.exactly(b"S\xff");
-                pattern.bytes.push(Some(*lease));
+            Request::AcquireWithLimit { owner, key, wait, lease, limit } => {
+                pattern.exactly(b"S");
+                pattern.bytes.extend([Some(*wait), Some(*lease)]);
                 pattern.owner(owner, owners);
-                pattern.exactly(&1_u16.to_be_bytes());
+                pattern.exactly(&limit.to_be_bytes());
                 pattern.key(key);
             }
-            Request::Extend(AcquireRef { owner, key }) => {
-                pattern.exactly(b"X\xff");
+            Request::Extend { owner, key, wait, limit } => {
+                pattern.exactly(b"X");
+                pattern.bytes.push(Some(*wait));
                 pattern.owner(owner, owners);
-                pattern.exactly(&0_u16.to_be_bytes());
+                pattern.exactly(&limit.to_be_bytes());
+                pattern.key(key);
+            }
+            Request::Declare { token, key, value } => {
+                pattern.exactly(b"D");
+                pattern.exactly(&token.0.to_be_bytes());
+                pattern.exactly(key.bytes());
+                pattern.exactly(format!(" {value}\n").as_bytes());
+            }
+            Request::Observe { owner, key, wait, seen } => {
+                pattern.exactly(&[b'O', *wait]);
+                pattern.owner(owner, owners);
+                pattern.exactly(&seen.map_or(0, |seen| seen.0).to_be_bytes());
                 pattern.key(key);
             }
             Request::Release(GrantRef { token, key }) => {
@@ -193,11 +218,12 @@ impl Pattern {
 pub(crate) fn length(bytes: &[u8]) -> Result<Option<usize>, String> {
     let header = match bytes.first() {
         None => return Ok(None),
+        Some(b'O') => 17,
         Some(b'S') => 12,
         Some(b'X') => 11,
         Some(b'A') => 10,
         Some(b'W' | b'K') => 9,
-        Some(b'R' | b'C' | b'P' | b'V') => 8,
+        Some(b'R' | b'C' | b'P' | b'V' | b'D') => 8,
         Some(op) => return Err(format!("{op:#04x} is not a client opcode")),
     };
     let text = bytes.get(1 + header..).unwrap_or_default();

@@ -202,12 +202,12 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
     let mut used = BTreeSet::new();
     let mut request = |request: &Request| {
         let (owners, owner) = match request {
-            Request::Acquire { owner, .. } | Request::LongAcquire { owner, .. } => (&mut bound, owner),
-            Request::Cancel(it) | Request::Place(it) | Request::Verify(it) | Request::Extend(it) => {
-                (&mut used, &it.owner)
-            }
-            Request::Attach { owner, .. } => (&mut used, owner),
-            Request::Renew { .. } | Request::Release(_) => return,
+            Request::Acquire { owner, .. }
+            | Request::AcquireWithLimit { owner, .. }
+            | Request::Observe { owner, .. } => (&mut bound, owner),
+            Request::Cancel(it) | Request::Place(it) | Request::Verify(it) => (&mut used, &it.owner),
+            Request::Attach { owner, .. } | Request::Extend { owner, .. } => (&mut used, owner),
+            Request::Renew { .. } | Request::Release(_) | Request::Declare { .. } => return,
         };
         if let Owner::Named(name) = owner {
             owners.insert(name.clone());
@@ -228,6 +228,8 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
     for response in responses {
         if let Response::Granted { owner: Owner::Named(name), .. }
         | Response::GrantedUntil { owner: Owner::Named(name), .. }
+        | Response::Share { owner: Owner::Named(name), .. }
+        | Response::Observed { owner: Owner::Named(name), .. }
         | Response::TimedOut(AcquireRef { owner: Owner::Named(name), .. })
         | Response::Busy(AcquireRef { owner: Owner::Named(name), .. })
         | Response::Extended { owner: Owner::Named(name), .. }

@@ -28,6 +28,10 @@ pub(crate) struct Reply {
     /// The JSON text of a detached grant, or of an array of grants.
     pub(crate) json: Option<String>,
     pub(crate) token: Option<String>,
+    pub(crate) generation: Option<String>,
+    pub(crate) slot: Option<u16>,
+    pub(crate) value: Option<String>,
+    pub(crate) holders: Option<u32>,
     pub(crate) owner: Option<String>,
     pub(crate) domain: Option<String>,
     pub(crate) remaining_ms: Option<f64>,

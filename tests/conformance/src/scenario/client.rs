@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{DOMAIN, Key, NotBefore, Number, Owner, Range, Seconds, Since};
+use super::{Expected, Key, NotBefore, Number, Seconds, Since, default_value};
 
 /// One client step.
 #[derive(Debug, Deserialize)]
@@ -67,8 +67,32 @@ pub(crate) enum Call {
         key: Key,
         #[serde(default = "default_lease_seconds")]
         lease: Seconds,
+        limit: Option<i64>,
+        shared: Option<bool>,
     },
     AcquireAll(AcquireAllCall),
+    /// Wins an election, and holds the leadership in a block until an `exit`.
+    Campaign {
+        #[serde(default = "default_broker")]
+        broker: String,
+        #[serde(default)]
+        key: Key,
+        #[serde(default = "default_value")]
+        value: String,
+        wait: Option<Seconds>,
+        lease: Option<Seconds>,
+    },
+    Status(KeyCall),
+    Leader(KeyCall),
+    /// Creates a watch, without advancing it.
+    Watch(KeyCall),
+    /// Advances a watch.
+    Next(String),
+    /// Changes the limit of a started acquire.
+    SetLimit {
+        of: String,
+        limit: i64,
+    },
     /// Takes over detached locks.
     Adopt {
         #[serde(default = "default_broker")]
@@ -78,9 +102,9 @@ pub(crate) enum Call {
         #[serde(default = "default_lease_seconds")]
         lease: Seconds,
     },
-    /// Ends the block of an acquire.
+    /// Ends the block of an acquire or a campaign.
     Exit(String),
-    /// Cancels a started acquire.
+    /// Cancels a started acquire, campaign or `next`.
     Cancel(String),
     /// Queries the queue position of a started acquire.
     Place(String),
@@ -178,6 +202,8 @@ pub(crate) struct AcquireCall {
     pub(crate) lease: Seconds,
     pub(crate) min_remaining: Option<Seconds>,
     pub(crate) hold_at_least: Option<Seconds>,
+    pub(crate) limit: Option<i64>,
+    pub(crate) shared: Option<bool>,
     /// Holds the lock with the language's block construct, until an `exit`.
     #[serde(default)]
     pub(crate) block: bool,
@@ -195,8 +221,19 @@ pub(crate) struct AcquireAllCall {
     pub(crate) lease: Seconds,
     pub(crate) min_remaining: Option<Seconds>,
     pub(crate) hold_at_least: Option<Seconds>,
+    pub(crate) limit: Option<i64>,
+    pub(crate) shared: Option<bool>,
     #[serde(default)]
     pub(crate) block: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KeyCall {
+    #[serde(default = "default_broker")]
+    broker: String,
+    #[serde(default)]
+    key: Key,
 }
 
 fn default_broker() -> String {
@@ -213,147 +250,6 @@ fn default_timeout() -> Seconds {
 
 fn default_lease_seconds() -> Seconds {
     Seconds("30".into())
-}
-
-/// The kind of an outcome. `Timeout` and all later variants are the client's error kinds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Kind {
-    Ticket,
-    Tickets,
-    Released,
-    Ready,
-    Place,
-    Remaining,
-    Renewed,
-    Lost,
-    Ended,
-    NotAcquired,
-    Cancelled,
-    Done,
-    Connections,
-    Key,
-    Inexpressible,
-    Timeout,
-    Busy,
-    NotConnected,
-    Indeterminate,
-    InsufficientLease,
-    NotHeld,
-    ReleaseUnconfirmed,
-    Auth,
-    Tls,
-    WrongDomain,
-    InvalidInput,
-    ClientCapacity,
-    Closed,
-    Unsupported,
-}
-
-impl Kind {
-    pub(crate) fn is_error(self) -> bool {
-        self >= Self::Timeout
-    }
-
-    /// Whether a call that failed with this error may succeed if it is repeated unchanged.
-    pub(crate) const fn is_transient(self) -> bool {
-        matches!(
-            self,
-            Self::Timeout
-                | Self::Busy
-                | Self::NotConnected
-                | Self::Indeterminate
-                | Self::InsufficientLease
-                | Self::ReleaseUnconfirmed
-                | Self::ClientCapacity
-        )
-    }
-}
-
-/// Why a lock was lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum LossReason {
-    TimeLimit,
-    RenewalRejected,
-    RenewalUnconfirmed,
-    NotHeld,
-    Closed,
-    LeaseExpiring,
-    Revoked,
-}
-
-/// An expected outcome, written as a kind or as an object with details. A list accepts any of its
-/// elements, for scenarios that contain a race.
-#[derive(Debug, Deserialize)]
-#[serde(try_from = "Value")]
-pub(crate) struct Expected(pub(crate) Vec<Detail>);
-
-impl TryFrom<Value> for Expected {
-    type Error = serde_json::Error;
-
-    fn try_from(value: Value) -> Result<Self, serde_json::Error> {
-        let list = if let Value::Array(list) = value { list } else { vec![value] };
-        let detail = |value: Value| {
-            let short = value.is_string();
-            serde_json::from_value(if short { serde_json::json!({ "kind": value }) } else { value })
-        };
-        list.into_iter().map(detail).collect::<Result<_, _>>().map(Self)
-    }
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Detail {
-    pub(crate) kind: Kind,
-    /// For a ticket, defaults to 7.
-    pub(crate) token: Option<Number>,
-    /// For a ticket, defaults to the owner bound to `o`.
-    pub(crate) owner: Option<Owner>,
-    /// For a ticket, defaults to the domain of the default greeting. `none` means no domain.
-    pub(crate) domain: Option<String>,
-    pub(crate) remaining_ms: Option<Range>,
-    pub(crate) place: Option<u32>,
-    pub(crate) waiters: Option<u32>,
-    /// For several locks: the key and token of each, in order.
-    pub(crate) tokens: Option<Vec<(String, Number)>>,
-    /// For an error about several locks: the tokens of the additional errors, in order.
-    pub(crate) others: Option<Vec<Number>>,
-    /// Substrings that the error message, including its causes, must contain.
-    #[serde(default)]
-    pub(crate) says: Vec<String>,
-    /// Required for `lost`.
-    pub(crate) reason: Option<LossReason>,
-    /// The result of `key_for`.
-    pub(crate) key: Option<String>,
-    /// For the `detach` of a ticket: the JSON object.
-    pub(crate) grant: Option<GrantPattern>,
-    /// For the `detach` of a set: the elements of the JSON array.
-    pub(crate) grants: Option<Vec<GrantPattern>>,
-}
-
-/// The expected values in the JSON form of a grant.
-#[derive(Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct GrantPattern {
-    pub(crate) key: String,
-    pub(crate) token: Number,
-    pub(crate) owner: Owner,
-    pub(crate) domain: Option<String>,
-    pub(crate) remaining_ms: Range,
-}
-
-impl Default for GrantPattern {
-    fn default() -> Self {
-        Self {
-            key: "k".into(),
-            token: Number::default(),
-            owner: Owner::default(),
-            domain: Some(DOMAIN.into()),
-            // Any usable remainder of the default lease.
-            remaining_ms: Range(1, 29_850),
-        }
-    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -383,33 +279,15 @@ const fn one() -> usize {
     1
 }
 
-impl Detail {
-    /// Expects only the kind.
-    pub(crate) const fn of(kind: Kind) -> Self {
-        Self {
-            kind,
-            token: None,
-            owner: None,
-            domain: None,
-            remaining_ms: None,
-            place: None,
-            waiters: None,
-            tokens: None,
-            others: None,
-            says: Vec::new(),
-            reason: None,
-            key: None,
-            grant: None,
-            grants: None,
-        }
-    }
-}
-
 impl Call {
     /// The key argument, if any.
     pub(crate) const fn key(&self) -> Option<&Key> {
         let (Self::Acquire(AcquireCall { key, .. })
         | Self::TryAcquire { key, .. }
+        | Self::Campaign { key, .. }
+        | Self::Status(KeyCall { key, .. })
+        | Self::Leader(KeyCall { key, .. })
+        | Self::Watch(KeyCall { key, .. })
         | Self::ReleaseToken { key, .. }) = self
         else {
             return None;
@@ -421,6 +299,8 @@ impl Call {
     pub(crate) fn of(&self) -> Option<&str> {
         let (Self::Cancel(of)
         | Self::Place(of)
+        | Self::SetLimit { of, .. }
+        | Self::Next(of)
         | Self::Exit(of)
         | Self::Release(of)
         | Self::Drop(of)
@@ -442,6 +322,10 @@ impl Call {
         | Self::Acquire(AcquireCall { broker, .. })
         | Self::AcquireAll(AcquireAllCall { broker, .. })
         | Self::TryAcquire { broker, .. }
+        | Self::Campaign { broker, .. }
+        | Self::Status(KeyCall { broker, .. })
+        | Self::Leader(KeyCall { broker, .. })
+        | Self::Watch(KeyCall { broker, .. })
         | Self::Adopt { broker, .. }
         | Self::ReleaseToken { broker, .. }
         | Self::Close { broker }) = self
@@ -457,6 +341,7 @@ impl Call {
             self,
             Self::Acquire(AcquireCall { block: true, .. })
                 | Self::AcquireAll(AcquireAllCall { block: true, .. })
+                | Self::Campaign { .. }
         )
     }
 
@@ -464,7 +349,12 @@ impl Call {
     pub(crate) const fn is_instant(&self) -> bool {
         matches!(
             self,
-            Self::Broker(_) | Self::Cancel(_) | Self::Drop(_) | Self::Detach(_) | Self::Keep { .. }
+            Self::Broker(_)
+                | Self::Cancel(_)
+                | Self::Drop(_)
+                | Self::Detach(_)
+                | Self::Keep { .. }
+                | Self::Watch(_)
         )
     }
 
@@ -476,6 +366,12 @@ impl Call {
             Self::Acquire(_) => "acquire",
             Self::AcquireAll(_) => "acquire_all",
             Self::TryAcquire { .. } => "try_acquire",
+            Self::Campaign { .. } => "campaign",
+            Self::Status(_) => "status",
+            Self::Leader(_) => "leader",
+            Self::Watch(_) => "watch",
+            Self::Next(_) => "next",
+            Self::SetLimit { .. } => "set_limit",
             Self::Adopt { .. } => "adopt",
             Self::Exit(_) => "exit",
             Self::Cancel(_) => "cancel",

@@ -3,6 +3,7 @@
 //! Unknown fields are errors, so a misspelled expectation cannot pass unnoticed.
 
 mod client;
+mod outcome;
 mod server;
 mod values;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 pub(crate) use client::*;
+pub(crate) use outcome::*;
 pub(crate) use server::*;
 pub(crate) use values::*;
 
@@ -35,6 +37,11 @@ pub(crate) struct Scenario {
 /// Equal to the default wait, so that a case cannot pass by waiting for that to expire.
 const fn default_limit_s() -> u64 {
     30
+}
+
+/// The value of a campaign.
+fn default_value() -> String {
+    "v".into()
 }
 
 /// One scripted server and the scripts for its connections.

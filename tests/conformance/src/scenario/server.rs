@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{ByteRange, Key, NotBefore, Number, Owner, Since};
+use super::{ByteRange, Key, NotBefore, Number, Owner, Since, default_value};
 
 /// One step of a connection script.
 #[derive(Debug, Deserialize)]
@@ -51,6 +51,7 @@ pub(crate) struct Open {
     pub(crate) places: bool,
     pub(crate) renewals: bool,
     pub(crate) shares: bool,
+    pub(crate) elections: bool,
     pub(crate) revocations: bool,
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
@@ -72,6 +73,8 @@ pub(crate) struct Greet {
     pub(crate) renewals: bool,
     /// Whether the greeting also offers extension 4.
     pub(crate) shares: bool,
+    /// Whether the greeting also offers extension 5, with 3 and 4.
+    pub(crate) elections: bool,
     /// Whether the greeting also offers extension 6.
     pub(crate) revocations: bool,
     /// The fencing domain in the default greeting. `none` omits it.
@@ -120,17 +123,45 @@ pub(crate) enum Request {
         #[serde(default = "default_lease")]
         lease: ByteRange,
     },
-    /// `S` with a limit of 1 and the longest wait.
-    LongAcquire {
+    /// `S`.
+    AcquireWithLimit {
         #[serde(default)]
         owner: Owner,
         #[serde(default)]
         key: Key,
+        #[serde(default = "default_wait")]
+        wait: ByteRange,
         #[serde(default = "default_lease")]
         lease: ByteRange,
+        limit: u16,
     },
-    /// `X` with the longest wait, and without a new limit.
-    Extend(AcquireRef),
+    Extend {
+        #[serde(default)]
+        owner: Owner,
+        #[serde(default)]
+        key: Key,
+        wait: ByteRange,
+        #[serde(default)]
+        limit: u16,
+    },
+    Declare {
+        #[serde(default)]
+        token: Number,
+        #[serde(default)]
+        key: Key,
+        #[serde(default = "default_value")]
+        value: String,
+    },
+    /// Its ID comes from the sequence of owners, and is bound like one.
+    Observe {
+        #[serde(default)]
+        owner: Owner,
+        #[serde(default)]
+        key: Key,
+        #[serde(default)]
+        wait: u8,
+        seen: Option<Number>,
+    },
     Release(GrantRef),
     Cancel(AcquireRef),
     Place(AcquireRef),
@@ -183,6 +214,18 @@ pub(crate) enum Response {
         #[serde(default)]
         key: Key,
     },
+    Share {
+        #[serde(default)]
+        token: Number,
+        #[serde(default)]
+        owner: Owner,
+        ends_ms: u32,
+        generation: Number,
+        slot: u16,
+        limit: u16,
+        #[serde(default)]
+        key: Key,
+    },
     TimedOut(AcquireRef),
     Busy(AcquireRef),
     Released(GrantRef),
@@ -212,9 +255,25 @@ pub(crate) enum Response {
         #[serde(default)]
         key: Key,
     },
-    /// `F` for an `S` acquire.
+    Declared(GrantRef),
+    /// Without `token` and `value`, there is no leader.
+    Observed {
+        #[serde(default)]
+        owner: Owner,
+        token: Option<Number>,
+        value: Option<String>,
+        #[serde(default)]
+        holders: u32,
+        #[serde(default)]
+        waiters: u32,
+        #[serde(default)]
+        key: Key,
+    },
     Rejected {
+        /// The op of the rejected request.
+        op: char,
         code: u8,
+        /// The owner, ID or token of that request.
         #[serde(default)]
         owner: Owner,
         #[serde(default)]

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use ticketing::{Kept, Placement, Ticket, TicketBroker, TicketError, Tickets, Verdict};
+use ticketing::{Kept, Leadership, Placement, Ticket, TicketBroker, TicketError, Tickets, Verdict, Watch};
 use tokio::sync::oneshot;
 
 use crate::runner::{
-    self, Grants, Reply, acquire_options, builder, key, keys, min_hold, of, run_all_cases, seconds, text,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
+    of, run_all_cases, seconds, text,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,6 +53,8 @@ struct Session {
     placements: HashMap<u64, Placement>,
     cancels: HashMap<u64, oneshot::Sender<()>>,
     tickets: Shared<Held>,
+    leaderships: Shared<Leadership>,
+    watches: HashMap<u64, Arc<tokio::sync::Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
     errors: Shared<Arc<TicketError>>,
@@ -70,7 +73,9 @@ impl runner::Session for Session {
             "acquire" | "try_acquire" => self.acquire(call, reply),
             "acquire_all" => {
                 let broker = self.broker(call);
-                let Some(options) = acquire_options(call) else { return reply.inexpressible() };
+                let Some(options) = Sharing::of(call).and(acquire_options(call)) else {
+                    return reply.inexpressible();
+                };
                 self.await_held(call, broker.acquire_all_with(keys(call), options), Held::All, reply);
             }
             "adopt" => {
@@ -84,6 +89,10 @@ impl runner::Session for Session {
                 };
                 self.await_held(call, adopt, std::convert::identity, reply);
             }
+            "campaign" | "status" | "leader" | "watch" | "next" => self.election(call, reply),
+            "exit" if let Some(leadership) = self.leaderships.lock().unwrap().remove(&of(call)) => {
+                report("released", leadership.resign(), reply);
+            }
             "exit" => match self.take(call) {
                 Held::One(ticket) => report("released", ticket.exit(), reply),
                 Held::All(tickets) => report("released", tickets.exit(), reply),
@@ -93,15 +102,13 @@ impl runner::Session for Session {
                 let _ = self.cancels.remove(&of(call)).map(|cancel| cancel.send(()));
                 reply.done();
             }
-            "place" => {
-                let placement = self.placements[&of(call)].clone();
+            "place" | "set_limit" => {
+                let (placement, limit) = (self.placements[&of(call)].clone(), new_limit(call));
                 tokio::spawn(async move {
-                    match placement.place().await {
-                        Ok(seen) => {
-                            reply.send("place", json!({ "place": seen.place, "waiters": seen.waiters }));
-                        }
-                        Err(error) => reply.error(&error),
-                    }
+                    reply.place(match limit {
+                        Some(limit) => placement.set_limit(limit).await,
+                        None => placement.place().await,
+                    });
                 });
             }
             "release" => match self.take(call) {
@@ -119,8 +126,8 @@ impl runner::Session for Session {
                 reply.done();
             }
             "detach" => reply.detached(match self.take(call) {
-                Held::One(ticket) => Grants::One(ticket.detach()),
-                Held::All(tickets) => Grants::All(tickets.detach()),
+                Held::One(ticket) => Grants::One(ticket.detach_extended()),
+                Held::All(tickets) => Grants::All(tickets.detach_extended()),
             }),
             "remaining" => reply.remaining(match &self.tickets.lock().unwrap()[&of(call)] {
                 Held::One(ticket) => ticket.remaining(),
@@ -178,15 +185,53 @@ impl runner::Session for Session {
 impl Session {
     fn acquire(&mut self, call: &Value, reply: Reply) {
         let broker = self.broker(call);
-        let (Some(key), Some(options)) = (key(call), acquire_options(call)) else {
+        let (Some(key), Some(options), Some(sharing)) = (key(call), acquire_options(call), Sharing::of(call))
+        else {
             return reply.inexpressible();
         };
         let acquire = match text(call, "call") {
             "try_acquire" => broker.try_acquire(&key, options.lease),
             _ => broker.acquire_with(&key, options),
         };
+        let acquire = match sharing {
+            Sharing::Default => acquire,
+            Sharing::Shared => acquire.shared(),
+            Sharing::Limit(limit) => acquire.limit(limit),
+        };
         self.placements.insert(reply.id, acquire.placement());
         self.await_held(call, acquire, Held::One, reply);
+    }
+
+    fn election(&mut self, call: &Value, reply: Reply) {
+        if call["call"] == "next" {
+            let watch = Arc::clone(&self.watches[&of(call)]);
+            let next = async move { watch.lock().await.next().await };
+            return self.unless_cancelled(next, |outcome, reply| reply.leader(outcome), reply);
+        }
+        let (broker, key) = (self.broker(call), key(call).unwrap());
+        match text(call, "call") {
+            "status" => drop(tokio::spawn(async move { reply.status(broker.status(&key).await) })),
+            "leader" => drop(tokio::spawn(async move { reply.leader(broker.leader(&key).await) })),
+            "watch" => {
+                self.watches.insert(reply.id, Arc::new(broker.watch(&key).into()));
+                reply.done();
+            }
+            _ => {
+                let (value, options) = (text(call, "value").to_owned(), campaign_options(call));
+                let (leaderships, kept) = (Arc::clone(&self.leaderships), Arc::clone(&self.kept));
+                let finish = move |outcome: Result<Leadership, _>, reply: &Reply| match outcome {
+                    Ok(leadership) => {
+                        let (token, lock) = (leadership.token(), leadership.ticket().to_grant());
+                        kept.lock().unwrap().insert(reply.id, leadership.monitor());
+                        leaderships.lock().unwrap().insert(reply.id, leadership);
+                        reply.elected(token, &lock);
+                    }
+                    Err(error) => reply.error(&error),
+                };
+                let campaign = async move { broker.campaign_with(&key, &value, options).await };
+                self.unless_cancelled(campaign, finish, reply);
+            }
+        }
     }
 
     /// Awaits an acquire or adoption unless it is cancelled, and stores its result.
@@ -197,8 +242,6 @@ impl Session {
         held: fn(T) -> Held,
         reply: Reply,
     ) {
-        let (cancel, cancelled) = oneshot::channel();
-        self.cancels.insert(reply.id, cancel);
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
         let (call, kept, id) = (call.clone(), Arc::clone(&self.kept), reply.id);
         let acquire = async move {
@@ -207,16 +250,29 @@ impl Session {
             kept.lock().unwrap().extend(block.map(|block| (id, block)));
             Ok::<_, TicketError>(held)
         };
+        let finish = move |outcome, reply: &Reply| match outcome {
+            Ok(held) => store(held, &tickets, reply),
+            Err(error) => {
+                let error = Arc::new(error);
+                errors.lock().unwrap().insert(reply.id, Arc::clone(&error));
+                reply.error(&error);
+            }
+        };
+        self.unless_cancelled(acquire, finish, reply);
+    }
+
+    /// Passes the outcome of a call to `finish`, or drops its future on a `cancel`.
+    fn unless_cancelled<T: Send>(
+        &mut self,
+        call: impl Future<Output = T> + Send + 'static,
+        finish: impl FnOnce(T, &Reply) + Send + 'static,
+        reply: Reply,
+    ) {
+        let (cancel, cancelled) = oneshot::channel();
+        self.cancels.insert(reply.id, cancel);
         tokio::spawn(async move {
             tokio::select! {
-                outcome = acquire => match outcome {
-                    Ok(held) => store(held, &tickets, &reply),
-                    Err(error) => {
-                        let error = Arc::new(error);
-                        errors.lock().unwrap().insert(reply.id, Arc::clone(&error));
-                        reply.error(&error);
-                    }
-                },
+                outcome = call => finish(outcome, &reply),
                 Ok(()) = cancelled => reply.send("cancelled", json!({})),
             }
         });
@@ -235,7 +291,8 @@ fn store(held: Held, tickets: &Mutex<HashMap<u64, Held>>, reply: &Reply) {
     let mut tickets = tickets.lock().unwrap();
     match tickets.entry(reply.id).insert_entry(held).get() {
         Held::One(ticket) => {
-            reply.ticket(ticket.token(), ticket.owner(), ticket.domain(), ticket.remaining());
+            let fencing = (ticket.token(), ticket.generation(), ticket.slot());
+            reply.ticket(fencing, ticket.owner(), ticket.domain(), ticket.remaining());
         }
         Held::All(tickets) => reply.tickets(tickets.tokens(), tickets.domain(), tickets.remaining()),
     }

@@ -6,10 +6,11 @@ use std::thread;
 
 use serde_json::{Value, json};
 use ticketing::TicketError;
-use ticketing::blocking::{Kept, Ticket, TicketBroker, Tickets, Verdict};
+use ticketing::blocking::{Kept, Leadership, Placement, Ticket, TicketBroker, Tickets, Verdict, Watch};
 
 use crate::runner::{
-    self, Grants, Reply, acquire_options, builder, key, keys, min_hold, of, run_all_cases, seconds, text,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
+    of, run_all_cases, seconds, text,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,7 +46,10 @@ impl Held {
 #[derive(Default)]
 struct Session {
     brokers: HashMap<String, TicketBroker>,
+    placements: HashMap<u64, Placement>,
     tickets: Shared<Arc<Held>>,
+    leaderships: Shared<Leadership>,
+    watches: HashMap<u64, Arc<Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
     errors: Shared<(TicketBroker, Arc<TicketError>)>,
@@ -63,8 +67,15 @@ impl runner::Session for Session {
             }
             "acquire" | "try_acquire" | "acquire_all" => self.acquire(call, reply),
             "adopt" => self.adopt(call, reply),
-            // A caller that is blocked in an acquire can neither cancel it nor query its queue position.
-            "cancel" | "place" => reply.inexpressible(),
+            "campaign" | "status" | "leader" | "watch" | "next" => self.election(call, reply),
+            // A blocked caller cannot cancel its call.
+            "cancel" => reply.inexpressible(),
+            "place" | "set_limit" => {
+                let (placement, limit) = (self.placements[&of(call)].clone(), new_limit(call));
+                thread::spawn(move || {
+                    reply.place(limit.map_or_else(|| placement.place(), |it| placement.set_limit(it)))
+                });
+            }
             "release" => {
                 let held = self.take(call);
                 thread::spawn(move || {
@@ -74,6 +85,9 @@ impl runner::Session for Session {
                     };
                     reply.outcome("released", outcome);
                 });
+            }
+            "exit" if let Some(leadership) = self.leaderships.lock().unwrap().remove(&of(call)) => {
+                thread::spawn(move || reply.outcome("released", leadership.resign()));
             }
             "exit" => {
                 let held = self.take(call);
@@ -96,8 +110,8 @@ impl runner::Session for Session {
                 reply.done();
             }
             "detach" => match self.tickets.lock().unwrap().remove(&of(call)).and_then(Arc::into_inner) {
-                Some(Held::One(ticket)) => reply.detached(Grants::One(ticket.detach())),
-                Some(Held::All(tickets)) => reply.detached(Grants::All(tickets.detach())),
+                Some(Held::One(ticket)) => reply.detached(Grants::One(ticket.detach_extended())),
+                Some(Held::All(tickets)) => reply.detached(Grants::All(tickets.detach_extended())),
                 // The cleanup of a failed case can overlap with a renewal. A panic would hide that failure.
                 None => reply.inexpressible(),
             },
@@ -159,16 +173,26 @@ impl runner::Session for Session {
 }
 
 impl Session {
-    fn acquire(&self, call: &Value, reply: Reply) {
+    fn acquire(&mut self, call: &Value, reply: Reply) {
         let broker = self.broker(call);
-        let Some(options) = acquire_options(call) else { return reply.inexpressible() };
+        let (Some(options), Some(sharing)) = (acquire_options(call), Sharing::of(call)) else {
+            return reply.inexpressible();
+        };
+        let request = key(call).map(|key| broker.request(&key, options)).map(|request| match sharing {
+            Sharing::Default => request,
+            Sharing::Shared => request.shared(),
+            Sharing::Limit(limit) => request.limit(limit),
+        });
+        self.placements.extend(request.as_ref().map(|request| (reply.id, request.placement())));
         let (call, kept) = (call.clone(), Arc::clone(&self.kept));
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
         thread::spawn(move || {
-            let outcome = match (text(&call, "call"), key(&call)) {
+            let outcome = match (text(&call, "call"), request) {
                 ("acquire_all", _) => broker.acquire_all_with(keys(&call), options).map(Held::All),
-                ("try_acquire", Some(key)) => broker.try_acquire(&key, options.lease).map(Held::One),
-                (_, Some(key)) => broker.acquire_with(&key, options).map(Held::One),
+                ("try_acquire", Some(_)) if sharing == Sharing::Default => {
+                    broker.try_acquire(text(&call, "key"), options.lease).map(Held::One)
+                }
+                (_, Some(request)) => request.wait().map(Held::One),
                 (_, None) => return reply.inexpressible(),
             };
             match outcome.and_then(|held| Ok((held.start(&call)?, held))) {
@@ -183,6 +207,35 @@ impl Session {
                 }
             }
         });
+    }
+
+    fn election(&mut self, call: &Value, reply: Reply) {
+        if call["call"] == "next" {
+            let watch = Arc::clone(&self.watches[&of(call)]);
+            return drop(thread::spawn(move || reply.leader(watch.lock().unwrap().next().unwrap())));
+        }
+        let (broker, key) = (self.broker(call), key(call).unwrap());
+        match text(call, "call") {
+            "status" => drop(thread::spawn(move || reply.status(broker.status(&key)))),
+            "leader" => drop(thread::spawn(move || reply.leader(broker.leader(&key)))),
+            "watch" => {
+                self.watches.insert(reply.id, Arc::new(broker.watch(&key).into()));
+                reply.done();
+            }
+            _ => {
+                let (value, options) = (text(call, "value").to_owned(), campaign_options(call));
+                let (leaderships, kept) = (Arc::clone(&self.leaderships), Arc::clone(&self.kept));
+                thread::spawn(move || match broker.campaign_with(&key, &value, options) {
+                    Ok(leadership) => {
+                        let (token, lock) = (leadership.token(), leadership.to_grant());
+                        kept.lock().unwrap().insert(reply.id, leadership.monitor());
+                        leaderships.lock().unwrap().insert(reply.id, leadership);
+                        reply.elected(token, &lock);
+                    }
+                    Err(error) => reply.error(&error),
+                });
+            }
+        }
     }
 
     fn adopt(&self, call: &Value, reply: Reply) {
@@ -215,7 +268,8 @@ fn store(held: Held, tickets: &Mutex<HashMap<u64, Arc<Held>>>, reply: &Reply) {
     let mut tickets = tickets.lock().unwrap();
     match &**tickets.entry(reply.id).insert_entry(Arc::new(held)).get() {
         Held::One(ticket) => {
-            reply.ticket(ticket.token(), ticket.owner(), ticket.domain(), ticket.remaining());
+            let fencing = (ticket.token(), ticket.generation(), ticket.slot());
+            reply.ticket(fencing, ticket.owner(), ticket.domain(), ticket.remaining());
         }
         Held::All(tickets) => reply.tickets(tickets.tokens(), tickets.domain(), tickets.remaining()),
     }

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
-use ticketing::{AcquireOptions, ConnectionStatus, Domain, Grant, LossReason, TicketError, TlsOptions};
+use ticketing::{
+    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, ExtendedGrant, KeyStatus, Leader, LossReason,
+    Place, TicketError, TlsOptions,
+};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::{Semaphore, mpsc};
@@ -145,6 +148,39 @@ pub(crate) fn acquire_options(call: &Value) -> Option<AcquireOptions> {
     Some(AcquireOptions { wait, lease, min_remaining })
 }
 
+/// How many holders an acquire tolerates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    Default,
+    Shared,
+    Limit(u16),
+}
+
+impl Sharing {
+    /// `None` if Rust's API cannot express it: a limit is a `u16` that replaces `shared`, and a multi-lock
+    /// acquire has neither.
+    pub(crate) fn of(call: &Value) -> Option<Self> {
+        match (call["shared"] == true, call["limit"].as_i64()) {
+            (false, None) => Some(Self::Default),
+            _ if call["call"] == "acquire_all" => None,
+            (false, Some(limit)) => limit.try_into().ok().map(Self::Limit),
+            (true, None) => Some(Self::Shared),
+            (true, Some(_)) => None,
+        }
+    }
+}
+
+/// The argument of a `set_limit` call. `None` for a `place` call.
+pub(crate) fn new_limit(call: &Value) -> Option<u16> {
+    call["limit"].as_u64().map(|limit| limit.try_into().unwrap())
+}
+
+pub(crate) fn campaign_options(call: &Value) -> CampaignOptions {
+    let given = |name| call.get(name).map(|_| seconds(call, name).unwrap());
+    let options = given("wait").into_iter().fold(CampaignOptions::default(), CampaignOptions::with_wait);
+    given("lease").into_iter().fold(options, CampaignOptions::with_lease)
+}
+
 /// The minimum hold of an acquire, if it has one.
 pub(crate) fn min_hold(call: &Value) -> Option<Duration> {
     seconds(call, "hold_at_least").filter(|duration| !duration.is_zero())
@@ -152,8 +188,8 @@ pub(crate) fn min_hold(call: &Value) -> Option<Duration> {
 
 /// The grant of a ticket, or the grants of a set.
 pub(crate) enum Grants {
-    One(Grant),
-    All(Vec<Grant>),
+    One(ExtendedGrant),
+    All(Vec<ExtendedGrant>),
 }
 
 impl Grants {
@@ -161,9 +197,9 @@ impl Grants {
     pub(crate) fn of(call: &Value) -> Result<Self, TicketError> {
         let json = text(call, "grant");
         if json.trim_start().starts_with('[') {
-            Grant::list_from_json(json).map(Self::All)
+            ExtendedGrant::list_from_json(json).map(Self::All)
         } else {
-            Grant::from_json(json).map(Self::One)
+            ExtendedGrant::from_json(json).map(Self::One)
         }
     }
 }
@@ -263,9 +299,17 @@ impl Reply {
         }
     }
 
-    pub(crate) fn ticket(&self, token: u64, owner: u64, domain: Option<Domain>, remaining: Duration) {
+    pub(crate) fn ticket(
+        &self,
+        (token, generation, slot): (u64, u64, u16),
+        owner: u64,
+        domain: Option<Domain>,
+        remaining: Duration,
+    ) {
         let fields = json!({
             "token": token.to_string(),
+            "generation": generation.to_string(),
+            "slot": slot,
             "owner": owner.to_string(),
             "domain": domain.map(|domain| domain.to_string()),
             "remaining_ms": remaining.as_secs_f64() * 1000.0,
@@ -287,11 +331,47 @@ impl Reply {
         self.send("tickets", fields);
     }
 
+    /// Reports a won election, given its token and its lock.
+    pub(crate) fn elected(&self, token: u64, lock: &ExtendedGrant) {
+        let grant = &lock.grant;
+        self.ticket((token, lock.generation(), lock.slot()), grant.owner, grant.domain, grant.remaining);
+    }
+
+    pub(crate) fn place(&self, outcome: Result<Place, TicketError>) {
+        match outcome {
+            Ok(Place { place, waiters }) => self.send("place", json!({ "place": place, "waiters": waiters })),
+            Err(error) => self.error(&error),
+        }
+    }
+
+    pub(crate) fn status(&self, outcome: Result<KeyStatus, TicketError>) {
+        match outcome {
+            Ok(KeyStatus { leader, holders, waiters, .. }) => {
+                let (token, value) = leader.map(|leader| (leader.token.to_string(), leader.value)).unzip();
+                self.send(
+                    "status",
+                    json!({ "token": token, "value": value, "holders": holders, "waiters": waiters }),
+                );
+            }
+            Err(error) => self.error(&error),
+        }
+    }
+
+    pub(crate) fn leader(&self, outcome: Result<Option<Leader>, TicketError>) {
+        match outcome {
+            Ok(leader) => {
+                let (token, value) = leader.map(|leader| (leader.token.to_string(), leader.value)).unzip();
+                self.send("leader", json!({ "token": token, "value": value }));
+            }
+            Err(error) => self.error(&error),
+        }
+    }
+
     pub(crate) fn detached(&self, grants: Grants) {
         let json = match grants {
             Grants::One(grant) => grant.to_json(),
             Grants::All(grants) => {
-                format!("[{}]", grants.iter().map(Grant::to_json).collect::<Vec<_>>().join(","))
+                format!("[{}]", grants.iter().map(ExtendedGrant::to_json).collect::<Vec<_>>().join(","))
             }
         };
         self.send("done", json!({ "json": json }));

@@ -202,7 +202,7 @@ fn grant() -> Value {
 
 fn ticket() -> Value {
     json!({
-        "kind": "ticket", "token": "7", "owner": "1", "remaining_ms": 29000.5,
+        "kind": "ticket", "token": "7", "generation": "7", "slot": 0, "owner": "1", "remaining_ms": 29000.5,
         "domain": "000102030405060708090a0b0c0d0e0f"
     })
 }
@@ -241,6 +241,8 @@ fn correct_client_passes() {
 fn wrong_outcomes_are_detected() {
     for (field, value, why) in [
         ("token", json!("8"), "token: expected Some(\"7\")"),
+        ("generation", json!(null), "generation"),
+        ("slot", json!(1), "slot"),
         ("owner", json!("2"), "owner"),
         ("domain", json!(null), "domain"),
         ("kind", json!("timeout"), "kind: expected Ticket, got Timeout"),
@@ -303,6 +305,13 @@ fn wrong_loss_reasons_and_keys_are_detected() {
             );
         }
     }
+}
+
+#[test]
+fn the_absence_of_a_leader_is_checked() {
+    let none = json!({ "kind": "leader" });
+    check_outcome(&none, none.clone(), "");
+    check_outcome(&none, json!({ "kind": "leader", "token": "0", "value": "" }), "leader: expected");
 }
 
 #[test]
