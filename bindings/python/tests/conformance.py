@@ -144,9 +144,9 @@ class Session:
                     await task_exit.wait()
                 except asyncio.CancelledError:
                     # A loss cancels a leader's task, but the scenario decides when the block ends.
-                    if not ticket.is_lost():
-                        raise
-                    await task_exit.wait()
+                    if ticket.is_lost():
+                        await task_exit.wait()
+                    raise
 
         def in_thread() -> None:
             with lock as ticket:
@@ -308,8 +308,7 @@ class Session:
 
 def is_block(call: Line) -> bool:
     # Of the multi-key methods, only `lock` has `shared` and `limit`, which it rejects.
-    is_shared_set = call["call"] == "acquire_all" and bool(share_options(call))
-    return call.get("block") is True or call["call"] == "campaign" or is_shared_set
+    return bool(call.get("block") or call["call"] == "acquire_all" and share_options(call))
 
 
 def leader_fields(leader: ticketing.Leader | None) -> Line:

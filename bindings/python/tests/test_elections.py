@@ -33,7 +33,9 @@ async def test_cancelled_candidate_withdraws_and_exit_resigns(
 
 
 @pytest.mark.parametrize("kind", ["campaign", "share"])
-async def test_revocation_cancels_the_block(broker: ticketing.TicketBroker, server: Server, key: str, kind: str) -> None:
+async def test_revocation_cancels_the_block(
+    broker: ticketing.TicketBroker, server: Server, key: str, kind: str
+) -> None:
     # The first renewal is later than `TIMEOUT`, so only the notice can report the loss.
     block: ticketing.Campaign | ticketing.Lock
     if kind == "campaign":

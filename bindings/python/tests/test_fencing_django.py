@@ -65,11 +65,10 @@ SCRIPT = """
             guard([held(8, "b"), held(9, "a")])
     except fencing.StaleToken as error:
         print(error.key, error.seen)
-    permit = lambda token, slot: Grant.from_dict(held(token, "c").to_dict() | {"generation": 5, "slot": slot, "limit": 2})
     try:
         for token, slot in ((7, 0), (6, 1), (5, 0)):
             with transaction.atomic():
-                guard(permit(token, slot))
+                guard(Grant.from_dict(held(token, "c").to_dict() | {"generation": 5, "slot": slot, "limit": 2}))
     except fencing.StaleToken as error:
         print(error.key, error.token, error.seen)
     connection.close()

@@ -67,7 +67,7 @@ class Redis:
 def test_redis_script() -> None:
     (script,) = blocks("docs/fencing.md", "lua")
     redis = Redis()
-    redis.command("FLUSHALL")
+    redis.command("DEL", "{seat:12}fence", "{seat:12}")
 
     def write(token: int, value: str, domain: str = DOMAIN) -> object:
         return redis.command("EVAL", script, "2", "{seat:12}fence", "{seat:12}", domain, f"{token:020}", value)
@@ -89,7 +89,8 @@ def test_redis_script_fences_readers_by_generation(broker: ticketing.TicketBroke
     redis.command("DEL", "{catalog}fence")
 
     def write(ticket: ticketing.Ticket) -> object:
-        return redis.command("EVAL", script, "2", "{catalog}fence", "{catalog}", DOMAIN, f"{ticket.generation:020}", "x")
+        generation = f"{ticket.generation:020}"
+        return redis.command("EVAL", script, "2", "{catalog}fence", "{catalog}", DOMAIN, generation, "x")
 
     with broker.lock("catalog", shared=True) as first, broker.lock("catalog", shared=True) as second:
         assert write(second) == write(first) == ["written"]
