@@ -43,7 +43,8 @@ const { FencingError } = errors;
  * Call the guard first, then write and commit in the same transaction. The comparison with the highest token seen, the
  * update of that token and the write are then atomic. See docs/fencing.md for the rule and its rationale.
  *
- * Every key of a multi-lock or a list is fenced, in key order.
+ * Every key of a multi-lock or a list is fenced, in key order. A shared lock is fenced by its generation, and a
+ * semaphore's permit also by its slot.
  *
  * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or

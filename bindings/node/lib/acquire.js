@@ -15,8 +15,7 @@
  * @import { Failure } from './native.js'
  */
 
-const { setMaxListeners } = require('node:events');
-
+const { Call } = require('./call.js');
 const { TicketInvalidInput, fail } = require('./errors.js');
 const input = require('./input.js');
 const { Ticket } = require('./ticket.js');
@@ -35,7 +34,7 @@ class Acquiring extends Promise {
    * `validate` throws if the arguments are invalid.
    *
    * @internal
-   * @param {Call} call
+   * @param {AcquireCall} call
    * @param {() => AcquireParams} validate
    */
   constructor(call, validate) {
@@ -76,7 +75,7 @@ class Acquire extends Acquiring {
    * @param {() => AcquireParams} validate
    */
   constructor(bridge, validate) {
-    const call = new Call(bridge);
+    const call = new AcquireCall(bridge);
     super(call, validate);
     this.#call = call;
   }
@@ -87,6 +86,18 @@ class Acquire extends Acquiring {
    */
   place() {
     return this.#call.place();
+  }
+
+  /**
+   * Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position, and resolves to that
+   * position. An increase takes effect once the holders with a lower limit have left. Has no effect on a grant.
+   *
+   * Rejects like `place`, or with `TicketInvalidInput` for an invalid limit or an exclusive acquire.
+   *
+   * @param {number} limit
+   */
+  async setLimit(limit) {
+    return this.#call.place(input.integer('limit', limit));
   }
 }
 
@@ -102,7 +113,7 @@ class AcquireAll extends Acquiring {
    * @param {() => AcquireParams} validate
    */
   constructor(bridge, validate) {
-    super(new Call(bridge), validate);
+    super(new AcquireCall(bridge), validate);
   }
 }
 
@@ -111,71 +122,24 @@ class AcquireAll extends Acquiring {
 for (const { prototype } of [Acquire, AcquireAll]) Object.defineProperty(prototype, 'constructor', { value: Promise });
 
 // The internal state of an acquire.
-class Call {
+class AcquireCall extends Call {
   /** @param {Bridge} bridge */
   constructor(bridge) {
-    this.bridge = bridge;
-    // These settle the acquire's promise.
-    /** @type {any} */
-    this.resolve = undefined;
-    /** @type {any} */
-    this.reject = undefined;
-    this.settled = false;
+    super(bridge);
     /** @type {any} */
     this.keys = undefined;
     this.throwOnReleaseError = false;
-    /** @type {any} */
-    this.signal = undefined;
-    /** @type {number | undefined} */
-    this.number = undefined;
   }
 
   /** @param {AcquireParams} params */
   start(params) {
-    const { keys, signal, throwOnReleaseError } = params;
-    if (signal?.aborted) throw signal.reason;
-    this.keys = keys;
-    this.throwOnReleaseError = throwOnReleaseError;
-    // Subscribe before submitting, because subscribing can throw.
-    if (signal !== undefined) {
-      this.signal = signal;
-      // One signal can be shared by all acquires, and Node.js warns of a leak at the eleventh listener.
-      if (signal instanceof AbortSignal) setMaxListeners(Infinity, signal);
-      signal.addEventListener('abort', this, { once: true });
-      // A custom signal may have called the listener synchronously.
-      if (this.settled) return;
-    }
-    this.number = this.bridge.acquire(this, params);
-  }
-
-  /** @param {unknown} error */
-  fail(error) {
-    this.markSettled();
-    this.reject(error);
-  }
-
-  // The signal's `abort` listener.
-  handleEvent() {
-    this.cancel(this.signal.reason);
-  }
-
-  /** @param {unknown} reason */
-  cancel(reason) {
-    if (this.settled) return;
-    this.fail(reason);
-    if (this.number !== undefined) this.bridge.cancel(this.number);
-  }
-
-  /** @type {(failure?: Failure, handle?: any) => void} */
-  end(failure, handle) {
-    // The core releases the grant of a cancelled acquire.
-    if (this.settled) return;
-    this.markSettled();
-    this.resolve(failure ? this.rejectWith(failure) : this.ticket(handle));
+    this.keys = params.keys;
+    this.throwOnReleaseError = params.throwOnReleaseError;
+    if (this.subscribe(params.signal)) this.number = this.bridge.acquire(this, params);
   }
 
   /** @type {(handle: any) => any} */
-  ticket(handle) {
+  convert(handle) {
     const { bridge, keys, throwOnReleaseError } = this;
     if (typeof keys === 'string') return new Ticket(bridge, keys, handle, throwOnReleaseError);
     return new Tickets(bridge, handle, throwOnReleaseError);
@@ -187,23 +151,18 @@ class Call {
       const secs = input.seconds('timeout', timeout);
       return this.bridge.call(
         (core, number) => core.verify(number, unresolved, secs),
-        (handle) => (handle ? this.ticket(handle) : null),
+        (handle) => (handle ? this.convert(handle) : null),
         (nextFailure) => this.rejectWith(nextFailure),
       );
     });
   }
 
-  markSettled() {
-    this.settled = true;
-    this.signal?.removeEventListener('abort', this);
-  }
-
-  /** @returns {Promise<Place>} */
-  async place() {
+  /** @type {(limit?: number) => Promise<Place>} With `limit`, first changes that of the acquire. */
+  async place(limit) {
     if (this.number === undefined) throw new TicketInvalidInput('no queue position: the acquire was never started');
     // Once the acquire has settled, another call may reuse its number.
     const pending = this.settled ? undefined : this.number;
-    return this.bridge.call((core, number) => core.position(number, this.keys, pending), ([place, waiters]) => ({ place, waiters }));
+    return this.bridge.call((core, number) => core.position(number, this.keys, pending, limit), ([place, waiters]) => ({ place, waiters }));
   }
 }
 

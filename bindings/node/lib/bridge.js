@@ -28,7 +28,7 @@ const nextMicrotask = Promise.resolve();
 const MAX_BATCH = 32;
 
 // The encoding is defined in src/submissions.rs.
-const RECORD_LENGTH = 7;
+const RECORD_LENGTH = 9;
 const [ACQUIRE, RELEASE, EXIT, CANCEL] = [0, 1, 2, 3];
 
 class Bridge {
@@ -68,16 +68,16 @@ class Bridge {
   }
 
   /** @type {(caller: Caller, params: AcquireParams) => number} Starts an acquire, and returns its number. */
-  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast }) {
+  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast, limit, shared }) {
     if (typeof keys !== 'string') {
-      return this.#start(caller, (core, number) => core.acquireAll(number, keys, [wait, lease, minRemaining, holdAtLeast]));
+      return this.start(caller, (core, number) => core.acquireAll(number, keys, [wait, lease, minRemaining, holdAtLeast, limit, shared]));
     }
     this.#checkOpen();
     // Done first: if the concatenated keys are too long, this throws before anything has started.
     this.#keys += keys;
     const number = this.#allocate();
     this.#register(number, caller);
-    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast);
+    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast, limit, shared);
     return number;
   }
 
@@ -94,7 +94,18 @@ class Bridge {
    * @type {<T = void>(start: (core: Core, number: number) => void, convert?: (value: any) => T, reject?: Reject) => Promise<T>}
    */
   call(start, convert, reject) {
-    return new Promise((resolve) => this.#start(promiseCaller(resolve, convert, reject), start));
+    return new Promise((resolve) => this.start(promiseCaller(resolve, convert, reject), start));
+  }
+
+  /** @type {(caller: Caller, start: (core: Core, number: number) => void) => number} Like `call`, but returns the number. */
+  start(caller, start) {
+    this.#checkOpen();
+    // Preserve the order of submission.
+    this.#flush();
+    const number = this.#allocate();
+    start(this.core, number);
+    this.#register(number, caller);
+    return number;
   }
 
   /** Closes the client, including its handles and thread. Only memory is left to the garbage collector. */
@@ -227,17 +238,6 @@ class Bridge {
     }
   }
 
-  /** @type {(caller: Caller, start: (core: Core, number: number) => void) => number} */
-  #start(caller, start) {
-    this.#checkOpen();
-    // Preserve the order of submission.
-    this.#flush();
-    const number = this.#allocate();
-    start(this.core, number);
-    this.#register(number, caller);
-    return number;
-  }
-
   #checkOpen() {
     if (this.#isClosed) throw new TicketClosed('client is closed');
   }
@@ -254,7 +254,7 @@ class Bridge {
   }
 
   /** @type {(operation: number, number: number, ...acquireArgs: number[]) => void} */
-  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0) {
+  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0, limit = 0, shared = 0) {
     const [records, at] = [this.#records, this.#recordCount * RECORD_LENGTH];
     records[at] = operation;
     records[at + 1] = number;
@@ -263,6 +263,8 @@ class Bridge {
     records[at + 4] = lease;
     records[at + 5] = minRemaining;
     records[at + 6] = holdAtLeast;
+    records[at + 7] = limit;
+    records[at + 8] = shared;
     this.#recordCount += 1;
     if (this.#recordCount === MAX_BATCH) this.#flush();
     else if (!this.#isFlushScheduled) this.#scheduleFlush();

@@ -8,6 +8,10 @@
  *   Default: 30.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
  *   exceed the slowest run of the critical section. Default: 60.
+ * @property {boolean | undefined} [shared] Acquires a read lock, which excludes only exclusive holders. Not for multiple
+ *   locks, and not together with `limit`.
+ * @property {number | undefined} [limit] Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
+ *   for multiple locks. Default: 1, an exclusive lock.
  * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
  *   with less is released. Default: no minimum.
  * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant (at most 250), even if
@@ -49,6 +53,7 @@
 
 /**
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
+ * @import { CampaignOptions, WatchOptions } from './election.js'
  * @import { BrokerOptions, ConnectOptions } from './input.js'
  */
 
@@ -56,6 +61,8 @@ const { types } = require('node:util');
 
 const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
+const { Call } = require('./call.js');
+const { elect, observe, watch } = require('./election.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
 const native = require('./native.js');
@@ -70,7 +77,7 @@ const UNCLONEABLE = Symbol(
 
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
-const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal'];
+const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit'];
 
 /**
  * The client. It acquires and releases locks, and manages its own connections.
@@ -130,6 +137,7 @@ class TicketBroker {
    * - `TicketInsufficientLease`: the grant arrived with too little lease time left, and was released
    * - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
    * - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain`: every connection fails for that reason
+   * - `TicketUnsupported`: the servers do not support `shared`, `limit` or a `wait` above 255 s
    * - the signal's reason, if the signal was aborted
    * - `TypeError`: an argument has the wrong type
    *
@@ -275,12 +283,90 @@ class TicketBroker {
    */
   async withLock(key, options, section) {
     const [given, critical] = section === undefined ? [undefined, options] : [options, section];
-    if (typeof critical !== 'function') throw input.typeError('fn', 'a function', critical);
-    if (types.isGeneratorFunction(critical)) throw new TypeError('fn is a generator function: its body would run after the release');
+    checkCallback(critical);
     const [acquireOptions, upTo] = splitKeep(given);
     const isMultiLock = typeof key === 'object' && key !== null;
     const acquire = isMultiLock ? this.acquireAll(key, acquireOptions) : this.acquire(key, acquireOptions);
     return Holding.hold(await acquire, critical, upTo);
+  }
+
+  /**
+   * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
+   * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
+   * together with `name`.
+   *
+   * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; call
+   * `campaign` again to rejoin. Fence the leader's writes with the ticket.
+   *
+   * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
+   *
+   * @template T
+   * @overload
+   * @param {string} name
+   * @param {string} value
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * Campaigns with `options`.
+   *
+   * @template T
+   * @overload
+   * @param {string} name
+   * @param {string} value
+   * @param {CampaignOptions | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * @param {string} name
+   * @param {string} value
+   * @param {any} options
+   * @param {any} [section]
+   */
+  async campaign(name, value, options, section) {
+    const [given, lead] = section === undefined ? [undefined, options] : [options, section];
+    checkCallback(lead);
+    return Holding.hold(await elect(this.#bridge, input.text('name', name), input.text('value', value), given), lead);
+  }
+
+  /**
+   * Returns the leader and the number of holders and waiters of any key. The read is linearizable.
+   *
+   * Rejects with `TicketNotConnected` if no response arrives within 5 s, with `TicketBusy` if the server is at a limit,
+   * and with `TicketUnsupported` if it does not support elections.
+   *
+   * @param {string} key
+   */
+  async status(key) {
+    return await observe(new Call(this.#bridge), input.text('key', key));
+  }
+
+  /**
+   * Returns the leader of an election, or `null` if there is none. Rejects like `status`.
+   *
+   * @param {string} name
+   */
+  async leader(name) {
+    return (await this.status(input.text('name', name))).leader;
+  }
+
+  /**
+   * Yields the leader of an election, and then each change. `null` means that there is no leader. A short-lived leader
+   * can be skipped.
+   *
+   * The iteration ends with the errors of `status`, except that it waits through outages after its first result. While
+   * it waits, it keeps the process alive.
+   *
+   * ```js
+   * for await (const leader of broker.watch('scheduler')) console.log(leader?.value);
+   * ```
+   *
+   * @param {string} name
+   * @param {WatchOptions} [options]
+   */
+  watch(name, options) {
+    return watch(this.#bridge, name, options);
   }
 
   /**
@@ -468,16 +554,24 @@ function acquireParams(keys, wait, lease) {
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
   const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
-  const { throwOnReleaseError = false, signal } = options;
+  const { limit, shared, throwOnReleaseError = false, signal } = options;
   return {
     keys,
     wait: input.seconds('wait', waitSecs),
     lease: input.seconds('lease', leaseSecs),
     minRemaining: input.seconds('minRemaining', minRemaining),
     holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
+    limit: limit === undefined ? 1 : input.integer('limit', limit),
+    shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
     throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
     signal: input.signal(signal),
   };
+}
+
+/** @param {unknown} fn */
+function checkCallback(fn) {
+  if (typeof fn !== 'function') throw input.typeError('fn', 'a function', fn);
+  if (types.isGeneratorFunction(fn)) throw new TypeError('fn is a generator function: its body would run after the release');
 }
 
 /**

@@ -9,11 +9,15 @@
  * @property {string} owner
  * @property {string | null} domain
  * @property {number} remaining
+ * @property {string} [generation] Only for a shared lock, like `slot` and `limit`.
+ * @property {number} [slot]
+ * @property {number} [limit]
  */
 
-/** @type {(lock: { key: string, token: bigint, owner: bigint, domain: string | null }, remaining: number) => LockJson} */
-function json({ key, token, owner, domain }, remaining) {
-  return { key, token: token.toString(), owner: owner.toString(), domain, remaining };
+/** @type {(lock: Omit<Grant, 'remaining' | 'toJSON'>, remaining: number) => LockJson} */
+function json({ key, token, owner, domain, generation, slot, limit }, remaining) {
+  const fields = { key, token: token.toString(), owner: owner.toString(), domain, remaining };
+  return limit === 1 ? fields : { ...fields, generation: generation.toString(), slot, limit };
 }
 
 /** A held lock as plain data. Pass it, or its JSON form, to `TicketBroker.adopt` in any process or language. */
@@ -22,8 +26,9 @@ class Grant {
    * @internal
    * @param {{ key: string, token: bigint, owner: bigint, domain: string | null }} lock
    * @param {number} remaining
+   * @param {import('./native.js').LockShare | null} [share]
    */
-  constructor({ key, token, owner, domain }, remaining) {
+  constructor({ key, token, owner, domain }, remaining, share) {
     /** @readonly */
     this.key = key;
     /** @readonly */
@@ -38,6 +43,23 @@ class Grant {
      * @readonly
      */
     this.remaining = remaining;
+    // Own properties shadow the getters below, and survive spreading and `postMessage`.
+    if (share) Object.defineProperties(this, Object.getOwnPropertyDescriptors(share));
+  }
+
+  /** See `Ticket.generation`. */
+  get generation() {
+    return this.token;
+  }
+
+  /** See `Ticket.slot`. */
+  get slot() {
+    return 0;
+  }
+
+  /** See `Ticket.limit`. */
+  get limit() {
+    return 1;
   }
 
   /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */

@@ -24,7 +24,14 @@ class Handle {
   }
 
   get domain() {
-    return (this.identity >> 128n).toString(16).slice(1) || null;
+    return BigInt.asUintN(129, this.identity >> 128n).toString(16).slice(1) || null;
+  }
+
+  /** `undefined` for an exclusive lock. */
+  get share() {
+    const bits = this.identity >> 320n;
+    if (bits === 0n) return undefined;
+    return { generation: BigInt.asUintN(64, bits), slot: Number(BigInt.asUintN(16, bits >> 64n)), limit: Number(bits >> 80n) };
   }
 
   /** The name of the lock or lock set in messages. */

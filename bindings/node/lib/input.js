@@ -99,6 +99,13 @@ function seconds(name, value) {
   return value;
 }
 
+/** @type {(name: string, value: unknown) => number} */
+function integer(name, value) {
+  if (typeof value !== 'number') throw typeError(name, 'a number', value);
+  if (!Number.isSafeInteger(value)) throw new TicketInvalidInput(`${name} must be a safe integer, not ${value}`);
+  return value;
+}
+
 /** @type {(name: string, value: unknown) => bigint} */
 function u64(name, value) {
   if (typeof value !== 'bigint') throw typeError(name, 'a bigint', value);
@@ -184,4 +191,4 @@ function signal(value) {
   return value;
 }
 
-module.exports = { bytes, flag, grantJson, keys, options, seconds, settings, signal, text, typeError, u64 };
+module.exports = { bytes, flag, grantJson, integer, keys, options, seconds, settings, signal, text, typeError, u64 };

@@ -16,10 +16,12 @@
  * @typedef {object} Core
  * @property {(records: Float64Array, count: number, keys: string) => void} submitBatch
  * @property {() => Int32Array} drain
- * @property {(number: number) => bigint | number[] | Failure | undefined} claim
+ * @property {(number: number) => bigint | unknown[] | Failure | undefined} claim
  * @property {(number: number, keys: readonly string[], args: number[]) => void} acquireAll
+ * @property {(number: number, name: string, value: string, wait?: number, lease?: number) => void} campaign
+ * @property {(number: number, key: string, seen?: bigint) => void} status
  * @property {(number: number, json: string, lease: number) => void} adopt
- * @property {(number: number, key: string, acquire: number | undefined) => void} position
+ * @property {(number: number, key: string, acquire: number | undefined, limit?: number) => void} position
  * @property {(number: number, key: string, token: bigint) => void} releaseToken
  * @property {(number: number, unresolved: object, timeout: number) => void} verify
  * @property {(number: number, timeout: number) => void} waitReady
@@ -31,11 +33,16 @@
  * @property {(ticket: number) => Failure | null} enter
  * @property {(ticket: number) => void} enterIfHeld
  * @property {(ticket: number) => number} remaining
- * @property {(ticket: number) => [key: string, token: bigint, owner: bigint][]} locks
+ * @property {(ticket: number) => [key: string, token: bigint, owner: bigint, share: LockShare | null][]} locks
  * @property {(ticket: number) => number[]} detach
  * @property {(ticket: number) => void} discard
  * @property {() => Connection[]} connections
  * @property {(alive: boolean) => void} keepAlive
+ *
+ * @typedef {object} LockShare
+ * @property {bigint} generation
+ * @property {number} slot
+ * @property {number} limit
  *
  * @typedef {object} Connection
  * @property {string} address

@@ -38,6 +38,24 @@ class Ticket extends Holding {
     return this.#handle.token;
   }
 
+  /**
+   * The value that fences a shared lock against exclusive holders: the token of the grant that started the current
+   * uninterrupted run of shares. For an exclusive lock, it is the token.
+   */
+  get generation() {
+    return this.#handle.share?.generation ?? this.token;
+  }
+
+  /** A number below `limit` that no concurrent holder has. 0 for an exclusive lock. */
+  get slot() {
+    return this.#handle.share?.slot ?? 0;
+  }
+
+  /** The maximum number of holders that the acquire tolerated: 1 for an exclusive lock, and 65535 with `shared`. */
+  get limit() {
+    return this.#handle.share?.limit ?? 1;
+  }
+
   /** The owner ID that identifies the acquire to the server. */
   get owner() {
     return this.#handle.owner;
@@ -49,7 +67,7 @@ class Ticket extends Holding {
    */
   detach() {
     const [remaining = 0] = Holding.detach(this);
-    return new Grant(this, remaining);
+    return new Grant(this, remaining, this.#handle.share);
   }
 
   /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
@@ -65,7 +83,7 @@ class Ticket extends Holding {
    */
   [inspect](_depth, options, inspectValue) {
     const { key, token, owner, domain } = this;
-    return `Ticket ${inspectValue({ key, token, owner, domain, remaining: this.remaining() }, options)}`;
+    return `Ticket ${inspectValue({ key, token, owner, domain, remaining: this.remaining(), ...this.#handle.share }, options)}`;
   }
 }
 

@@ -44,6 +44,16 @@ class Tickets extends Holding {
   }
 
   /**
+   * Returns each lock with its share, which an adopted set can have.
+   *
+   * @internal
+   * @param {Tickets} tickets
+   */
+  static claims(tickets) {
+    return tickets.#locks.map(([key, token, , share]) => ({ key, token, domain: tickets.domain, ...share }));
+  }
+
+  /**
    * The fencing token for each key, in acquisition order, which is the byte order of the keys.
    *
    * @returns {ReadonlyMap<string, bigint>}
@@ -59,7 +69,7 @@ class Tickets extends Holding {
   detach() {
     const { domain } = this;
     const remaining = Holding.detach(this);
-    return this.#locks.map(([key, token, owner], index) => new Grant({ key, token, owner, domain }, remaining[index] ?? 0));
+    return this.#locks.map(([key, token, owner, share], index) => new Grant({ key, token, owner, domain }, remaining[index] ?? 0, share));
   }
 
   /**

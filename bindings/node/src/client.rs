@@ -1,11 +1,11 @@
 //! The client, as exposed to JavaScript.
 
 use napi::bindgen_prelude::{
-    BigInt, Either, Either4, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
+    BigInt, Either, Either5, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
 };
 use napi_derive::napi;
-use ticketing::bridge::{AcquireArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
-use ticketing::{ConnectionStatus, Domain, Place};
+use ticketing::bridge::{CampaignArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
+use ticketing::{ConnectionStatus, Domain, Place, Share};
 
 use crate::failure::Failure;
 use crate::settings::Settings;
@@ -25,6 +25,9 @@ pub struct Core {
     queue: Queue,
     waker: Waker,
 }
+
+/// The number of holders and waiters of a key, and the token (0 if there is none) and value of its leader.
+type Status = (u32, u32, u64, Option<String>);
 
 /// Starts a client, which connects in the background. `deliver` is called when calls have completed.
 #[napi(catch_unwind)]
@@ -65,9 +68,10 @@ impl Core {
         Int32ArraySlice::copy_from(env, numbers.collect::<Vec<_>>())
     }
 
-    /// Takes the result of a completed call: a [ticket](identity), a queue position, a failure, or nothing.
+    /// Takes the result of a completed call: a [ticket](identity), a queue position, a key's status, a
+    /// failure, or nothing.
     #[napi(catch_unwind)]
-    pub fn claim(&mut self, number: u32) -> Either4<BigInt, [u32; 2], Failure, ()> {
+    pub fn claim(&mut self, number: u32) -> Either5<BigInt, [u32; 2], Status, Failure, ()> {
         let result = match self.slots.replace(number, Slot::Empty) {
             Slot::Call(call) => call.claim(),
             Slot::Monitor(monitor) => monitor.loss().map_or(Ok(Output::Done), Err),
@@ -78,19 +82,43 @@ impl Core {
             Ok(Output::Acquired(handle)) => {
                 let identity = identity(&handle);
                 self.slots.replace(number, Slot::Held(handle));
-                Either4::A(identity)
+                Either5::A(identity)
             }
-            Ok(Output::Position(Place { place, waiters })) => Either4::B([place, waiters]),
-            Err(error) => Either4::C(error.into()),
-            Ok(_) => Either4::D(()),
+            Ok(Output::Position(Place { place, waiters })) => Either5::B([place, waiters]),
+            Ok(Output::Status(status)) => {
+                let token = status.leader_token();
+                Either5::C((status.holders, status.waiters, token, status.leader.map(|leader| leader.value)))
+            }
+            Err(error) => Either5::D(error.into()),
+            Ok(_) => Either5::E(()),
         }
     }
 
     /// Acquires a set of locks. `args` are those of an acquire [record](submissions::Record).
     #[napi(catch_unwind)]
-    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, args: (f64, f64, f64, f64)) {
-        let args = AcquireArgs::new(args.0, args.1, args.2, args.3);
-        self.submit(number, |client, _| Ok(client.acquire_all(keys, args)));
+    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, args: (f64, f64, f64, f64, f64, f64)) {
+        self.submit(number, |client, _| Ok(client.acquire_all(keys, submissions::acquire_args(args.into()))));
+    }
+
+    /// Waits to win an election. The result is an auto-renewed ticket.
+    #[napi(catch_unwind)]
+    pub fn campaign(
+        &mut self,
+        number: u32,
+        name: String,
+        value: String,
+        wait: Option<f64>,
+        lease: Option<f64>,
+    ) {
+        let mut args = CampaignArgs::default();
+        (args.wait, args.lease) = (wait, lease.unwrap_or(args.lease));
+        self.submit(number, |client, _| Ok(client.campaign(name, value, args)));
+    }
+
+    /// Reads the [`Status`] of a key. With `seen`, first waits until the leader's token differs from it.
+    #[napi(catch_unwind)]
+    pub fn status(&mut self, number: u32, key: String, seen: Option<BigInt>) {
+        self.submit(number, |client, _| Ok(client.watch(key, seen.map(|seen| seen.get_u64().1))));
     }
 
     /// Adopts the grant, or the list of grants, in `json`.
@@ -99,11 +127,14 @@ impl Core {
         self.submit(number, |client, _| Ok(client.adopt_json(&json, lease)));
     }
 
-    /// Queries the queue position of a pending `acquire`, or else only the number of waiters for `key`.
+    /// Queries the queue position of a pending `acquire`, or else only the number of waiters for `key`. With
+    /// `limit`, first changes the limit of that acquire.
     #[napi(catch_unwind)]
-    pub fn position(&mut self, number: u32, key: String, acquire: Option<u32>) {
+    pub fn position(&mut self, number: u32, key: String, acquire: Option<u32>, limit: Option<i64>) {
         self.submit(number, |client, slots| match acquire.map(|acquire| slots.get(acquire)) {
-            Some(Slot::Call(call)) if !call.is_complete() => Ok(call.position()),
+            Some(Slot::Call(call)) if !call.is_complete() => {
+                Ok(limit.map_or_else(|| call.position(), |limit| call.set_limit(limit)))
+            }
             _ => Ok(client.position(key)),
         });
     }
@@ -208,12 +239,16 @@ impl Core {
         self.slots.handle(ticket).map_or(0.0, Handle::remaining)
     }
 
-    /// Returns the key, fencing token and owner of each lock of a ticket, in key order.
+    /// Returns the key, fencing token, owner and share of each lock of a ticket, in key order.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn locks(&self, ticket: u32) -> Vec<(String, u64, u64)> {
+    pub fn locks(&self, ticket: u32) -> Vec<(String, u64, u64, Option<LockShare>)> {
         let locks = self.slots.handle(ticket).map(Handle::locks).unwrap_or_default();
-        locks.iter().map(|lock| (lock.key.to_string(), lock.token, lock.owner)).collect()
+        let share = |Share { generation, slot, limit, .. }| LockShare { generation, slot, limit };
+        locks
+            .iter()
+            .map(|lock| (lock.key.to_string(), lock.token, lock.owner, lock.share.map(share)))
+            .collect()
     }
 
     /// Detaches a ticket, and returns the remaining lease of each lock.
@@ -257,14 +292,27 @@ impl Core {
 }
 
 /// Packs a ticket's properties into one value, which `lib/handle.js` decodes lazily; an object would cost
-/// several calls into the engine. From the lowest bit: the token and the owner (64 bits each), then, if it is
-/// known, the domain (128 bits) and a 1.
+/// several calls into the engine. From the lowest bit: the token and the owner (64 bits each), the domain
+/// (128 bits), and 1 if the domain is known (64 bits). A share adds its generation (64 bits), slot and limit
+/// (16 bits each).
 #[allow(clippy::cast_possible_truncation, reason = "the domain is split into two words")]
 fn identity(handle: &Handle) -> BigInt {
-    let &LockInfo { token, owner, .. } = handle.first();
+    let &LockInfo { token, owner, share, .. } = handle.first();
     let domain = handle.domain().map(|Domain(bytes)| u128::from_be_bytes(bytes));
     let [low, high, is_known] = domain.map_or([0; 3], |domain| [domain as u64, (domain >> 64) as u64, 1]);
-    BigInt { sign_bit: false, words: vec![token, owner, low, high, is_known] }
+    let mut words = vec![token, owner, low, high, is_known];
+    if let Some(Share { generation, slot, limit, .. }) = share {
+        words.extend([generation, u64::from(slot) | (u64::from(limit) << 16)]);
+    }
+    BigInt { sign_bit: false, words }
+}
+
+/// See [`Share`] for the fields.
+#[napi(object, object_from_js = false)]
+pub struct LockShare {
+    pub generation: u64,
+    pub slot: u16,
+    pub limit: u16,
 }
 
 /// The status of one connection. See [`ConnectionStatus`] for the fields.

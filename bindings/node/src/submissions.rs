@@ -7,9 +7,9 @@ use ticketing::bridge::{AcquireArgs, Batch, Client, Handle, Queue, Request};
 
 use crate::slots::{Slot, Slots};
 
-/// The operation and the call number. For an acquire also the key length in UTF-16 code units, then `wait`,
-/// `lease`, `min_remaining` and `hold_at_least`.
-pub(crate) type Record = [f64; 7];
+/// The operation and the call number. For an acquire also the key length in UTF-16 code units, then the
+/// [arguments](acquire_args).
+pub(crate) type Record = [f64; 9];
 
 const ACQUIRE: u32 = 0;
 const RELEASE: u32 = 1;
@@ -17,14 +17,14 @@ const EXIT: u32 = 2;
 
 pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue: &Queue, slots: &mut Slots) {
     let mut batch = Batch::default();
-    for &[operation, number, key_length, wait, lease, min_remaining, hold_at_least] in records {
+    for &[operation, number, key_length, ref args @ ..] in records {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small integers")]
         let [operation, number, key_length] = [operation, number, key_length].map(|value| value as u32);
         match operation {
             ACQUIRE => {
                 let key;
                 (key, keys) = keys.split_at(utf8_length(keys, key_length as usize));
-                let args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
+                let args = acquire_args(*args);
                 let call = batch.submit_to(client.acquire(key.to_owned(), args), queue, number.into());
                 slots.replace(number, Slot::Call(call));
             }
@@ -46,6 +46,16 @@ pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue:
             }
         }
     }
+}
+
+/// Decodes the arguments of an acquire. `shared` is 0 or 1.
+#[allow(clippy::cast_possible_truncation, reason = "JavaScript has checked that the limit is an integer")]
+pub(crate) fn acquire_args(
+    [wait, lease, min_remaining, hold_at_least, limit, shared]: [f64; 6],
+) -> AcquireArgs {
+    let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
+    (args.limit, args.shared) = (limit as i64, shared > 0.0);
+    args
 }
 
 /// Returns the byte length of the first `units` UTF-16 code units of `text`.

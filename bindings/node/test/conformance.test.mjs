@@ -24,6 +24,7 @@ class Session {
   tickets = new Map();
   kept = new Map();
   errors = new Map();
+  watches = new Map();
   /** For each running block, a function that ends it and returns its outcome. */
   blocks = new Map();
   /** For each block, a promise that resolves when it has ended. */
@@ -38,12 +39,32 @@ class Session {
       case 'acquire':
       case 'try_acquire':
       case 'acquire_all':
+      case 'campaign':
         return this.acquire(call);
       case 'cancel':
         this.acquires.get(call.of)?.cancel();
         return { kind: 'done' };
       case 'place':
         return { kind: 'place', ...(await this.acquires.get(call.of).place()) };
+      case 'set_limit':
+        return { kind: 'place', ...(await this.acquires.get(call.of).setLimit(call.limit)) };
+      case 'status': {
+        const { leader, holders, waiters } = await this.brokers.get(call.broker).status(call.key);
+        return { kind: 'status', holders, waiters, ...leader?.toJSON() };
+      }
+      case 'leader':
+        return { kind: 'leader', ...(await this.brokers.get(call.broker).leader(call.key))?.toJSON() };
+      case 'watch': {
+        const controller = new AbortController();
+        const leaders = this.brokers.get(call.broker).watch(call.key, { signal: controller.signal });
+        this.watches.set(call.id, { leaders, cancel: () => controller.abort() });
+        return { kind: 'done' };
+      }
+      case 'next': {
+        const watch = this.watches.get(call.of);
+        this.acquires.set(call.id, watch);
+        return { kind: 'leader', ...(await watch.leaders.next()).value?.toJSON() };
+      }
       case 'release':
         await this.tickets.get(call.of).release();
         return { kind: 'released' };
@@ -95,10 +116,11 @@ class Session {
     if (call.key_hex !== undefined) return { kind: 'inexpressible' };
     const broker = this.brokers.get(call.broker);
     const [wait, lease, minRemaining, holdAtLeast] = [call.wait, call.lease, call.min_remaining, call.hold_at_least].map(seconds);
-    const options = { wait, lease, minRemaining, holdAtLeast };
+    const { limit, shared } = call;
+    const options = { wait, lease, minRemaining, holdAtLeast, limit, shared };
     const start = {
       acquire: () => broker.acquire(call.key, options),
-      try_acquire: () => broker.tryAcquire(call.key, { lease, holdAtLeast }),
+      try_acquire: () => broker.tryAcquire(call.key, { lease, holdAtLeast, limit, shared }),
       acquire_all: () => broker.acquireAll(call.keys, options),
     };
     const acquire = call.block ? this.enter(broker, call, options) : start[call.call]();
@@ -106,7 +128,6 @@ class Session {
     try {
       return this.storeTicket(call, await acquire);
     } catch (error) {
-      if (error.name === 'AbortError') return { kind: 'cancelled' };
       this.errors.set(call.id, error);
       throw error;
     }
@@ -124,7 +145,11 @@ class Session {
           });
           resolve(ticket);
         });
-      const block = broker.withLock(call.keys ?? call.key, { ...options, signal: controller.signal, throwOnReleaseError: true }, section);
+      const common = { signal: controller.signal, throwOnReleaseError: true };
+      const block =
+        call.call === 'campaign'
+          ? broker.campaign(call.key, call.value, { wait: options.wait, lease: options.lease, ...common }, section)
+          : broker.withLock(call.keys ?? call.key, { ...options, ...common }, section);
       block.catch(reject);
       this.ended.set(call.id, block.catch(() => {}));
     });
@@ -140,13 +165,13 @@ class Session {
 
   storeTicket(call, ticket) {
     this.tickets.set(call.id, ticket);
-    const { token, owner, domain } = ticket;
+    const { token, owner, domain, generation, slot } = ticket;
     const remaining_ms = ticket.remaining() * 1000;
     if (ticket instanceof Tickets) {
       const tokens = [...ticket.tokens].map(([key, one]) => [key, String(one)]);
       return { kind: 'tickets', tokens, domain, remaining_ms };
     }
-    return { kind: 'ticket', token: String(token), owner: String(owner), domain, remaining_ms };
+    return { kind: 'ticket', token: String(token), owner: String(owner), generation: String(generation), slot, domain, remaining_ms };
   }
 
   async close() {
@@ -183,6 +208,7 @@ function connectionFields({ address, open, extension, leads, node, lastError }) 
 }
 
 function errorOutcome(error) {
+  if (error.name === 'AbortError') return { kind: 'cancelled' };
   if (!(error instanceof TicketError)) throw error;
   const { code, message, owner, token, transient, reason } = error;
   const others = error.others.length > 0 ? error.others.map((other) => String(other.token)) : undefined;

@@ -10,6 +10,8 @@ import {
   type AcquireAll,
   type Grant,
   type Kept,
+  type KeyStatus,
+  type Leader,
   type LossReason,
   type Place,
   type Ticket,
@@ -82,6 +84,29 @@ export async function adopt(grant: Grant, json: string): Promise<LossReason | un
   await using either = await broker.adopt(json);
   console.log(parsed, tickets, either.signal.aborted);
   return ticket.keep(60).reason;
+}
+
+export async function share(): Promise<[bigint, number, number]> {
+  const acquire = broker.acquire('k', { limit: 4 });
+  const { place }: Place = await acquire.setLimit(8);
+  await broker.withLock('k', { shared: true }, (held) => held.generation + 1n);
+  const { generation, slot, limit }: Grant = (await acquire).detach();
+  return [generation, slot + place, limit];
+}
+
+export async function elect(signal: AbortSignal): Promise<string | undefined> {
+  const token: bigint = await broker.campaign('k', 'a', (held) => held.token);
+  const isLost: boolean = await broker.campaign('k', 'a', { wait: 5, signal }, async (_held, lost) => lost.aborted);
+  const status: KeyStatus = await broker.status('k');
+  const leader: Leader | null = await broker.leader('k');
+  console.log(token, isLost, status.holders, leader?.token);
+  for await (const next of broker.watch('k', { signal })) {
+    // @ts-expect-error: there may be no leader
+    return next.value;
+  }
+  // @ts-expect-error: a leadership is exclusive
+  await broker.campaign('k', 'a', { limit: 2 }, () => {});
+  return undefined;
 }
 
 export function handleError(error: unknown): string {

@@ -6,7 +6,8 @@
  * Call the guard first, then write and commit in the same transaction. The comparison with the highest token seen, the
  * update of that token and the write are then atomic. See docs/fencing.md for the rule and its rationale.
  *
- * Every key of a multi-lock or a list is fenced, in key order.
+ * Every key of a multi-lock or a list is fenced, in key order. A shared lock is fenced by its generation, and a
+ * semaphore's permit also by its slot.
  *
  * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
@@ -47,12 +48,16 @@ export type Claim = Held | {
 } | string;
 
 /**
- * One lock to check: a `Ticket`, a `Grant`, or any other object with these three properties.
+ * One lock to check: a `Ticket`, a `Grant`, or any other object with these properties. A shared lock needs
+ * `generation`, `slot` and `limit`, and is fenced by those.
  */
 export type Held = {
     readonly key: string;
     readonly token: bigint;
     readonly domain: string | null;
+    readonly generation?: bigint;
+    readonly slot?: number;
+    readonly limit?: number;
 };
 
 /**

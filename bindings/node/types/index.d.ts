@@ -35,6 +35,7 @@ export class TicketBroker {
      * - `TicketInsufficientLease`: the grant arrived with too little lease time left, and was released
      * - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
      * - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain`: every connection fails for that reason
+     * - `TicketUnsupported`: the servers do not support `shared`, `limit` or a `wait` above 255 s
      * - the signal's reason, if the signal was aborted
      * - `TypeError`: an argument has the wrong type
      */
@@ -92,6 +93,44 @@ export class TicketBroker {
      * Runs `fn` under multiple locks that are acquired with `options`.
      */
     withLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
+     * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
+     * together with `name`.
+     *
+     * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; call
+     * `campaign` again to rejoin. Fence the leader's writes with the ticket.
+     *
+     * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
+     */
+    campaign<T>(name: string, value: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Campaigns with `options`.
+     */
+    campaign<T>(name: string, value: string, options: CampaignOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Returns the leader and the number of holders and waiters of any key. The read is linearizable.
+     *
+     * Rejects with `TicketNotConnected` if no response arrives within 5 s, with `TicketBusy` if the server is at a limit,
+     * and with `TicketUnsupported` if it does not support elections.
+     */
+    status(key: string): Promise<KeyStatus>;
+    /**
+     * Returns the leader of an election, or `null` if there is none. Rejects like `status`.
+     */
+    leader(name: string): Promise<Leader | null>;
+    /**
+     * Yields the leader of an election, and then each change. `null` means that there is no leader. A short-lived leader
+     * can be skipped.
+     *
+     * The iteration ends with the errors of `status`, except that it waits through outages after its first result. While
+     * it waits, it keeps the process alive.
+     *
+     * ```js
+     * for await (const leader of broker.watch('scheduler')) console.log(leader?.value);
+     * ```
+     */
+    watch(name: string, options?: WatchOptions): AsyncIterableIterator<Leader | null>;
     /**
      * Takes over a lock that was detached by any client, in any language. The server confirms the grant and renews its
      * lease (default 60 s). Rejects with `TicketNotHeld` if the lease has expired, `TicketInvalidInput` if the grant is
@@ -221,6 +260,16 @@ export type AcquireOptions = {
      */
     lease?: number | undefined;
     /**
+     * Acquires a read lock, which excludes only exclusive holders. Not for multiple
+     * locks, and not together with `limit`.
+     */
+    shared?: boolean | undefined;
+    /**
+     * Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
+     * for multiple locks. Default: 1, an exclusive lock.
+     */
+    limit?: number | undefined;
+    /**
      * The minimum lease time that must remain when the grant arrives. A grant
      * with less is released. Default: no minimum.
      */
@@ -253,6 +302,13 @@ export interface Acquire extends Acquiring<Ticket> {
      * report positions, and with `TicketNotConnected` if no response arrives within 5 s.
      */
     place(): Promise<Place>;
+    /**
+     * Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position, and resolves to that
+     * position. An increase takes effect once the holders with a lower limit have left. Has no effect on a grant.
+     *
+     * Rejects like `place`, or with `TicketInvalidInput` for an invalid limit or an exclusive acquire.
+     */
+    setLimit(limit: number): Promise<Place>;
 }
 
 /**
@@ -278,6 +334,15 @@ export class Ticket {
     get key(): string;
     /** The fencing token, which is greater than that of every earlier grant in the domain, for any key. */
     get token(): bigint;
+    /**
+     * The value that fences a shared lock against exclusive holders: the token of the grant that started the current
+     * uninterrupted run of shares. For an exclusive lock, it is the token.
+     */
+    get generation(): bigint;
+    /** A number below `limit` that no concurrent holder has. 0 for an exclusive lock. */
+    get slot(): number;
+    /** The maximum number of holders that the acquire tolerated: 1 for an exclusive lock, and 65535 with `shared`. */
+    get limit(): number;
     /** The owner ID that identifies the acquire to the server. */
     get owner(): bigint;
     /**
@@ -359,6 +424,12 @@ export class Grant {
      * A lower bound on the lease time that remained when the ticket was detached, in seconds.
      */
     readonly remaining: number;
+    /** See `Ticket.generation`. */
+    get generation(): bigint;
+    /** See `Ticket.slot`. */
+    get slot(): number;
+    /** See `Ticket.limit`. */
+    get limit(): number;
     /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
     toJSON(): LockJson;
 }
@@ -372,6 +443,12 @@ export type LockJson = {
     owner: string;
     domain: string | null;
     remaining: number;
+    /**
+     * Only for a shared lock, like `slot` and `limit`.
+     */
+    generation?: string;
+    slot?: number;
+    limit?: number;
 };
 
 /** The auto-renewal of one or more locks. It keeps its ticket from being garbage-collected; its signal does not. */
@@ -538,6 +615,76 @@ export type Keeping = {
      * If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
      */
     keep?: number | undefined;
+};
+
+/**
+ * Options for `campaign`. Durations are in seconds; fractions are rounded up.
+ */
+export type CampaignOptions = {
+    /**
+     * How long to wait to be elected, 0 to 86400. Default: no limit.
+     */
+    wait?: number | undefined;
+    /**
+     * The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
+     * time. Default: 10.
+     */
+    lease?: number | undefined;
+    /**
+     * Whether a failed resignation throws. By default it emits a
+     * process warning.
+     */
+    throwOnReleaseError?: boolean | undefined;
+    /**
+     * Aborting the signal withdraws the candidate, and rejects the campaign
+     * with the signal's reason. It has no effect after the election.
+     */
+    signal?: AbortSignal | undefined;
+};
+
+/**
+ * The state of a key at one instant during a query. It may be outdated on arrival.
+ */
+export type KeyStatus = {
+    /**
+     * The winner of the key's election, if there is one.
+     */
+    leader: Leader | null;
+    /**
+     * The number of holders: 0 if the key is free, and more than 1 only for shares.
+     */
+    holders: number;
+    /**
+     * The length of the queue.
+     */
+    waiters: number;
+};
+
+/** The winner of an election. */
+export interface Leader {
+    /**
+     * The value that it passed to `campaign`.
+     */
+    readonly value: string;
+    /**
+     * Its fencing token, which is greater than that of every earlier leader.
+     */
+    readonly token: bigint;
+    /** Returns plain data for `JSON.stringify`, with the token as a string. */
+    toJSON(): {
+        value: string;
+        token: string;
+    };
+}
+
+/**
+ * Options for `watch`.
+ */
+export type WatchOptions = {
+    /**
+     * Aborting the signal ends the iteration with the signal's reason.
+     */
+    signal?: AbortSignal | undefined;
 };
 
 /**

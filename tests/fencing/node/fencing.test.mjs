@@ -105,6 +105,30 @@ for (const kind of Object.keys(kinds)) {
     }
   });
 
+  test(`${kind}: shares are fenced by generation and slot`, async (t) => {
+    const { connection, state } = await fenced(t);
+    const server = await startServer();
+    const broker = new TicketBroker({ addrs: server.address });
+    t.after(() => broker.close().finally(() => server.stop()));
+    const permit = () => broker.acquire('seat:12', { limit: 2 });
+    const [first, second] = [await permit(), await permit()];
+    const forms = async (ticket, grant = ticket.detach()) => {
+      const set = await broker.adopt([grant]);
+      return [ticket, grant, structuredClone(grant), grant.toJSON(), JSON.stringify(grant), set, set.detach()];
+    };
+    const [firstForms, secondForms] = [await forms(first), await forms(second)];
+    for (const form of [...secondForms, ...firstForms]) await sell(connection, form, 'concurrent');
+    assert.deepEqual(await state(), ['concurrent', first.token]);
+
+    await broker.release(second.key, second.token);
+    await sell(connection, await permit(), 'successor in the second slot');
+    for (const form of secondForms) await assert.rejects(sell(connection, form, 'too late'), StaleToken);
+    await sell(connection, first, 'still held');
+
+    await sell(connection, claim(MAX_TOKEN, 'seat:12', first.domain), 'writer');
+    await assert.rejects(sell(connection, first, 'too late'), StaleToken);
+  });
+
   test(`${kind}: a list is fenced in key order and rolled back as a whole`, async (t) => {
     const { connection, storedTokens } = await fenced(t);
     await sell(connection, [claim(9n, 'c'), claim(9n, 'b'), claim(9n, 'b')], 'a');

@@ -3,9 +3,17 @@
 // Converts between JavaScript values and the core's fence, which defines the SQL and the decision rule.
 
 /**
- * One lock to check: a `Ticket`, a `Grant`, or any other object with these three properties.
+ * One lock to check: a `Ticket`, a `Grant`, or any other object with these properties. A shared lock needs
+ * `generation`, `slot` and `limit`, and is fenced by those.
  *
- * @typedef {{ readonly key: string, readonly token: bigint, readonly domain: string | null }} Held
+ * @typedef {{
+ *   readonly key: string,
+ *   readonly token: bigint,
+ *   readonly domain: string | null,
+ *   readonly generation?: bigint,
+ *   readonly slot?: number,
+ *   readonly limit?: number,
+ * }} Held
  */
 
 /**
@@ -36,6 +44,7 @@
  *   without rows, whether a transaction is open.
  */
 
+const { Tickets } = require('../tickets.js');
 const { ForeignDomain, NoTransaction, StaleToken, UnusableFence } = require('./errors.js');
 
 // Documented in `src/fencing.rs`.
@@ -58,7 +67,9 @@ class Check {
    * @param {boolean} [inTransaction] Omitted if the driver cannot tell in advance.
    */
   constructor(dialect, placeholder, ticket, options, inTransaction) {
-    const claims = Array.isArray(ticket) ? [...ticket] : [ticket];
+    const claims = (Array.isArray(ticket) ? [...ticket] : [ticket])
+      .flatMap((claim) => (claim instanceof Tickets ? Tickets.claims(claim) : [claim]))
+      .map((claim) => (isShare(claim) ? shareJson(claim) : claim));
     const locks = claims.filter((claim) => !isJson(claim)).flatMap(locksOf);
     const grants = claims.filter(isJson).map((claim) => (typeof claim === 'string' ? claim : JSON.stringify(claim)));
     this.#fence = withTable(options, (table) => new Fence(dialect, placeholder, table, locks, grants, inTransaction));
@@ -124,6 +135,17 @@ function withTable({ table }, call) {
  */
 function isJson(claim) {
   return typeof claim === 'string' || (typeof claim?.token === 'string' && typeof claim.owner === 'string');
+}
+
+/** @param {any} claim */
+function isShare(claim) {
+  return typeof claim?.generation === 'bigint' && claim.limit !== 1;
+}
+
+/** @type {(claim: any) => string} The core accepts a share only as JSON. */
+function shareJson(claim) {
+  const [key, token, domain] = locksOf(claim).flat();
+  return JSON.stringify({ key, token, domain, generation: claim.generation.toString(), slot: claim.slot, limit: claim.limit });
 }
 
 /** @type {(claim: any) => [key: string, token: string, domain: string | null][]} */

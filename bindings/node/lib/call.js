@@ -1,0 +1,99 @@
+'use strict';
+
+/**
+ * @import { Bridge } from './bridge.js'
+ * @import { Core, Failure } from './native.js'
+ */
+
+const { setMaxListeners } = require('node:events');
+
+const { fail } = require('./errors.js');
+
+/** A call that can be cancelled, directly or through an `AbortSignal`. It settles one promise. */
+class Call {
+  /** @param {Bridge} bridge */
+  constructor(bridge) {
+    this.bridge = bridge;
+    /** @type {any} */
+    this.resolve = undefined;
+    /** @type {any} */
+    this.reject = undefined;
+    this.settled = false;
+    /** @type {any} */
+    this.signal = undefined;
+    /** @type {number | undefined} */
+    this.number = undefined;
+  }
+
+  /** @type {(signal: AbortSignal | undefined, start: (core: Core, number: number) => void) => Promise<any>} */
+  run(signal, start) {
+    return new Promise((resolve, reject) => {
+      this.resolve = resolve;
+      this.reject = reject;
+      try {
+        if (this.subscribe(signal)) this.number = this.bridge.start(this, start);
+      } catch (error) {
+        this.fail(error);
+      }
+    });
+  }
+
+  /**
+   * Returns whether the call may start. This comes before the submission, because it can throw.
+   *
+   * @param {AbortSignal | undefined} signal
+   */
+  subscribe(signal) {
+    if (signal === undefined) return true;
+    if (signal.aborted) throw signal.reason;
+    this.signal = signal;
+    // One signal can be shared by all calls, and Node.js warns of a leak at the eleventh listener.
+    if (signal instanceof AbortSignal) setMaxListeners(Infinity, signal);
+    signal.addEventListener('abort', this, { once: true });
+    // A custom signal may have called the listener synchronously.
+    return !this.settled;
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    this.markSettled();
+    this.reject(error);
+  }
+
+  // The signal's `abort` listener.
+  handleEvent() {
+    this.cancel(this.signal.reason);
+  }
+
+  /** @param {unknown} reason */
+  cancel(reason) {
+    if (this.settled) return;
+    this.fail(reason);
+    if (this.number !== undefined) this.bridge.cancel(this.number);
+  }
+
+  /** @type {(failure?: Failure, value?: any) => void} */
+  end(failure, value) {
+    // The core releases the grant of a cancelled call.
+    if (this.settled) return;
+    this.markSettled();
+    this.resolve(failure ? this.rejectWith(failure) : this.convert(value));
+  }
+
+  /** @param {any} value */
+  convert(value) {
+    return value;
+  }
+
+  /** @param {Failure} failure */
+  rejectWith(failure) {
+    return fail(failure);
+  }
+
+  markSettled() {
+    this.settled = true;
+    this.signal?.removeEventListener('abort', this);
+  }
+}
+
+module.exports = { Call };
