@@ -4,13 +4,13 @@
 //! ticket could leak on its way to a task that was just cancelled: dropping the foreign future discards a
 //! raw handle without dropping the ticket behind it.
 
-use ticketing::bridge::Output;
+use ticketing::bridge::{Output, Request};
 
 use crate::error::TicketError;
 use crate::pending::{Pending, run, unexpected_output};
 use crate::ticket::Ticket;
 
-/// A pending acquire or adoption. Call `join` to wait for it, then `ticket` to get the result.
+/// A pending acquire, campaign or adoption. Call `join` to wait for it, then `ticket` to get the result.
 ///
 /// Dropping the last reference leaves the queue and releases any late grant. Abandoning a `join` does
 /// not: the acquire keeps its queue position until it is cancelled, is dropped or completes.
@@ -61,9 +61,15 @@ impl Acquire {
     /// Fails with `Unsupported` without protocol extension 1, with `NotConnected` if no response arrives
     /// within 5 s, or with `ClientCapacity`, `Closed` or a configuration error.
     pub async fn place(&self) -> Result<Place, TicketError> {
-        let output = run(self.0.call.position()).await?;
-        let Output::Position(place) = output else { return Err(unexpected_output().into()) };
-        Ok(place.into())
+        place(self.0.call.position()).await
+    }
+
+    /// Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position. Returns
+    /// that position; if it is 0, nothing changed.
+    ///
+    /// Fails like `place`, or with `InvalidInput` for an invalid limit or an exclusive acquire.
+    pub async fn set_limit(&self, limit: i32) -> Result<Place, TicketError> {
+        place(self.0.call.set_limit(limit.into())).await
     }
 
     /// Resolves an `Indeterminate` acquire, waiting up to `timeout` seconds.
@@ -78,6 +84,11 @@ impl Acquire {
     pub async fn verify(&self, timeout: f64) -> Result<bool, TicketError> {
         Ok(self.0.verify(timeout).await?)
     }
+}
+
+async fn place(request: Request) -> Result<Place, TicketError> {
+    let Output::Position(place) = run(request).await? else { return Err(unexpected_output().into()) };
+    Ok(place.into())
 }
 
 impl From<ticketing::Place> for Place {

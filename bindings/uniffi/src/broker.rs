@@ -39,9 +39,15 @@ impl TicketBroker {
     /// released earlier. If the process exits first, the lock is held until its lease expires, so set
     /// `lease` close to it.
     ///
-    /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
+    /// The lock is exclusive by default. `limit` (1 to 65535) makes it a semaphore with at most that many
+    /// holders, and `shared` a read lock, which excludes only exclusive holders. Set at most one of the two.
+    ///
+    /// The lock is not reentrant: its holder queues like any other caller. An invalid duration or limit fails
     /// immediately; all other errors are reported by the returned acquire.
-    #[uniffi::method(default(wait = None, lease = None, min_remaining = None, hold_at_least = None))]
+    #[uniffi::method(default(
+        wait = None, lease = None, min_remaining = None, hold_at_least = None, limit = None, shared = false
+    ))]
+    #[allow(clippy::too_many_arguments, reason = "callers pass them by name")]
     pub fn acquire(
         &self,
         key: String,
@@ -49,12 +55,15 @@ impl TicketBroker {
         lease: Option<f64>,
         min_remaining: Option<f64>,
         hold_at_least: Option<f64>,
+        limit: Option<i32>,
+        shared: bool,
     ) -> Result<Acquire, TicketError> {
-        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least };
+        let limit = limit.map(i64::from);
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, limit, shared };
         Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
     }
 
-    /// Starts acquiring 1 to 32 locks, all or nothing. Duplicate keys are ignored.
+    /// Starts acquiring 1 to 32 exclusive locks, all or nothing. Duplicate keys are ignored.
     ///
     /// All clients acquire the locks sequentially in the same order, so calls that list the same keys in
     /// different orders cannot deadlock.
@@ -73,20 +82,23 @@ impl TicketBroker {
         min_remaining: Option<f64>,
         hold_at_least: Option<f64>,
     ) -> Result<AcquireAll, TicketError> {
-        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least };
+        let options =
+            AcquireOptions { wait, lease, min_remaining, hold_at_least, limit: None, shared: false };
         Ok(AcquireAll(Pending::submit(self.0.acquire_all(keys, options.into()).validate()?)))
     }
 
     /// Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
     /// held. The options are the same as for `acquire`.
-    #[uniffi::method(default(lease = None, hold_at_least = None))]
+    #[uniffi::method(default(lease = None, hold_at_least = None, limit = None, shared = false))]
     pub fn try_acquire(
         &self,
         key: String,
         lease: Option<f64>,
         hold_at_least: Option<f64>,
+        limit: Option<i32>,
+        shared: bool,
     ) -> Result<Acquire, TicketError> {
-        self.acquire(key, Some(0.0), lease, None, hold_at_least)
+        self.acquire(key, Some(0.0), lease, None, hold_at_least, limit, shared)
     }
 
     /// Starts taking over a detached lock, from any process or language. The server confirms the grant by

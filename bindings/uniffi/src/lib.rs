@@ -15,6 +15,7 @@
 mod acquire;
 mod acquire_all;
 mod broker;
+mod election;
 mod error;
 mod grant;
 mod kept;

@@ -7,6 +7,7 @@ use ticketing::bridge::{MAX_KEY_LIST, Output};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
+use crate::election::KeyStatus;
 use crate::error::TicketError;
 use crate::grant::Grant;
 use crate::kept::Kept;
@@ -21,6 +22,7 @@ pub enum Response {
     Done,
     Acquired { tickets: Arc<Tickets>, grants: Vec<Grant>, is_set: bool },
     Position { place: Place },
+    Status { status: KeyStatus },
     Lost,
     Failed { error: TicketError, others: Vec<TicketError>, loss_reason: Option<String> },
 }
@@ -35,6 +37,7 @@ impl Pending {
                 tickets: Arc::new(Tickets::new(handle)),
             },
             Ok(Output::Position(place)) => Response::Position { place: place.into() },
+            Ok(Output::Status(status)) => Response::Status { status: status.into() },
             Ok(Output::Lost(_)) => Response::Lost,
             Ok(_) => Response::Done,
             Err(error) => Response::Failed {
@@ -47,6 +50,10 @@ impl Pending {
 
     fn begin_place(&self) -> Self {
         Self::submit(self.call.position())
+    }
+
+    fn begin_set_limit(&self, limit: i64) -> Self {
+        Self::submit(self.call.set_limit(limit))
     }
 
     fn begin_verify(&self, timeout: f64) -> Result<Self, TicketError> {
@@ -71,6 +78,11 @@ impl TicketBroker {
 
     fn begin_release(&self, key: String, token: u64) -> Pending {
         Pending::submit(self.0.release(key, token))
+    }
+
+    /// With `seen`, waits until the leader's token differs from it.
+    fn begin_status(&self, key: String, seen: Option<u64>) -> Pending {
+        Pending::submit(self.0.watch(key, seen))
     }
 
     fn begin_wait_ready(&self, timeout: f64) -> Pending {

@@ -55,13 +55,15 @@ pub struct TlsSettings {
     pub dangerously_accept_any_certificate: bool,
 }
 
-/// The options of an acquire, in seconds.
+/// The options of an acquire. Durations are in seconds.
 #[derive(uniffi::Record)]
 pub struct AcquireOptions {
     pub(crate) wait: Option<f64>,
     pub(crate) lease: Option<f64>,
     pub(crate) min_remaining: Option<f64>,
     pub(crate) hold_at_least: Option<f64>,
+    pub(crate) limit: Option<i64>,
+    pub(crate) shared: bool,
 }
 
 impl From<BrokerSettings> for Config {
@@ -93,11 +95,13 @@ impl From<TlsSettings> for TlsConfig {
 impl From<AcquireOptions> for AcquireArgs {
     fn from(options: AcquireOptions) -> Self {
         let default = Self::default();
-        Self::new(
+        let mut args = Self::new(
             options.wait.unwrap_or(default.wait),
             options.lease.unwrap_or(default.lease),
             options.min_remaining.unwrap_or(default.min_remaining),
             options.hold_at_least.unwrap_or(default.hold_at_least),
-        )
+        );
+        (args.limit, args.shared) = (options.limit.unwrap_or(default.limit), options.shared);
+        args
     }
 }

@@ -11,9 +11,11 @@ use ticketing_test_support::Server;
 use crate::acquire::Acquire;
 use crate::acquire_all::AcquireAll;
 use crate::broker::TicketBroker;
+use crate::election::{KeyStatus, Leader};
 use crate::error::TicketError;
 use crate::grant::{Grant, grant_from_json, grants_from_json};
 use crate::settings::BrokerSettings;
+use crate::ticket::Ticket;
 
 /// Starts a server and connects to it.
 fn connect() -> (Server, TicketBroker) {
@@ -35,7 +37,7 @@ fn connect() -> (Server, TicketBroker) {
 }
 
 fn acquire(broker: &TicketBroker) -> Acquire {
-    broker.acquire("k".to_owned(), Some(60.0), Some(60.0), None, None).unwrap()
+    broker.acquire("k".to_owned(), Some(60.0), Some(60.0), None, None, None, false).unwrap()
 }
 
 fn joined(broker: &TicketBroker) -> Acquire {
@@ -66,7 +68,9 @@ fn ticket_can_be_taken_once_after_join() {
 fn ticket_taken_too_late_is_released() {
     let (_server, broker) = connect();
     for (lease, min_remaining) in [(1.0, None), (60.0, Some(59.0))] {
-        let late = broker.acquire("k".to_owned(), Some(60.0), Some(lease), min_remaining, None).unwrap();
+        let late = broker
+            .acquire("k".to_owned(), Some(60.0), Some(lease), min_remaining, None, None, false)
+            .unwrap();
         block_on(late.join()).unwrap();
         std::thread::sleep(std::time::Duration::from_secs(1));
         for _ in 0..2 {
@@ -211,14 +215,64 @@ fn grants_are_adopted_from_json() {
 #[test]
 fn minimum_hold_outlasts_the_release() {
     let (_server, broker) = connect();
-    let first = broker.try_acquire("k".to_owned(), None, Some(200.0)).unwrap();
+    let first = broker.try_acquire("k".to_owned(), None, Some(200.0), None, false).unwrap();
     block_on(first.join()).unwrap();
     // A rejected verify does not consume the result.
     assert!(matches!(block_on(first.verify(1.0)), Err(TicketError::InvalidInput { .. })));
     block_on(first.ticket().unwrap().release()).unwrap();
 
-    let second = broker.try_acquire("k".to_owned(), None, None).unwrap();
+    let second = broker.try_acquire("k".to_owned(), None, None, None, false).unwrap();
     block_on(second.join()).unwrap();
     let error = second.ticket().unwrap_err();
     assert!(matches!(error, TicketError::Timeout { .. }) && error.is_transient());
+}
+
+fn granted(acquire: Result<Acquire, TicketError>) -> Ticket {
+    let acquire = acquire.unwrap();
+    block_on(acquire.join()).unwrap();
+    acquire.ticket().unwrap()
+}
+
+#[test]
+fn share_survives_detach_json_and_adoption() {
+    let (_server, broker) = connect();
+    let reader = granted(broker.try_acquire("k".to_owned(), None, None, None, true));
+    let permit = granted(broker.try_acquire("k".to_owned(), None, None, Some(2), false));
+    let json = permit.detach().unwrap().to_json().unwrap();
+    let grant = grant_from_json(json).unwrap();
+    assert_eq!((grant.generation(), grant.slot(), grant.share.unwrap().limit), (reader.token(), 1, 2));
+    let adopted = granted(broker.adopt(grant, 60.0));
+    assert_eq!((adopted.token(), adopted.generation(), adopted.slot()), (permit.token(), reader.token(), 1));
+}
+
+#[test]
+fn set_limit_admits_a_waiter() {
+    let (_server, broker) = connect();
+    let _readers = [(); 2].map(|()| granted(broker.try_acquire("k".to_owned(), None, None, None, true)));
+    let waiting = broker.acquire("k".to_owned(), Some(60.0), None, None, None, Some(2), false).unwrap();
+    while block_on(waiting.place()).unwrap().place != 1 {}
+    block_on(waiting.set_limit(3)).unwrap();
+    assert_eq!(granted(Ok(waiting)).slot(), 2);
+}
+
+#[test]
+fn election_is_observed_until_the_leader_resigns() {
+    let (_server, broker) = connect();
+    let name = || "scheduler".to_owned();
+    assert_eq!(block_on(broker.leader(name())).unwrap(), None);
+    let campaign = broker.campaign(name(), "a".to_owned(), None, Some(200.0));
+    let elected = block_on(broker.next_leader(name(), None)).unwrap();
+    let ticket = granted(campaign);
+    assert_eq!(elected, Some(Leader { value: "a".to_owned(), token: ticket.token() }));
+    assert!(ticket.remaining() > 100.0);
+    let expected = KeyStatus { leader: elected.clone(), holders: 1, waiters: 0 };
+    assert_eq!(block_on(broker.status(name())).unwrap(), expected);
+
+    let rival = broker.campaign(name(), "b".to_owned(), Some(0.0), None).unwrap();
+    block_on(rival.join()).unwrap();
+    assert!(matches!(rival.ticket(), Err(TicketError::Timeout { .. })));
+
+    ticket.enter().unwrap();
+    ticket.discard();
+    assert_eq!(block_on(broker.next_leader(name(), elected)).unwrap(), None);
 }

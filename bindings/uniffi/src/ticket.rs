@@ -32,6 +32,19 @@ impl Ticket {
         self.0.first().token
     }
 
+    /// The value that fences a shared lock against exclusive holders: the token of the grant that started the
+    /// current uninterrupted run of shares. For an exclusive lock, it is the token.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.0.first().generation
+    }
+
+    /// A number below the limit that no concurrent holder has. 0 for an exclusive lock.
+    #[must_use]
+    pub fn slot(&self) -> u16 {
+        self.0.first().slot
+    }
+
     /// The owner ID of the acquire, as known to the server.
     #[must_use]
     pub fn owner(&self) -> u64 {

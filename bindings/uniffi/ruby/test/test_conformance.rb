@@ -16,6 +16,13 @@ class ConformanceTest < Minitest::Test
   # could break the scenarios' upper time bounds.
   CONCURRENCY = 32
 
+  # Cancels a blocking call by interrupting its thread.
+  Interruptible = Struct.new(:thread) do
+    def cancel
+      thread.raise(Ticketing::Cancelled, 'interrupted') unless thread[:entered]
+    end
+  end
+
   # The objects created by the calls of one case.
   class Session
     def initialize
@@ -24,6 +31,7 @@ class ConformanceTest < Minitest::Test
       @tickets = {}
       @errors = {}
       @blocks = {}
+      @watches = {}
     end
 
     # Starts a call and returns a lambda that waits for its outcome.
@@ -33,9 +41,9 @@ class ConformanceTest < Minitest::Test
       when 'broker'
         @brokers[call['broker']] = open(call)
         -> { { kind: 'done' } }
-      when 'acquire', 'acquire_all' then call['block'] ? start_block(broker, call) : acquire(broker, call)
+      when 'acquire', 'acquire_all', 'campaign' then call['block'] ? start_block(broker, call) : acquire(broker, call)
       # This has no non-blocking form in Ruby, so it runs in the lambda. It never queues.
-      when 'try_acquire' then -> { outcome(call) { broker.try_acquire(key(call), lease: seconds(call['lease'])) } }
+      when 'try_acquire' then -> { outcome(call) { broker.try_acquire(key(call), **acquire_options(call)) } }
       when 'adopt'
         -> { outcome(call) { broker.adopt(call['grant'], **{ lease: seconds(call['lease']) }.compact) } }
       when 'exit'
@@ -49,6 +57,21 @@ class ConformanceTest < Minitest::Test
       when 'place'
         acquire = @acquires.fetch(call['of'])
         -> { { kind: 'place', **acquire.place.to_h } }
+      when 'set_limit'
+        acquire = @acquires.fetch(call['of'])
+        -> { { kind: 'place', **acquire.set_limit(call['limit']).to_h } }
+      when 'status'
+        lambda do
+          status = broker.status(key(call))
+          { kind: 'status', holders: status.holders, waiters: status.waiters, **leader_fields(status.leader) }
+        end
+      when 'leader' then -> { { kind: 'leader', **leader_fields(broker.leader(key(call))) } }
+      when 'watch' then start_watch(broker, call)
+      when 'next'
+        thread, requests, results = @watches.fetch(call['of'])
+        @acquires[call['id']] = Interruptible.new(thread)
+        requests << true
+        -> { results.pop || thread.value }
       when 'release'
         ticket = @tickets.fetch(call['of'])
         -> { ticket.release && nil || { kind: 'released' } }
@@ -118,7 +141,9 @@ class ConformanceTest < Minitest::Test
       entered = Queue.new
       finish = Queue.new
       thread = Thread.new do
-        broker.public_send(call['call'], target(call), raise_on_release_error: true, **acquire_options(call)) do |held|
+        args = [target(call), call['value']].compact
+        broker.public_send(call['call'], *args, raise_on_release_error: true, **acquire_options(call)) do |held|
+          Thread.current[:entered] = true
           entered << held
           finish.pop
         end
@@ -126,7 +151,26 @@ class ConformanceTest < Minitest::Test
         entered.close
       end
       @blocks[call['id']] = [thread, finish]
+      @acquires[call['id']] = Interruptible.new(thread)
       -> { outcome(call) { entered.pop || thread.value } }
+    end
+
+    # An Enumerator can only be advanced by one thread, so each watch has its own.
+    def start_watch(broker, call)
+      leaders = broker.watch(key(call))
+      requests = Queue.new
+      results = Queue.new
+      thread = Thread.new do
+        results << { kind: 'leader', **leader_fields(leaders.next) } while requests.pop
+      ensure
+        results.close
+      end
+      @watches[call['id']] = [thread, requests, results]
+      -> { { kind: 'done' } }
+    end
+
+    def leader_fields(leader)
+      leader ? { token: leader.token.to_s, value: leader.value } : {}
     end
 
     def target(call)
@@ -134,7 +178,8 @@ class ConformanceTest < Minitest::Test
     end
 
     def acquire_options(call)
-      %w[wait lease min_remaining hold_at_least].to_h { |name| [name.to_sym, seconds(call[name])] }
+      durations = %w[wait lease min_remaining hold_at_least].to_h { |name| [name.to_sym, seconds(call[name])] }
+      durations.merge(shared: call['shared'], limit: call['limit']).compact
     end
 
     def outcome(call)
@@ -150,7 +195,8 @@ class ConformanceTest < Minitest::Test
       if ticket.is_a?(Ticketing::Tickets)
         { kind: 'tickets', tokens: ticket.tokens.map { |key, token| [key, token.to_s] }, **about }
       else
-        { kind: 'ticket', token: ticket.token.to_s, owner: ticket.owner.to_s, **about }
+        { kind: 'ticket', token: ticket.token.to_s, owner: ticket.owner.to_s, generation: ticket.generation.to_s,
+          slot: ticket.slot, **about }
       end
     end
 

@@ -77,6 +77,23 @@ class InputsTest < Minitest::Test
     end
   end
 
+  def test_limits
+    [0, -1, 65_536, 2**32 + 2, 2**64 + 2].each { |limit| assert_invalid { @broker.acquire('k', limit:) } }
+    [2.5, '2', true, false].each { |limit| assert_raises(TypeError) { @broker.acquire('k', limit:) } }
+    assert_invalid { @broker.acquire('k', shared: true, limit: 2) }
+    [{ shared: true }, { limit: 2 }].each { |options| assert_invalid { @broker.acquire_all(%w[a b], **options) } }
+    waiting = @broker.begin_acquire('k', limit: 2)
+    [1, 2**64 + 2].each { |limit| assert_invalid { waiting.set_limit(limit) } }
+    assert_raises(TypeError) { waiting.set_limit(2.5) }
+  end
+
+  def test_elections
+    ['', "two\nlines", "\xFF"].each { |value| assert_invalid { @broker.campaign('k', value) } }
+    assert_match(/value/, assert_raises(TypeError) { @broker.campaign('k', nil) }.message)
+    assert_raises(TypeError) { @broker.campaign('k', 'a', wait: '5') }
+    %i[status leader watch].each { |call| assert_raises(TypeError) { @broker.public_send(call, :k) } }
+  end
+
   def test_tokens
     [-1, 2**64, 10**30].each { |token| assert_invalid { @broker.release('k', token) } }
     [1.0, '1', nil, 1r].each { |token| assert_raises(TypeError) { @broker.release('k', token) } }

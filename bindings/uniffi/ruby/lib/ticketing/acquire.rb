@@ -18,7 +18,21 @@ module Ticketing
 
     # Queries the server for the current queue position and returns a Place.
     def place
-      position = Native.request { @native.begin_place }.place
+      query_place { @native.begin_place }
+    end
+
+    # Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position, and returns a
+    # Place. An increase takes effect once the holders with a lower limit have left. Has no effect on a grant.
+    #
+    # Raises InvalidInput for an invalid limit or an exclusive acquire.
+    def set_limit(limit)
+      query_place { @native.begin_set_limit(Native.integer('limit', limit)) }
+    end
+
+    private
+
+    def query_place(&)
+      position = Native.request(&).place
       Place.new(place: position.place, waiters: position.waiters).freeze
     end
   end

@@ -52,6 +52,9 @@ module Ticketing
     # held until it is released or its +lease+ expires (1 to 250 seconds, default 60). Fractions are rounded
     # up. Locks are not reentrant.
     #
+    # The lock is exclusive by default. +limit+ (1 to 65535) makes it a semaphore with at most that many holders,
+    # and +shared+ a read lock, which excludes only exclusive holders. Pass at most one of the two.
+    #
     # With a block, yields the ticket, releases it however the block exits, and returns the block's value. A
     # failed release does not undo the block's work, so it only prints a warning. With
     # +raise_on_release_error+ the failure is raised instead, unless the block itself raised.
@@ -73,10 +76,10 @@ module Ticketing
     # if the request was sent but no response arrived: do not enter the critical section, and resolve the
     # outcome with Indeterminate#verify. Raises InsufficientLease if the ticket arrives expired or with less
     # than +min_remaining+ left.
-    def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, keep: nil,
-                raise_on_release_error: false, &block)
+    def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+                keep: nil, raise_on_release_error: false, &block)
       hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
-        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:)
+        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:)
       end
     end
 
@@ -87,20 +90,67 @@ module Ticketing
     #     puts "write with the tokens #{both.tokens.values.join(' and ')}"
     #   end
     #
-    # Accepts the same options and block as #acquire. +wait+ applies to the whole call. Earlier leases are
-    # renewed until the last lock is granted, at which point each must have +min_remaining+ left.
+    # Accepts the same options and block as #acquire, but the locks are always exclusive: +shared+ or a +limit+
+    # above 1 raises InvalidInput. +wait+ applies to the whole call. Earlier leases are renewed until the last lock
+    # is granted, at which point each must have +min_remaining+ left.
     #
     # Raises the same errors as #acquire, for the lock that could not be acquired.
-    def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, keep: nil,
-                    raise_on_release_error: false, &block)
+    def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+                    keep: nil, raise_on_release_error: false, &block)
       hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
-        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:)
+        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:)
       end
     end
 
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
-    def try_acquire(key, lease: nil, hold_at_least: nil, keep: nil, raise_on_release_error: false, &block)
-      acquire(key, wait: 0, lease:, hold_at_least:, keep:, raise_on_release_error:, &block)
+    def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, keep: nil,
+                    raise_on_release_error: false, &block)
+      acquire(key, wait: 0, lease:, hold_at_least:, shared:, limit:, keep:, raise_on_release_error:, &block)
+    end
+
+    # Waits to win the election +name+, for up to +wait+ seconds (default: no limit). +value+ is what observers
+    # see, such as an address: one non-empty line, with at most 160 bytes together with +name+.
+    #
+    # The leadership is a Ticket whose +lease+ (default 10 seconds) is auto-renewed. With a block, yields it and
+    # resigns however the block exits; poll <tt>ticket.lost?</tt> between steps. Without a block, returns it, and
+    # Ticket#release resigns.
+    #
+    # Raises the errors of #acquire, and Unsupported if the servers do not support elections.
+    def campaign(name, value, wait: nil, lease: nil, raise_on_release_error: false, &block)
+      args = [Native.text('name', name), Native.text('value', value), Native.seconds('wait', wait),
+              Native.seconds('lease', lease)]
+      hold(block, nil, raise_on_release_error, abandon: false) do
+        Acquiring.new(Native.call { @native.begin_campaign(*args) })
+      end
+    end
+
+    # Returns the KeyStatus of any key. The read is linearizable.
+    #
+    # Raises NotConnected if no response arrives within 5 s, Busy if the server is at a limit, and Unsupported if
+    # it does not support elections.
+    def status(key)
+      observe(Native.text('key', key))
+    end
+
+    # Returns the Leader of an election, or nil. Raises the errors of #status.
+    def leader(name)
+      observe(Native.text('name', name)).leader
+    end
+
+    # Yields the Leader of an election, or nil, and then each change. A short-lived leader can be skipped. Without
+    # a block, returns an Enumerator.
+    #
+    # Raises the errors of #status, except that it waits through outages after its first result.
+    def watch(name)
+      name = Native.text('name', name)
+      return enum_for(:watch, name) unless block_given?
+
+      seen = nil
+      loop do
+        leader = observe(name, seen).leader
+        seen = leader&.token || 0
+        yield leader
+      end
     end
 
     # Takes over a detached lock from any process or language, and returns a Ticket with the same token. +grant+
@@ -119,18 +169,19 @@ module Ticketing
 
     # Starts acquiring +key+ and returns an Acquire without blocking. Acquires of the same key queue in the
     # order they were started.
-    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil)
-      options = native_options(wait:, lease:, min_remaining:, hold_at_least:)
+    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil)
+      options = native_options(shared, limit, wait:, lease:, min_remaining:, hold_at_least:)
       Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
     end
 
     # Starts #acquire_all and returns an AcquireAll without blocking.
-    def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil)
+    def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false,
+                          limit: nil)
       raise TypeError, "keys must be an Enumerable, not #{keys.class}" unless keys.is_a?(Enumerable)
 
       # The enumeration may be endless. The native library rejects a list that exceeds the limit.
       keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
-      options = native_options(wait:, lease:, min_remaining:, hold_at_least:)
+      options = native_options(shared, limit, wait:, lease:, min_remaining:, hold_at_least:)
       AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
     end
 
@@ -167,8 +218,15 @@ module Ticketing
 
     private
 
-    def native_options(options)
-      TicketingUniffi::AcquireOptions.new(**options.to_h { |name, secs| [name, Native.seconds(name, secs)] })
+    def native_options(shared, limit, durations)
+      durations = durations.to_h { |name, secs| [name, Native.seconds(name, secs)] }
+      limit = Native.integer('limit', limit) unless limit.nil?
+      TicketingUniffi::AcquireOptions.new(shared:, limit:, **durations)
+    end
+
+    # With +seen+, first waits until the token of the leader differs from it.
+    def observe(key, seen = nil)
+      KeyStatus.from_native(Native.request { @native.begin_status(key, seen) }.status)
     end
 
     # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.

@@ -62,10 +62,10 @@ module Ticketing
         value.to_f
       end
 
-      # The generated code would silently truncate a fraction.
-      def integer(name, value, bits)
+      # The generated code would silently truncate a fraction. With +bits+, the value must be unsigned.
+      def integer(name, value, bits = nil)
         raise TypeError, "#{name} must be an Integer, not #{value.class}" unless value.is_a?(Integer)
-        return value if (0...(1 << bits)).cover?(value)
+        return value if bits.nil? || (0...(1 << bits)).cover?(value)
 
         raise InvalidInput, "invalid #{name} #{value}: expected 0 to 2^#{bits} - 1"
       end

@@ -21,6 +21,23 @@ module Ticketing
       @key = grants.first.key.freeze
       @token = grants.first.token
       @owner = grants.first.owner
+      @share = grants.first.share
+    end
+
+    # The value that fences a shared lock against exclusive holders: the token of the grant that started the
+    # current uninterrupted run of shares. For an exclusive lock, it is the token.
+    def generation
+      @share&.generation || @token
+    end
+
+    # A number below #limit that no concurrent holder has. 0 for an exclusive lock.
+    def slot
+      @share&.slot || 0
+    end
+
+    # The maximum number of holders that the acquire tolerated: 1 for an exclusive lock, 65535 with +shared+.
+    def limit
+      @share&.limit || 1
     end
 
     # Converts the ticket to a Grant, for Broker#adopt or Broker#release. Until then, the lock stays held for the
