@@ -9,7 +9,7 @@ use crate::options::AcquireOptions;
 use crate::raw::Out;
 use crate::request::{
     Request, TICKETING_OP_ACQUIRE, TICKETING_OP_ACQUIRE_ALL, TICKETING_OP_ADOPT, TICKETING_OP_PLACE,
-    TICKETING_OP_VERIFY,
+    TICKETING_OP_SET_LIMIT, TICKETING_OP_VERIFY,
 };
 
 /// Acquires a lock, blocking in the key's FIFO queue. options may be NULL for the defaults. Pass
@@ -21,6 +21,8 @@ use crate::request::{
 /// TICKETING_INDETERMINATE: the request was sent and its outcome is unknown. It is never retried
 /// automatically. Do not enter the critical section; resolve the outcome with
 /// ticketing_uncertain_keep and ticketing_verify.
+/// TICKETING_UNSUPPORTED: the servers do not support shares or a wait above 255 s, or their upgrade
+/// is unfinished.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire(
     broker: BrokerHandle,
@@ -32,7 +34,8 @@ pub unsafe extern "C" fn ticketing_acquire(
     Request { broker, key, key_len, options, ..Request::new(TICKETING_OP_ACQUIRE) }.run_for_ticket(ticket)
 }
 
-/// Like ticketing_acquire, but never queues. Returns TICKETING_TIMEOUT if the lock is held.
+/// Like ticketing_acquire, but never queues. Returns TICKETING_TIMEOUT if the lock is held. To try
+/// for a share, call ticketing_acquire with a wait of 0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_try_acquire(
     broker: BrokerHandle,
@@ -46,8 +49,8 @@ pub unsafe extern "C" fn ticketing_try_acquire(
 }
 
 /// Starts an acquire without blocking; done receives the outcome. Acquires of the same key queue in
-/// the order they were started. call may be NULL unless it is needed for ticketing_cancel or
-/// ticketing_place. The key and options are copied.
+/// the order they were started. call may be NULL unless it is needed for ticketing_cancel,
+/// ticketing_place or ticketing_set_limit. The key and options are copied.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire_start(
     broker: BrokerHandle,
@@ -64,7 +67,7 @@ pub unsafe extern "C" fn ticketing_acquire_start(
 
 /// Acquires 1 to 32 distinct locks, all or none, under one ticket. Duplicate keys are ignored.
 /// key_lens holds the key lengths, or is NULL if the keys are NUL-terminated. options may be NULL;
-/// its wait applies to the whole call.
+/// its wait applies to the whole call. The locks are exclusive, so shared and limit are invalid.
 ///
 /// Keys are acquired sequentially in byte order, so calls with overlapping keys cannot deadlock.
 /// Earlier leases are renewed while later keys are pending. If one acquire fails, the other locks
@@ -111,9 +114,26 @@ pub unsafe extern "C" fn ticketing_acquire_all_start(
 /// *waiters to the queue length.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_place(call: CallHandle, place: *mut u32, waiters: *mut u32) -> c_int {
+    run_for_position(&Request { call, ..Request::new(TICKETING_OP_PLACE) }, place, waiters)
+}
+
+/// Changes the limit (2 to 65,535) of a waiting shared acquire, which keeps its queue position. An
+/// increase takes effect once the holders with a lower limit have left. Otherwise like
+/// ticketing_place: a *place of 0 means that the acquire is not queued.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_set_limit(
+    call: CallHandle,
+    limit: i64,
+    place: *mut u32,
+    waiters: *mut u32,
+) -> c_int {
+    run_for_position(&Request { call, limit, ..Request::new(TICKETING_OP_SET_LIMIT) }, place, waiters)
+}
+
+unsafe fn run_for_position(request: &Request, place: *mut u32, waiters: *mut u32) -> c_int {
     guarded(|| {
         let (place, waiters) = (Out::new(place, "place")?, Out::new(waiters, "waiters")?);
-        let event = Request { call, ..Request::new(TICKETING_OP_PLACE) }.run()?;
+        let event = request.run()?;
         place.set(event.place);
         waiters.set(event.waiters);
         Ok(())

@@ -63,8 +63,19 @@ impl Request {
         guarded(|| Out::new(ticket, "ticket").and_then(|out| self.run().map(|event| out.set(event.ticket))))
     }
 
-    /// The body of a function with a callback.
+    /// The body of a function with a `ticketing_done` callback.
     pub(crate) unsafe fn start(&self, done: Done, user_data: *mut c_void, call: *mut CallHandle) -> c_int {
+        let deliver = done.map(|done| move |data, status, event: &Event| done(data, status, event.ticket));
+        self.start_with(deliver, user_data, call)
+    }
+
+    /// The body of a function with any callback. `done` is `None` if the caller passed NULL.
+    pub(crate) unsafe fn start_with(
+        &self,
+        done: Option<impl FnOnce(*mut c_void, c_int, &Event) + Send + 'static>,
+        user_data: *mut c_void,
+        call: *mut CallHandle,
+    ) -> c_int {
         guarded(|| {
             let out = Out::optional(call);
             let done = done.ok_or_else(|| Failure::null("done"))?;
@@ -76,14 +87,14 @@ impl Request {
                 out.set(CallHandle { id });
             };
             let callback = move |call: Call| {
-                let (status, ticket) = match finish(id, &call) {
-                    Ok(event) => (TICKETING_OK, event.ticket),
-                    Err(failure) => (failure.record(), TicketHandle::default()),
+                let (status, event) = match finish(id, &call) {
+                    Ok(event) => (TICKETING_OK, event),
+                    Err(failure) => (failure.record(), Event::default()),
                 };
                 let outer = CALLBACK.replace(Some(fork_generation()));
                 // This does not catch foreign exceptions, which abort the process.
                 let _ =
-                    catch_panic(|| done(std::ptr::with_exposed_provenance_mut(user_data), status, ticket));
+                    catch_panic(|| done(std::ptr::with_exposed_provenance_mut(user_data), status, &event));
                 CALLBACK.set(outer);
             };
             request.submit_with(created, callback).map_err(|error| {

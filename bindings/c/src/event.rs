@@ -1,20 +1,22 @@
 //! The outcome of a request.
 
-use std::ffi::c_int;
+use std::ffi::{c_char, c_int};
+use std::mem::{self, offset_of};
 use std::sync::Arc;
 
-use ticketing::Domain;
 use ticketing::bridge::Output;
+use ticketing::{Domain, Share};
+use ticketing_protocol::limits::MAX_KEY_AND_VALUE_BYTES;
 
 use crate::failure::Failure;
 use crate::handles::{BrokerHandle, DETAILS, DetailsHandle, TICKETS, Ticket, TicketHandle};
+use crate::raw::char_array;
 use crate::sized::Extensible;
 use crate::status::{TICKETING_LOST, TICKETING_NOT_ACQUIRED};
 
 /// The outcome of a request, or a log record. Initialize with TICKETING_EVENT_INIT. The receiver
 /// owns the handles in it. Fields that do not apply are zero.
 #[repr(C)]
-#[derive(Default)]
 pub struct Event {
     /// sizeof(ticketing_event).
     pub size: usize,
@@ -28,9 +30,10 @@ pub struct Event {
     pub details: DetailsHandle,
     /// The client from TICKETING_OP_OPEN.
     pub broker: BrokerHandle,
-    /// The ticket from an acquire, an adoption or a verify.
+    /// The ticket from an acquire, a campaign, an adoption or a verify.
     pub ticket: TicketHandle,
-    /// The fencing token of its first lock. ticketing_ticket_info_all returns the others.
+    /// The fencing token of its first lock. ticketing_ticket_info_all returns the others. For
+    /// TICKETING_OP_STATUS and TICKETING_OP_WATCH: that of the leader, or 0 if there is none.
     pub token: u64,
     /// The owner ID of its first lock.
     pub owner: u64,
@@ -40,14 +43,35 @@ pub struct Event {
     pub domain: [u8; 16],
     /// The number of locks that the ticket holds.
     pub lock_count: u32,
-    /// The queue position from TICKETING_OP_PLACE.
+    /// The queue position from TICKETING_OP_PLACE or TICKETING_OP_SET_LIMIT.
     pub place: u32,
-    /// The queue length from TICKETING_OP_PLACE.
+    /// The queue length from those operations, TICKETING_OP_STATUS or TICKETING_OP_WATCH.
     pub waiters: u32,
+    /// The generation of the first lock; see ticketing_grant.
+    pub generation: u64,
+    /// Its slot.
+    pub slot: u16,
+    /// Its limit if it is a share, and otherwise 0.
+    pub share_limit: u16,
+    /// The number of holders from TICKETING_OP_STATUS or TICKETING_OP_WATCH.
+    pub holders: u32,
+    /// The leader's value from those operations, NUL-terminated.
+    pub value: [c_char; 160],
+    /// Length of the value in bytes.
+    pub value_len: usize,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
-unsafe impl Extensible for Event {}
+unsafe impl Extensible for Event {
+    const FIRST_SIZE: usize = offset_of!(Self, generation);
+}
+
+impl Default for Event {
+    fn default() -> Self {
+        // SAFETY: every bit pattern is valid.
+        unsafe { mem::zeroed() }
+    }
+}
 
 impl Event {
     /// Converts a result, and creates the handle of its ticket.
@@ -55,12 +79,22 @@ impl Event {
         let mut event = Self::default();
         match output {
             Output::Acquired(handle) => {
-                (event.token, event.owner) = (handle.first().token, handle.first().owner);
+                let first = handle.first();
+                (event.token, event.owner) = (first.token, first.owner);
+                (event.generation, event.slot, event.share_limit) = share_fields(first.token, first.share);
                 (event.has_domain, event.domain) = domain_fields(handle.domain());
                 event.lock_count = handle.locks().len().try_into().unwrap_or(u32::MAX);
                 event.ticket.id = TICKETS.insert(Arc::new(Ticket::new(handle)));
             }
             Output::Position(position) => (event.place, event.waiters) = (position.place, position.waiters),
+            Output::Status(status) => {
+                (event.holders, event.waiters) = (status.holders, status.waiters);
+                if let Some(leader) = status.leader {
+                    (event.token, event.value_len) = (leader.token, leader.value.len());
+                    // A key has at least one byte, which leaves room for the NUL.
+                    event.value = char_array::<MAX_KEY_AND_VALUE_BYTES>(&leader.value);
+                }
+            }
             Output::NotAcquired => {
                 return Err(Failure::new(
                     TICKETING_NOT_ACQUIRED,
@@ -68,7 +102,7 @@ impl Event {
                 ));
             }
             Output::Lost(loss) => return Err(Failure { status: TICKETING_LOST, ..loss.into() }),
-            Output::Done | Output::Status(_) | _ => {}
+            Output::Done | _ => {}
         }
         Ok(event)
     }
@@ -81,6 +115,11 @@ impl Event {
             ..Self::default()
         }
     }
+}
+
+/// Returns `generation`, `slot` and `share_limit`.
+pub(crate) fn share_fields(token: u64, share: Option<Share>) -> (u64, u16, u16) {
+    share.map_or((token, 0, 0), |share| (share.generation, share.slot, share.limit))
 }
 
 /// Returns `has_domain` and `domain`.

@@ -2,8 +2,8 @@
 
 use std::ffi::{c_char, c_int};
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use ticketing::bridge::fencing::{Claims, Dialect, Fence, InvalidInput, Parameter, Response, Step, TABLE};
 
@@ -30,11 +30,21 @@ struct StepRequest {
 }
 
 /// Unknown fields are ignored, so that the JSON of a grant is a valid lock.
-#[derive(Deserialize)]
+#[derive(Deserialize, Serialize)]
 struct FencedLock {
     key: String,
     token: String,
     domain: Option<String>,
+    // The core validates the fields of a share.
+    generation: Option<Value>,
+    slot: Option<Value>,
+    limit: Option<Value>,
+}
+
+impl FencedLock {
+    const fn is_share(&self) -> bool {
+        self.generation.is_some() || self.slot.is_some() || self.limit.is_some()
+    }
 }
 
 #[derive(Deserialize)]
@@ -89,12 +99,13 @@ fn schema(SchemaRequest { dialect, table }: SchemaRequest) -> Result<Value, Inva
 }
 
 fn step(request: StepRequest) -> Result<Value, InvalidInput> {
-    let locks = request.locks.into_iter().map(|lock| (lock.key, lock.token, lock.domain));
+    let (shares, exclusive): (Vec<_>, Vec<_>) = request.locks.into_iter().partition(FencedLock::is_share);
+    let locks = exclusive.into_iter().map(|lock| (lock.key, lock.token, lock.domain));
     let mut fence = Fence::new(
         request.dialect.parse()?,
         request.placeholder.parse()?,
         request.table.as_deref().unwrap_or(TABLE),
-        Claims::parse(locks, [])?,
+        Claims::parse(locks, shares.iter().map(|share| json!(share).to_string()))?,
         request.in_transaction,
     )?;
     for response in request.responses {

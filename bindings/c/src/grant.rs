@@ -4,13 +4,13 @@ use std::ffi::{c_char, c_int};
 use std::mem::offset_of;
 
 use ticketing::bridge::{MULTI_LOCK_KEYS, seconds};
-use ticketing::{Domain, key_for};
+use ticketing::{Domain, ExtendedGrant, Share, key_for};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
-use crate::event::domain_fields;
+use crate::event::{domain_fields, share_fields};
 use crate::failure::{Failure, guarded};
 use crate::handles::{TICKETS, TicketHandle};
-use crate::raw::{MAX_BYTES, Out, array, string, write_string};
+use crate::raw::{MAX_BYTES, Out, array, char_array, string, write_string};
 use crate::sized::{Extensible, Structs};
 use crate::status::TICKETING_BUFFER_TOO_SMALL;
 
@@ -33,6 +33,13 @@ pub struct Grant {
     pub key: [c_char; 129],
     /// Length of the key in bytes. A key may contain NUL.
     pub key_len: usize,
+    /// The number to fence with. For a share: the token of the grant that started the current
+    /// uninterrupted run of shares. For an exclusive lock: the token.
+    pub generation: u64,
+    /// For a share: a number below share_limit that no concurrent holder has. Otherwise 0.
+    pub slot: u16,
+    /// For a share: the limit of its acquire, which is 65,535 for a read lock. Otherwise 0.
+    pub share_limit: u16,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -41,11 +48,24 @@ unsafe impl Extensible for Grant {
 }
 
 impl Grant {
-    fn of(grant: &ticketing::Grant) -> Self {
-        let (bytes, (has_domain, domain)) = (grant.key.as_bytes(), domain_fields(grant.domain));
-        let key: [_; MAX_KEY_BYTES + 1] = std::array::from_fn(|at| *bytes.get(at).unwrap_or(&0) as c_char);
+    fn of(ExtendedGrant { grant, share, .. }: &ExtendedGrant) -> Self {
+        let (key, key_len) = (char_array::<{ MAX_KEY_BYTES + 1 }>(&grant.key), grant.key.len());
         let (token, owner, remaining) = (grant.token, grant.owner, grant.remaining.as_secs_f64());
-        Self { size: 0, token, owner, remaining, has_domain, domain, key, key_len: bytes.len() }
+        let (has_domain, domain) = domain_fields(grant.domain);
+        let (generation, slot, share_limit) = share_fields(token, *share);
+        Self {
+            size: 0,
+            token,
+            owner,
+            remaining,
+            has_domain,
+            domain,
+            key,
+            key_len,
+            generation,
+            slot,
+            share_limit,
+        }
     }
 
     unsafe fn to_json(&self) -> Result<String, Failure> {
@@ -54,13 +74,16 @@ impl Grant {
         let key = string(self.key.as_ptr(), Some(key_len), MAX_KEY_BYTES, "key")?;
         let domain = (self.has_domain != 0).then_some(Domain(self.domain));
         let remaining = seconds("remaining", self.remaining)?;
-        Ok(ticketing::Grant { key, token: self.token, owner: self.owner, domain, remaining }.to_json())
+        let &Self { token, owner, generation, slot, share_limit, .. } = self;
+        let mut grant = ExtendedGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
+        grant.share = (share_limit != 0).then_some(Share::new(generation, slot, share_limit));
+        Ok(grant.to_json())
     }
 }
 
 unsafe fn write_one(ticket: TicketHandle, grant: *mut Grant) -> Result<(), Failure> {
     match &TICKETS.get(ticket.id)?.handle.grants()[..] {
-        [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(&only.grant))),
+        [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(only))),
         all => Err(Failure::invalid(format!(
             "this ticket holds {} locks; use ticketing_ticket_info_all or ticketing_ticket_detach_all",
             all.len()
@@ -81,7 +104,7 @@ unsafe fn write_all(
         return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));
     }
     let out = Structs::new(to, "grants")?;
-    grants.iter().enumerate().for_each(|(index, it)| out.write(index, &Grant::of(&it.grant)));
+    grants.iter().enumerate().for_each(|(index, it)| out.write(index, &Grant::of(it)));
     Ok(())
 }
 
@@ -173,7 +196,7 @@ pub unsafe extern "C" fn ticketing_grant_from_json(
     grant: *mut Grant,
 ) -> c_int {
     guarded(|| {
-        let parsed = ticketing::Grant::from_json(&string(json, Some(json_len), MAX_BYTES, "json")?)?;
+        let parsed = ExtendedGrant::from_json(&string(json, Some(json_len), MAX_BYTES, "json")?)?;
         Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(&parsed)))
     })
 }

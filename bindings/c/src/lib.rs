@@ -19,6 +19,7 @@ mod status;
 mod broker;
 
 mod acquire;
+mod election;
 mod release;
 mod renewal;
 mod ticket;

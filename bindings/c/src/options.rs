@@ -1,10 +1,10 @@
-//! Client and acquire options.
+//! Client, acquire and campaign options.
 
 use std::ffi::{c_char, c_int, c_uint};
 use std::mem::offset_of;
 
 use ticketing::Domain;
-use ticketing::bridge::{AcquireArgs, Config, TlsConfig};
+use ticketing::bridge::{AcquireArgs, CampaignArgs, Config, TlsConfig};
 
 use crate::failure::Failure;
 use crate::raw::{MAX_BYTES, array, string};
@@ -79,6 +79,27 @@ pub struct AcquireOptions {
     /// returns immediately and takes effect then. If the client is closed or the process exits
     /// first, the lock is held until its lease expires. Default: 0.
     pub hold_at_least: f64,
+    /// Maximum number of holders, including this one: 1 for an exclusive lock, up to 65,535 for a
+    /// semaphore. If holders disagree, the smallest limit applies. Default: 1.
+    pub limit: i64,
+    /// Nonzero, as the initializer sets it, makes a limit of 0 invalid. In a zero-filled struct, a
+    /// limit of 0 means the default.
+    pub has_limit: c_int,
+    /// Nonzero for a read lock, which excludes only exclusive holders. Leave limit at its default.
+    pub shared: c_int,
+}
+
+/// Campaign options. Initialize with TICKETING_CAMPAIGN_OPTIONS_INIT. Durations are in seconds.
+#[repr(C)]
+pub struct CampaignOptions {
+    /// sizeof(ticketing_campaign_options).
+    pub size: usize,
+    /// Maximum time until the election is won, up to 24 h. Default: 0, for no limit.
+    pub wait: f64,
+    /// Nonzero makes a wait of 0 a single attempt.
+    pub has_wait: c_int,
+    /// The auto-renewed lease, 1 s to 250 s. A crashed leader is replaced when it expires. Default: 10.
+    pub lease: f64,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -91,14 +112,33 @@ unsafe impl Extensible for AcquireOptions {
     const FIRST_SIZE: usize = offset_of!(Self, hold_at_least);
 }
 
+// SAFETY: as above.
+unsafe impl Extensible for CampaignOptions {}
+
 impl AcquireOptions {
     pub(crate) unsafe fn read(from: *const Self) -> Result<AcquireArgs, Failure> {
         if from.is_null() {
             return Ok(AcquireArgs::default());
         }
-        let Self { wait, lease, min_remaining, hold_at_least, .. } =
+        let Self { wait, lease, min_remaining, hold_at_least, limit, has_limit, shared, .. } =
             Structs::new(from, "options")?.read(0)?;
-        Ok(AcquireArgs::new(wait, lease, min_remaining, hold_at_least))
+        let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
+        args.shared = shared != 0;
+        if has_limit != 0 || limit != 0 {
+            args.limit = limit;
+        }
+        Ok(args)
+    }
+}
+
+impl CampaignOptions {
+    pub(crate) unsafe fn read(from: *const Self) -> Result<CampaignArgs, Failure> {
+        let mut args = CampaignArgs::default();
+        if !from.is_null() {
+            let Self { wait, has_wait, lease, .. } = Structs::new(from, "options")?.read(0)?;
+            (args.wait, args.lease) = ((has_wait != 0 || wait != 0.0).then_some(wait), lease);
+        }
+        Ok(args)
     }
 }
 

@@ -99,8 +99,8 @@ pub extern "C" fn ticketing_queue_subscribe_logs(queue: QueueHandle, level: c_in
 }
 
 /// Starts a request without blocking. Requests of one client start in the order of submission, and
-/// their arguments are copied. call may be NULL unless it is needed for ticketing_cancel or
-/// TICKETING_OP_PLACE.
+/// their arguments are copied. call may be NULL unless it is needed for ticketing_cancel,
+/// TICKETING_OP_PLACE or TICKETING_OP_SET_LIMIT.
 ///
 /// If this returns TICKETING_OK, the queue receives exactly one event with the request's tag, even
 /// after a cancel or close. Otherwise it receives none, and unless details is NULL, *details is the

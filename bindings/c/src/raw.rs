@@ -91,6 +91,11 @@ pub(crate) unsafe fn keys(
     unsafe { array(from, count, MAX_KEY_LIST, "keys") }?.iter().enumerate().map(read).collect()
 }
 
+/// Copies text that is shorter than `N` into a NUL-terminated array.
+pub(crate) fn char_array<const N: usize>(text: &str) -> [c_char; N] {
+    std::array::from_fn(|at| *text.as_bytes().get(at).unwrap_or(&0) as c_char)
+}
+
 /// Writes a NUL-terminated string and its length.
 pub(crate) unsafe fn write_string(
     (buffer, size, length): (*mut c_char, usize, *mut usize),

@@ -1,11 +1,13 @@
-//! Manual and automatic lease renewal.
+//! Manual and automatic lease renewal, and loss notification.
 
 use std::ffi::{c_int, c_void};
 
 use crate::dispatch::Done;
 use crate::failure::guarded;
 use crate::handles::{CallHandle, TicketHandle};
-use crate::request::{Request, TICKETING_OP_IS_LOST, TICKETING_OP_KEEP, TICKETING_OP_RENEW};
+use crate::request::{
+    Request, TICKETING_OP_IS_LOST, TICKETING_OP_KEEP, TICKETING_OP_RENEW, TICKETING_OP_WAIT_LOST,
+};
 
 /// Extends the lease to lease seconds from now (1 s to 250 s). Retries for up to 5 s on any usable
 /// connection. The token and the handle stay the same on every outcome. A renewal never shortens
@@ -39,9 +41,9 @@ pub unsafe extern "C" fn ticketing_renew_start(
 ///
 /// lost is invoked once when auto-renewal stops, with no ticket; see ticketing_done.
 /// TICKETING_OK: the ticket was released, detached or freed.
-/// TICKETING_LOST: stop the protected work. Either the client was closed, or renewal failed or
-/// up_to was reached and the lease is about to expire (in a fifth of its duration, at most 2 s).
-/// loss_reason in ticketing_error names the cause.
+/// TICKETING_LOST: stop the protected work. The client was closed, an operator revoked the lock, or
+/// renewal failed or up_to was reached and the lease is about to expire (in a fifth of its duration,
+/// at most 2 s). loss_reason in ticketing_error names the cause.
 ///
 /// user_data must stay valid until the callback, which may run after a release has returned. lost
 /// may be NULL; poll ticketing_is_lost instead.
@@ -69,8 +71,27 @@ pub unsafe extern "C" fn ticketing_keep(
 /// TICKETING_OK: the lock is not lost.
 /// TICKETING_LOST: stop the protected work. loss_reason in ticketing_error names the cause.
 /// TICKETING_STALE_HANDLE: the ticket was released.
-/// TICKETING_INVALID_INPUT: the ticket is neither auto-renewed nor in a block.
+/// TICKETING_INVALID_INPUT: neither ticketing_keep nor ticketing_ticket_enter was called.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_is_lost(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_IS_LOST) }.run_for_status()
+}
+
+/// Blocks until the lock is lost (TICKETING_LOST) or the ticket is released, detached or freed
+/// (TICKETING_OK). Works with and without auto-renewal.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_wait_lost(ticket: TicketHandle) -> c_int {
+    Request { ticket, ..Request::new(TICKETING_OP_WAIT_LOST) }.run_for_status()
+}
+
+/// Starts ticketing_wait_lost without blocking; done receives the outcome and no ticket. call may be
+/// NULL. Cancelling the wait does not affect the ticket.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ticketing_wait_lost_start(
+    ticket: TicketHandle,
+    done: Done,
+    user_data: *mut c_void,
+    call: *mut CallHandle,
+) -> c_int {
+    Request { ticket, ..Request::new(TICKETING_OP_WAIT_LOST) }.start(done, user_data, call)
 }

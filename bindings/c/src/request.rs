@@ -1,6 +1,7 @@
 //! Requests: the one description of every operation, however it is run.
 
 use std::ffi::{c_char, c_int};
+use std::mem::offset_of;
 
 use ticketing::bridge::{self, Client, Output};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
@@ -10,7 +11,7 @@ use crate::failure::Failure;
 use crate::handles::{
     BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, TICKETS, Ticket, TicketHandle,
 };
-use crate::options::{AcquireOptions, BrokerOptions};
+use crate::options::{AcquireOptions, BrokerOptions, CampaignOptions};
 use crate::raw::{self, MAX_BYTES};
 use crate::sized::Extensible;
 
@@ -30,8 +31,7 @@ pub const TICKETING_OP_EXIT: c_int = 6;
 pub const TICKETING_OP_RENEW: c_int = 7;
 /// ticketing_keep, with ticket and seconds (up_to), followed by TICKETING_OP_WAIT_LOST.
 pub const TICKETING_OP_KEEP: c_int = 8;
-/// Waits until ticket is lost (TICKETING_LOST) or released, detached or freed (TICKETING_OK). Works
-/// with and without auto-renewal. Cancelling the wait does not affect the ticket.
+/// ticketing_wait_lost, with ticket.
 pub const TICKETING_OP_WAIT_LOST: c_int = 9;
 /// ticketing_verify, with details (of an indeterminate acquire) and seconds (the timeout).
 pub const TICKETING_OP_VERIFY: c_int = 10;
@@ -49,6 +49,14 @@ pub const TICKETING_OP_CHECK: c_int = 15;
 pub const TICKETING_OP_ENTER: c_int = 16;
 /// ticketing_is_lost, with ticket. Only for ticketing_execute.
 pub const TICKETING_OP_IS_LOST: c_int = 17;
+/// ticketing_set_limit, with call and limit.
+pub const TICKETING_OP_SET_LIMIT: c_int = 18;
+/// ticketing_campaign, with broker, key, value and campaign_options.
+pub const TICKETING_OP_CAMPAIGN: c_int = 19;
+/// ticketing_status, with broker and key.
+pub const TICKETING_OP_STATUS: c_int = 20;
+/// ticketing_watch, with broker, key and token (seen).
+pub const TICKETING_OP_WATCH: c_int = 21;
 
 /// An operation and its arguments, for ticketing_submit or ticketing_execute. Initialize with
 /// TICKETING_REQUEST_INIT. Each TICKETING_OP_ constant names the function that defines its behaviour
@@ -79,10 +87,17 @@ pub struct Request {
     pub json_len: usize,
     pub token: u64,
     pub seconds: f64,
+    pub value: *const c_char,
+    pub value_len: usize,
+    /// NULL for the defaults.
+    pub campaign_options: *const CampaignOptions,
+    pub limit: i64,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
-unsafe impl Extensible for Request {}
+unsafe impl Extensible for Request {
+    const FIRST_SIZE: usize = offset_of!(Self, value);
+}
 
 impl Request {
     pub(crate) fn new(operation: c_int) -> Self {
@@ -118,6 +133,13 @@ impl Request {
             TICKETING_OP_WAIT_LOST => ticket.with(|ticket| Ok(ticket.monitor()?.lost()))?,
             TICKETING_OP_VERIFY => DETAILS.get(self.details.id)?.error.verify(seconds),
             TICKETING_OP_PLACE => self.call.get()?.position(),
+            TICKETING_OP_SET_LIMIT => self.call.get()?.set_limit(self.limit),
+            TICKETING_OP_CAMPAIGN => {
+                let value = raw::string(self.value, Some(self.value_len), MAX_BYTES, "value")?;
+                client()?.campaign(key()?, value, CampaignOptions::read(self.campaign_options)?)
+            }
+            TICKETING_OP_STATUS => client()?.status(key()?),
+            TICKETING_OP_WATCH => client()?.watch(key()?, Some(self.token)),
             TICKETING_OP_WAIT_READY => client()?.wait_ready(seconds),
             TICKETING_OP_CLOSE => client()?.close(),
             other => {

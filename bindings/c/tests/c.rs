@@ -117,6 +117,14 @@ fn blocks_and_grants_work() {
 }
 
 #[test]
+fn shares_and_elections_work() {
+    for check in Check::BUILT_IN {
+        let server = Server::start(&[]);
+        Program::new("primitives.c").check(check).run(&[&server.addr().to_string()]);
+    }
+}
+
+#[test]
 fn programs_compiled_against_the_released_header_work() {
     let server = Server::start(&[]);
     for source in ["layout.c", "live.c", "several.c"] {
@@ -168,7 +176,7 @@ fn renewals_pass_under_valgrind() {
 #[test]
 #[ignore = "requires valgrind"]
 fn misuse_and_locking_pass_under_valgrind() {
-    for source in ["misuse.c", "live.c", "several.c", "queue.c", "blocks.c"] {
+    for source in ["misuse.c", "live.c", "several.c", "queue.c", "blocks.c", "primitives.c"] {
         let server = Server::start(&[]);
         Program::new(source).check(Check::Valgrind).run(&[&server.addr().to_string()]);
     }

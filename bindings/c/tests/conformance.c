@@ -6,174 +6,27 @@
  * conformance block: blocking calls, one thread each.
  * conformance queue: ticketing_submit, with one reader thread.
  */
-#include "check.h"
-#include "json.h"
+#include "call.h"
+#include "replies.h"
 
-enum { MAX_CALLS = 4096, MAX_KEYS = 32, MAX_LIST = 256 };
-
-/* One call, indexed by its ID. */
-typedef struct call {
-    unsigned long id;
-    char *line;
-    double start;
-    ticketing_request request;
-    ticketing_acquire_options options;
-    /* The outcome kind if the call succeeds. */
-    const char *success;
-    ticketing_ticket ticket;
-    ticketing_call call;
-    ticketing_uncertain uncertain;
-    /* The error, if it came through the queue. */
-    ticketing_details details;
-    struct call *of;
-    /* For an auto-renewed ticket: whether renewal stopped, why, and the call waiting for it. */
-    int is_kept, keep_stopped;
-    char *loss_reason;
-    struct call *waiter;
-} call;
+enum { MAX_CALLS = 4096, MAX_LIST = 256 };
 
 static call calls[MAX_CALLS];
 static enum { CALLBACKS, BLOCKING, QUEUE } form;
 static ticketing_queue queue;
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER, keep_lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_mutex_t keep_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct {
     char *name;
     ticketing_broker broker;
 } brokers[16];
 
-static void put_text(const char *text)
-{
-    putchar('"');
-    for (; *text != '\0'; text++) {
-        if (*text == '"' || *text == '\\') {
-            printf("\\%c", *text);
-        } else if ((unsigned char)*text < 0x20) {
-            printf("\\u%04x", *text);
-        } else {
-            putchar(*text);
-        }
-    }
-    putchar('"');
-}
-
-static void begin(call *of, const char *kind)
-{
-    double elapsed_ms = (now() - of->start) * 1000;
-    pthread_mutex_lock(&lock);
-    printf("{\"id\":%lu,\"elapsed_ms\":%.3f,\"kind\":\"%s\"", of->id, elapsed_ms, kind);
-}
-
-static void end(void)
-{
-    puts("}");
-    fflush(stdout);
-    pthread_mutex_unlock(&lock);
-}
-
-static void reply(call *of, const char *kind)
-{
-    begin(of, kind);
-    end();
-}
-
-/* Returns the error of a call (index 0), or one of its further errors. */
-static ticketing_error error_of(const call *of, size_t index)
-{
-    ticketing_error error = TICKETING_ERROR_INIT;
-    if (of->details.id != 0) {
-        OK(ticketing_details_get(of->details, index, &error));
-    } else {
-        OK(index == 0 ? ticketing_last_error(&error) : ticketing_last_other(index - 1, &error));
-    }
-    return error;
-}
-
-static void reply_failure(call *of, int status)
-{
-    ticketing_error error = error_of(of, 0);
-    size_t i;
-    CHECK(error.status == status && !error.transient == !ticketing_is_transient(status));
-    begin(of, ticketing_status_name(status));
-    printf(",\"transient\":%s,\"message\":", error.transient ? "true" : "false");
-    put_text(error.message);
-    if (error.has_owner) {
-        printf(",\"owner\":\"%llu\"", (unsigned long long)error.owner);
-    }
-    if (error.has_token) {
-        printf(",\"token\":\"%llu\"", (unsigned long long)error.token);
-    }
-    for (i = 1; i <= error.others; i++) {
-        printf("%s\"%llu\"%s", i == 1 ? ",\"others\":[" : ",", (unsigned long long)error_of(of, i).token,
-               i == error.others ? "]" : "");
-    }
-    end();
-}
-
-static void put_domain(const ticketing_grant *grant)
-{
-    int i;
-    if (grant->has_domain) {
-        printf(",\"domain\":\"");
-        for (i = 0; i < 16; i++) {
-            printf("%02x", grant->domain[i]);
-        }
-        putchar('"');
-    }
-}
-
-/* Returns the minimum remaining lease across the ticket's locks. */
-static double remaining_ms(ticketing_ticket ticket, ticketing_grant *grants, size_t *count)
-{
-    double least;
-    size_t i;
-    OK(ticketing_ticket_info_all(ticket, grants, MAX_KEYS, count));
-    least = grants[0].remaining;
-    for (i = 1; i < *count; i++) {
-        least = grants[i].remaining < least ? grants[i].remaining : least;
-    }
-    return least * 1000;
-}
-
-static int is_set(const call *of)
-{
-    return strcmp(of->success, "tickets") == 0;
-}
-
-static void reply_ticket(call *of)
-{
-    ticketing_grant grants[MAX_KEYS] = { TICKETING_GRANT_INIT };
-    size_t count, i;
-    double left = remaining_ms(of->ticket, grants, &count);
-    begin(of, of->success);
-    printf(",\"remaining_ms\":%.6f", left);
-    put_domain(grants);
-    if (!is_set(of)) {
-        printf(",\"token\":\"%llu\",\"owner\":\"%llu\"", (unsigned long long)grants->token,
-               (unsigned long long)grants->owner);
-    } else {
-        for (i = 0; i < count; i++) {
-            printf(i == 0 ? ",\"tokens\":[[" : ",[");
-            put_text(grants[i].key);
-            printf(",\"%llu\"]", (unsigned long long)grants[i].token);
-        }
-        putchar(']');
-    }
-    end();
-}
-
-static int flag(const call *of, const char *name)
-{
-    const char *value = json_get(of->line, name);
-    return value != NULL && *value == 't';
-}
-
 /* Reports the outcome of a call. Also the callback of the _start functions. */
 static void complete(void *user_data, int status, ticketing_ticket ticket)
 {
     call *of = user_data;
     CHECK((ticket.id != 0) == (status == TICKETING_OK && strncmp(of->success, "ticket", 6) == 0));
-    if (ticket.id != 0 && flag(of, "block")) {
+    if (ticket.id != 0 && is_block(of)) {
         status = ticketing_ticket_enter(ticket);
     }
     if (status == TICKETING_INDETERMINATE && form != QUEUE && of->uncertain.id == 0) {
@@ -189,35 +42,25 @@ static void complete(void *user_data, int status, ticketing_ticket ticket)
     }
 }
 
-static void reply_place(call *of, uint32_t place, uint32_t waiters)
+/* Like complete, for a status query or a step of a watch. */
+static void complete_query(void *user_data, int status, const ticketing_key_status *key_status)
 {
-    begin(of, "place");
-    printf(",\"place\":%u,\"waiters\":%u", place, waiters);
-    end();
-}
-
-static void reply_text(call *of, const char *kind, const char *name, const char *text)
-{
-    begin(of, kind);
-    printf(",\"%s\":", name);
-    put_text(text);
-    end();
-}
-
-/* Returns a copy of the loss reason, or NULL after a release. */
-static char *loss_reason(const call *of, int status)
-{
-    CHECK(status == TICKETING_OK || status == TICKETING_LOST);
-    return status == TICKETING_OK ? NULL : strdup(error_of(of, 0).loss_reason);
-}
-
-static void reply_loss(call *of, const char *reason)
-{
-    if (reason == NULL) {
-        reply(of, "ended");
-    } else {
-        reply_text(of, "lost", "reason", reason);
+    call *of = user_data;
+    if (status != TICKETING_OK) {
+        reply_failure(of, status);
+        return;
     }
+    if (is_call(of, "next")) {
+        of->of->has_seen = 1;
+        of->of->seen = key_status->token;
+    }
+    reply_key_status(of, key_status);
+}
+
+static void on_lost(void *user_data, int status, ticketing_ticket ticket)
+{
+    CHECK(ticket.id == 0);
+    reply_loss(user_data, loss_reason(user_data, status));
 }
 
 static void on_keep_stopped(void *user_data, int status, ticketing_ticket ticket)
@@ -244,60 +87,6 @@ static void wait_for_end(call *of)
     pthread_mutex_unlock(&keep_lock);
     if (keep_stopped) {
         reply_loss(of, of->of->loss_reason);
-    }
-}
-
-static double number(const call *of, const char *name, double fallback)
-{
-    const char *value = json_get(of->line, name);
-    return value == NULL ? fallback : strtod(value + (*value == '"'), NULL);
-}
-
-static char *text_of(const char *object, const char *name)
-{
-    const char *value = json_get(object, name);
-    return value == NULL ? NULL : json_text(value, NULL);
-}
-
-/* Returns the key, if any, without a NUL, so that memory checkers detect an over-read. */
-static char *key_of(const call *of, size_t *len)
-{
-    const char *hex = json_get(of->line, "key_hex"), *value = hex != NULL ? hex : json_get(of->line, "key");
-    char *text, *key;
-    size_t i;
-    if (value == NULL) {
-        return NULL;
-    }
-    text = json_text(value, len);
-    if (hex != NULL) {
-        *len /= 2;
-        for (i = 0; i < *len; i++) {
-            text[i] = (char)json_hex(text + 2 * i, 2);
-        }
-    }
-    key = malloc(*len > 0 ? *len : 1);
-    memcpy(key, text, *len);
-    free(text);
-    return key;
-}
-
-/* Decodes an array of strings and returns its length. */
-static size_t list_of(const call *of, const char *name, char **texts, size_t room)
-{
-    const char *list = json_get(of->line, name);
-    size_t count = 0;
-    for (list++; *list != ']'; list += *list == ',') {
-        CHECK(count < room);
-        texts[count++] = json_text(list, NULL);
-        list = json_end(list);
-    }
-    return count;
-}
-
-static void free_all(char **texts, size_t count)
-{
-    while (count > 0) {
-        free(texts[--count]);
     }
 }
 
@@ -357,26 +146,24 @@ static void open_one(call *of)
     reply(of, "done");
 }
 
-static void connections(call *of)
+static void parse_options(call *of)
 {
-    char text[16384], *domain, *rest;
-    size_t length;
-    OK(ticketing_connections(of->request.broker, text, sizeof text, &length));
-    /* Scenarios do not expect the domain field. */
-    while ((domain = strstr(text, "\"domain\":")) != NULL) {
-        rest = (char *)json_end(domain + strlen("\"domain\":"));
-        rest += *rest == ',';
-        memmove(domain, rest, strlen(rest) + 1);
-    }
-    begin(of, "connections");
-    printf(",\"connections\":%s", text);
-    end();
-}
-
-static int is_call(const call *of, const char *name)
-{
-    const char *kind = json_get(of->line, "call") + 1;
-    return strncmp(kind, name, strlen(name)) == 0 && kind[strlen(name)] == '"';
+    const ticketing_campaign_options defaults = TICKETING_CAMPAIGN_OPTIONS_INIT;
+    const char *limit = json_get(of->line, "limit");
+    of->options.size = sizeof of->options;
+    of->options.wait = number(of, "wait", 0);
+    of->options.lease = number(of, "lease", 0);
+    of->options.min_remaining = number(of, "min_remaining", 0);
+    of->options.hold_at_least = number(of, "hold_at_least", 0);
+    of->options.limit = of->request.limit = limit == NULL ? 0 : strtoll(limit, NULL, 10);
+    of->options.has_limit = limit != NULL;
+    of->options.shared = flag(of, "shared");
+    of->request.options = &of->options;
+    of->campaign_options = defaults;
+    of->campaign_options.wait = of->options.wait;
+    of->campaign_options.has_wait = json_get(of->line, "wait") != NULL;
+    of->campaign_options.lease = number(of, "lease", defaults.lease);
+    of->request.campaign_options = &of->campaign_options;
 }
 
 /* Decodes the arguments of a call. They are never freed, because the process runs only one case. */
@@ -399,6 +186,11 @@ static void parse(call *of)
         { "lost", TICKETING_OP_WAIT_LOST, "", "lost" },
         { "verify", TICKETING_OP_VERIFY, "timeout", "ticket" },
         { "place", TICKETING_OP_PLACE, "", "place" },
+        { "set_limit", TICKETING_OP_SET_LIMIT, "", "place" },
+        { "campaign", TICKETING_OP_CAMPAIGN, "", "ticket" },
+        { "status", TICKETING_OP_STATUS, "", "status" },
+        { "leader", TICKETING_OP_STATUS, "", "leader" },
+        { "next", TICKETING_OP_WATCH, "", "leader" },
         { "wait_ready", TICKETING_OP_WAIT_READY, "timeout", "ready" },
         { "close", TICKETING_OP_CLOSE, "", "done" },
     };
@@ -438,12 +230,16 @@ static void parse(call *of)
     if (request->operation == TICKETING_OP_RELEASE_TOKEN) {
         request->token = strtoull(json_get(of->line, "token") + 1, NULL, 10);
     }
-    of->options.size = sizeof of->options;
-    of->options.wait = number(of, "wait", 0);
-    of->options.lease = number(of, "lease", 0);
-    of->options.min_remaining = number(of, "min_remaining", 0);
-    of->options.hold_at_least = number(of, "hold_at_least", 0);
-    request->options = &of->options;
+    if (request->operation == TICKETING_OP_WATCH) {
+        request->operation = of->of->has_seen ? TICKETING_OP_WATCH : TICKETING_OP_STATUS;
+        request->broker = of->of->request.broker;
+        request->key = key_of(of->of, &request->key_len);
+        request->token = of->of->seen;
+    }
+    if (request->operation == TICKETING_OP_CAMPAIGN) {
+        request->value = json_text(json_get(of->line, "value"), &request->value_len);
+    }
+    parse_options(of);
 }
 
 /* The thread of a blocking call. */
@@ -452,13 +248,24 @@ static void *run_blocking(void *argument)
     call *of = argument;
     const ticketing_request *r = &of->request;
     ticketing_ticket ticket = { 0 };
+    ticketing_key_status key_status = TICKETING_KEY_STATUS_INIT;
     uint32_t place, waiters;
     int status;
     switch (r->operation) {
     case TICKETING_OP_ACQUIRE:
-        status = is_call(of, "acquire") ? ticketing_acquire(r->broker, r->key, r->key_len, r->options, &ticket)
-                                        : ticketing_try_acquire(r->broker, r->key, r->key_len, of->options.lease, &ticket);
+        status = is_call(of, "acquire") || of->options.has_limit || of->options.shared
+                     ? ticketing_acquire(r->broker, r->key, r->key_len, r->options, &ticket)
+                     : ticketing_try_acquire(r->broker, r->key, r->key_len, of->options.lease, &ticket);
         break;
+    case TICKETING_OP_CAMPAIGN:
+        status = ticketing_campaign(r->broker, r->key, r->key_len, r->value, r->value_len, r->campaign_options, &ticket);
+        break;
+    case TICKETING_OP_STATUS:
+        complete_query(of, ticketing_status(r->broker, r->key, r->key_len, &key_status), &key_status);
+        return NULL;
+    case TICKETING_OP_WATCH:
+        complete_query(of, ticketing_watch(r->broker, r->key, r->key_len, r->token, &key_status), &key_status);
+        return NULL;
     case TICKETING_OP_ACQUIRE_ALL:
         status = ticketing_acquire_all(r->broker, r->keys, NULL, r->key_count, r->options, &ticket);
         break;
@@ -478,8 +285,10 @@ static void *run_blocking(void *argument)
         reply_loss(of, loss_reason(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status));
         return NULL;
     default:
-        CHECK(r->operation == TICKETING_OP_PLACE);
-        if ((status = ticketing_place(r->call, &place, &waiters)) == TICKETING_OK) {
+        CHECK(is_position(of));
+        status = is_call(of, "place") ? ticketing_place(r->call, &place, &waiters)
+                                      : ticketing_set_limit(r->call, r->limit, &place, &waiters);
+        if (status == TICKETING_OK) {
             reply_place(of, place, waiters);
             return NULL;
         }
@@ -504,6 +313,13 @@ static int start(call *of)
         return ticketing_acquire_start(r->broker, r->key, r->key_len, r->options, complete, of, &of->call);
     case TICKETING_OP_ACQUIRE_ALL:
         return ticketing_acquire_all_start(r->broker, r->keys, NULL, r->key_count, r->options, complete, of, &of->call);
+    case TICKETING_OP_CAMPAIGN:
+        return ticketing_campaign_start(r->broker, r->key, r->key_len, r->value, r->value_len, r->campaign_options,
+                                        complete, of, &of->call);
+    case TICKETING_OP_STATUS: return ticketing_status_start(r->broker, r->key, r->key_len, complete_query, of, &of->call);
+    case TICKETING_OP_WATCH:
+        return ticketing_watch_start(r->broker, r->key, r->key_len, r->token, complete_query, of, &of->call);
+    case TICKETING_OP_WAIT_LOST: return ticketing_wait_lost_start(r->ticket, on_lost, of, NULL);
     case TICKETING_OP_RELEASE: return ticketing_release_start(r->ticket, complete, of, NULL);
     case TICKETING_OP_RELEASE_TOKEN:
         return ticketing_release_token_start(r->broker, r->key, r->key_len, r->token, complete, of, NULL);
@@ -539,8 +355,12 @@ static void *read_queue(void *unused)
         if (of->request.operation == TICKETING_OP_KEEP) {
             on_keep_stopped(of, event.status, event.ticket);
         } else if (of->request.operation == TICKETING_OP_WAIT_LOST) {
-            reply_loss(of, loss_reason(of, event.status));
-        } else if (of->request.operation == TICKETING_OP_PLACE && event.status == TICKETING_OK) {
+            on_lost(of, event.status, event.ticket);
+        } else if (of->request.operation == TICKETING_OP_STATUS || of->request.operation == TICKETING_OP_WATCH) {
+            ticketing_key_status status = { sizeof status, event.holders, event.waiters, event.token, "", event.value_len };
+            memcpy(status.value, event.value, sizeof status.value);
+            complete_query(of, event.status, &status);
+        } else if (is_position(of) && event.status == TICKETING_OK) {
             reply_place(of, event.place, event.waiters);
         } else {
             complete(of, event.status, event.ticket);
@@ -560,7 +380,9 @@ static void dispatch(call *of)
     if (is_call(of, "broker")) {
         open_one(of);
     } else if (is_call(of, "connections")) {
-        connections(of);
+        reply_connections(of);
+    } else if (is_call(of, "watch")) {
+        reply(of, "done");
     } else if (is_call(of, "drop")) {
         ticketing_ticket_free(r->ticket);
         reply(of, "done");
@@ -574,16 +396,13 @@ static void dispatch(call *of)
         OK(ticketing_key_for(name, count, text, sizeof text, &length));
         reply_text(of, "key", "key", text);
     } else if (is_call(of, "remaining")) {
-        double left = remaining_ms(r->ticket, grants, &count);
-        begin(of, "remaining");
-        printf(",\"remaining_ms\":%.6f", left);
-        end();
+        reply_remaining(of);
     } else if (is_call(of, "keep")) {
         status = form == QUEUE ? submit(of)
                                : ticketing_keep(r->ticket, r->seconds, form == CALLBACKS ? on_keep_stopped : NULL, of);
         of->of->is_kept |= status == TICKETING_OK;
         complete(of, status, none);
-    } else if (form == BLOCKING && (is_call(of, "cancel") || is_call(of, "place"))) {
+    } else if (form == BLOCKING && (is_call(of, "cancel") || is_position(of))) {
         reply(of, "inexpressible");
     } else if (form == BLOCKING) {
         spawn(run_blocking, of);
@@ -630,7 +449,7 @@ int main(int argc, char **argv)
         dispatch(of);
     }
     for (i = 0; i < MAX_CALLS; i++) {
-        if (calls[i].line != NULL && flag(&calls[i], "block")) {
+        if (calls[i].line != NULL && is_block(&calls[i])) {
             ticketing_ticket_free(calls[i].ticket);
         }
     }

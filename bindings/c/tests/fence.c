@@ -6,6 +6,7 @@
 #define DOMAIN "\"0123456789abcdef0123456789abcdef\""
 #define SQLITE "{\"dialect\":\"sqlite\",\"placeholder\":\"?\","
 #define LOCKS "\"locks\":[{\"key\":\"k\",\"token\":\"7\",\"domain\":" DOMAIN "}]"
+#define SHARE(fields) "\"locks\":[{\"key\":\"k\",\"token\":\"7\",\"domain\":" DOMAIN "," fields "}]"
 #define TABLE "[\"file\",\"domain TEXT, lock_key TEXT PRIMARY KEY, token TEXT\",null]"
 
 static char result[4096];
@@ -34,6 +35,15 @@ static void responses_determine_the_step(void)
     CHECK(schema_has("{\"dialect\":\"mysql\",\"table\":\"fence\"}", "CREATE TABLE fence"));
 }
 
+static void share_is_fenced_by_generation_and_slot(void)
+{
+#define READER SQLITE SHARE("\"generation\":\"5\",\"slot\":1,\"limit\":65535")
+#define PERMIT SQLITE SHARE("\"generation\":\"5\",\"slot\":1,\"limit\":2")
+#define GENERATION_PASSES "\"responses\":[true,[" DOMAIN ",\"5\",null]"
+    CHECK(step_has(READER "," GENERATION_PASSES "," TABLE "]}", "\"accept\""));
+    CHECK(step_has(PERMIT "," GENERATION_PASSES "]}", "k_slot_1#"));
+}
+
 static void invalid_request_is_a_result(void)
 {
     static const char *const requests[] = {
@@ -44,6 +54,7 @@ static void invalid_request_is_a_result(void)
         SQLITE "\"locks\":[]}",
         SQLITE "\"locks\":[{\"key\":\"k\",\"token\":7,\"domain\":" DOMAIN "}]}",
         SQLITE "\"locks\":[{\"key\":\"k\",\"token\":\"7\"}]}",
+        SQLITE SHARE("\"generation\":\"5\"") "}",
         SQLITE LOCKS ",\"unknown\":\"fence\"}",
         SQLITE LOCKS ",\"table\":\"two words\"}",
         SQLITE LOCKS ",\"in_transaction\":\"false\"}",
@@ -67,6 +78,7 @@ static void misuse_is_a_status(void)
 int main(void)
 {
     responses_determine_the_step();
+    share_is_fenced_by_generation_and_slot();
     invalid_request_is_a_result();
     misuse_is_a_status();
     return 0;

@@ -116,9 +116,14 @@ impl Program {
         fs::rename(link, directory.join("libticketing.so.1")).unwrap();
 
         let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
-        let headers = [self.include.join("ticketing.h"), tests().join("check.h"), tests().join("json.h")];
+        let headers = ["check.h", "json.h", "call.h", "replies.h"].map(|name| tests().join(name));
         // The test executable is an input because it contains the compiler flags.
-        let inputs = [self.source.clone(), shared_library(), env::current_exe().unwrap()];
+        let inputs = [
+            self.source.clone(),
+            self.include.join("ticketing.h"),
+            shared_library(),
+            env::current_exe().unwrap(),
+        ];
         if inputs.iter().chain(&headers).all(|input| modified(input) < modified(&program)) {
             return program;
         }
