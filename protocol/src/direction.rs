@@ -142,6 +142,7 @@ impl Direction for ToServer {
         }
     }
 
+    #[inline]
     fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<ClientMessage<'a>, DecodeError> {
         match op {
             b'W' => {
@@ -168,6 +169,7 @@ impl Direction for ToClient {
         }
     }
 
+    #[inline]
     fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<ServerMessage<'a>, DecodeError> {
         match op {
             b'W' => Ok(ServerMessage::Elsewhere { owner: u64_at(header, 0), key: key(text)? }),
@@ -195,6 +197,7 @@ impl Direction for Requests {
         }
     }
 
+    #[inline]
     fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<RequestFrame<'a>, DecodeError> {
         Ok(match op {
             b'S' => {
@@ -243,6 +246,7 @@ impl Direction for Responses {
         }
     }
 
+    #[inline]
     fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<ResponseFrame<'a>, DecodeError> {
         Ok(match op {
             b'S' => ResponseFrame::ShareGranted {

@@ -74,9 +74,9 @@ impl Extensions {
     }
 
     /// Returns the handshake fields that announce this set.
-    pub(crate) fn fields(self) -> String {
-        let included = ('1'..='6').zip(Self::EACH).filter(|&(_, extension)| self.has(extension));
-        included.flat_map(|(number, _)| ";ext=".chars().chain([number])).collect()
+    pub(crate) fn fields(self) -> impl Iterator<Item = &'static str> {
+        let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6"].into_iter().zip(Self::EACH);
+        fields.filter_map(move |(field, extension)| self.has(extension).then_some(field))
     }
 
     pub(crate) const fn of(extension: Extension) -> Self {

@@ -127,7 +127,7 @@ impl<'a> Greeting<'a> {
         wants_introductions: bool,
         out: &mut Vec<u8>,
     ) {
-        let mut line = String::from(PROTOCOL_ID);
+        let mut line = String::with_capacity(MAX_GREETING_BYTES + 1) + PROTOCOL_ID;
         if let Some(domain) = self.domain {
             line += &format!(";domain={domain}");
         }
@@ -137,7 +137,7 @@ impl<'a> Greeting<'a> {
         if let Some(run) = run {
             line += &format!(";run={run:08x}");
         }
-        line += &extensions.fields();
+        line.extend(extensions.fields());
         if wants_introductions {
             line += WANTS_INTRODUCTIONS;
             // Only a cluster transfers leadership, and only extension 2 carries waiters across.
@@ -362,7 +362,8 @@ const fn is_value_byte(byte: u8) -> bool {
 #[must_use]
 pub fn max_response_bytes(received: &[u8]) -> usize {
     let requested = announced(received.split(|&byte| byte == b';').skip(1));
-    MAX_RESPONSE_BYTES + requested.fields().len() - requested.common(Extensions::ALL).fields().len()
+    let bytes = |extensions: Extensions| extensions.fields().map(str::len).sum::<usize>();
+    MAX_RESPONSE_BYTES + bytes(requested) - bytes(requested.common(Extensions::ALL))
 }
 
 /// The client's reply to the greeting.
@@ -384,9 +385,9 @@ impl<'a> Response<'a> {
     /// # Errors
     /// Returns [`BadHandshake`] if the line is malformed. Use [`Response::proves`] to verify the digest.
     pub fn parse(line: &'a [u8]) -> Result<Self, BadHandshake> {
-        let max = max_response_bytes(line);
-        if line.len() > max {
-            return Err(BadHandshake::TooLong { max });
+        // Only a long line needs the scan for its exact limit.
+        if line.len() > MAX_RESPONSE_BYTES && line.len() > max_response_bytes(line) {
+            return Err(BadHandshake::TooLong { max: max_response_bytes(line) });
         }
         let (digest, fields) = line.split_at_checked(DIGEST_CHARS).ok_or(BadHandshake::BadResponse)?;
         let mut fields = fields.split(|&byte| byte == b';');
@@ -449,7 +450,8 @@ pub fn encode_response_wanting(
     out: &mut Vec<u8>,
 ) {
     const FIELD: &str = ";name=";
-    let mut line = digest(secret, nonce) + &extensions.fields();
+    let mut line = digest(secret, nonce);
+    line.extend(extensions.fields());
     if let Some(prefix) = introduction.owner_prefix {
         line += &format!(";own={prefix:08x}");
     }

@@ -90,10 +90,13 @@ impl RejectCode {
     pub const UPGRADE_UNFINISHED: Self = Self(1);
     /// The grant already has a different value, or is a share.
     pub const CONFLICT: Self = Self(2);
+    /// The node is not, or is no longer, the serving leader. The request can be sent again.
+    pub const NOT_LEADER: Self = Self(5);
 }
 
 impl ResponseFrame<'_> {
     /// Appends the frame to `out`, LF included.
+    #[inline(always)]
     pub fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             Self::Message(message) => message.encode(out),

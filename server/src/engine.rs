@@ -17,7 +17,6 @@ pub(crate) fn engine(config: &Config) -> Result<ticketing_engine::Config, StartE
         hash_seed: [u64::from_ne_bytes(random()?), u64::from_ne_bytes(random()?)],
         place_grace_secs: config.place_grace_secs,
         max_hold_secs: config.max_hold_secs,
-        max_leader_hold_secs: config.max_leader_hold_secs,
         renews: is_in_memory,
         extended_records: is_in_memory,
         ..ticketing_engine::Config::default()

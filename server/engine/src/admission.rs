@@ -8,6 +8,8 @@
 //! When a key's last grant ends, the head of its queue is granted in the same batch, so a key with
 //! waiters is never free. All other admissions are deferred to the end of the input. By then every
 //! waiter of a closing connection has left, and the work per input can be bounded.
+//!
+//! The steps of an exclusive hand-off are always inlined, which removes their checks for shares.
 
 use crate::engine::Engine;
 use crate::grant::{Grant, GrantId, Holder};
@@ -43,6 +45,7 @@ impl Engine {
         }
     }
 
+    #[inline(always)]
     fn acknowledge_grant(
         &mut self,
         now: Nanos,
@@ -81,6 +84,7 @@ impl Engine {
 
     /// Removes the head of a queue and allocates its token. Returns `None` if its wait has timed
     /// out, or if tokens are exhausted, in which case the whole queue is rejected.
+    #[inline(always)]
     fn take_head(&mut self, now: Nanos, lock: u32, head: u32) -> Option<Admitted> {
         if self.is_out_of_tokens() {
             self.reject_queue(lock);
@@ -111,6 +115,7 @@ impl Engine {
     }
 
     /// Atomically replaces a grant with a new one. A share keeps its owner, slot, limit and generation.
+    #[inline(always)]
     pub(crate) fn replace_grant(
         &mut self,
         now: Nanos,

@@ -28,6 +28,8 @@ pub struct Limits {
     /// The maximum number of waiters that one input admits to shared keys, and of observers that it
     /// notifies. The next input continues, and a [`Tick`](crate::Input::Tick) is due immediately.
     pub wakeups_per_input: u32,
+    /// Replaces [`Config::max_hold_secs`] for a grant with a declared value. `u32::MAX` is unlimited.
+    pub leader_hold_secs: u32,
 }
 
 impl Limits {
@@ -50,6 +52,7 @@ impl Default for Limits {
             timers_per_tick: 8_192,
             observers: 100_000,
             wakeups_per_input: 1_024,
+            leader_hold_secs: u32::MAX,
         }
     }
 }
@@ -70,8 +73,6 @@ pub struct Config {
     /// The maximum hold time in seconds. Renewals and attaches do not extend a hold beyond it; the first
     /// lease is never shortened.
     pub max_hold_secs: u32,
-    /// Replaces `max_hold_secs` for a grant with a declared value. `u32::MAX` is unlimited.
-    pub max_leader_hold_secs: u32,
     /// Whether renewals are enabled; see [`Input::Renewals`](crate::Input::Renewals).
     pub renews: bool,
     /// The initial value of [`Input::ExtendedRecords`](crate::Input::ExtendedRecords).
@@ -86,7 +87,6 @@ impl Default for Config {
             next_token: 1,
             place_grace_secs: 3,
             max_hold_secs: 86_400,
-            max_leader_hold_secs: u32::MAX,
             renews: true,
             extended_records: false,
         }

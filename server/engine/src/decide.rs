@@ -154,7 +154,7 @@ impl Engine {
             self.reject_owner(lock, owner, key, Some(connection));
         }
         if self.observers.key_of((connection, owner)) == Some(key) {
-            self.reject_observer((connection, owner));
+            self.reject_observer((connection, owner), |owner, key| Answer::Busy { owner, key });
         }
     }
 
@@ -276,6 +276,7 @@ impl Engine {
         self.pipeline.answer_immediately(&mut self.connections, connection, Answer::TimedOut { owner, key });
     }
 
+    #[inline(always)]
     pub(crate) fn answer(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
         self.pipeline.answer(&mut self.connections, connection, answer, dependency);
     }

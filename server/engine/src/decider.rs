@@ -86,6 +86,7 @@ impl Decider {
     }
 
     /// Processes an input that occurred at `now`; see [`Engine::handle`].
+    #[inline]
     pub fn handle(&mut self, now: Nanos, input: Input<'_>) {
         if matches!(input, Input::HalfClosed(_) | Input::Closed(_) | Input::Detached(_)) {
             // An earlier epoch may still have a grant pending for this connection.
@@ -260,6 +261,7 @@ mod tests {
                     | Answer::Declared { .. }
                     | Answer::DeclareRejected { .. }
                     | Answer::Observed { .. }
+                    | Answer::ObserveRejected { .. }
                     | Answer::Renewed { .. }
                     | Answer::Place { .. }
                     | Answer::Verified { .. }

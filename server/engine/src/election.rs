@@ -49,6 +49,7 @@ impl Engine {
     }
 
     /// Removes the value of a lock whose grant is ending, if it has one.
+    #[inline(always)]
     pub(crate) fn end_value(&mut self, lock: u32) {
         if self.locks.remove_value(lock)
             && let Some(lock) = self.locks.get(lock)
@@ -63,9 +64,12 @@ impl Engine {
         if self.mode != Mode::Retired && (has_timed_out || self.locks.leader_token(key) != seen) {
             return self.report_leader((connection, id), key);
         }
+        if self.mode != Mode::Serving {
+            let rejected = Answer::ObserveRejected { id, key };
+            return self.pipeline.answer_immediately(&mut self.connections, connection, rejected);
+        }
         let in_flight = self.connections.get(connection).map_or(0, |connection| connection.in_flight);
-        if self.mode != Mode::Serving
-            || in_flight >= self.limits.in_flight_per_connection
+        if in_flight >= self.limits.in_flight_per_connection
             || self.observers.len() >= self.limits.observers as usize
             || self.observers.key_of((connection, id)).is_some()
         {
@@ -110,18 +114,22 @@ impl Engine {
         }
     }
 
-    /// Removes a waiting observer and responds with `Busy`.
-    pub(crate) fn reject_observer(&mut self, (connection, id): ObserverId) {
+    /// Removes a waiting observer and sends it `response`, which gets its ID and key.
+    pub(crate) fn reject_observer(
+        &mut self,
+        (connection, id): ObserverId,
+        response: fn(u64, &[u8]) -> Answer<'_>,
+    ) {
         if let Some(key) = self.observers.remove((connection, id)) {
             self.connections.settle_acquire(connection);
-            let busy = Answer::Busy { owner: id, key: &key };
-            self.pipeline.answer_immediately(&mut self.connections, connection, busy);
+            self.pipeline.answer_immediately(&mut self.connections, connection, response(id, &key));
         }
     }
 
+    /// Sends every waiting observer to the next leader.
     pub(crate) fn reject_observers(&mut self) {
         while let Some(id) = self.observers.first() {
-            self.reject_observer(id);
+            self.reject_observer(id, |id, key| Answer::ObserveRejected { id, key });
         }
     }
 

@@ -119,7 +119,6 @@ pub struct Engine {
     pub(crate) connections: Connections,
     pub(crate) place_grace_secs: u8,
     pub(crate) max_hold_secs: u32,
-    pub(crate) max_leader_hold_secs: u32,
     pub(crate) renews: bool,
     pub(crate) extended_records: bool,
     pub(crate) tombstones: Tombstones,
@@ -149,7 +148,6 @@ impl Engine {
             connections: Connections::new(),
             place_grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs,
-            max_leader_hold_secs: config.max_leader_hold_secs,
             renews: config.renews,
             extended_records: config.extended_records,
             tombstones: Tombstones::new(seed),
@@ -184,11 +182,17 @@ impl Engine {
             Input::Retire => self.retire(),
         }
         if self.has_backlog() {
-            self.admit_waiters(now);
-            self.notify_observers();
-            self.backlog_at = now;
+            self.process_backlog(now);
         }
         self.pipeline.cut();
+    }
+
+    /// Not inlined, because exclusive locks never need it.
+    #[inline(never)]
+    fn process_backlog(&mut self, now: Nanos) {
+        self.admit_waiters(now);
+        self.notify_observers();
+        self.backlog_at = now;
     }
 
     /// Returns whether there may be waiters to admit or observers to notify.
@@ -247,13 +251,19 @@ impl Engine {
     /// if the last input reached [`Limits::wakeups_per_input`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
-        self.next_timer().into_iter().chain(self.has_backlog().then_some(self.backlog_at)).min()
+        earliest(self.next_timer(), self.has_backlog().then_some(self.backlog_at))
     }
 
     pub(crate) fn next_timer(&self) -> Option<Nanos> {
         let Self { waiters, leases, connections, tombstones, observers, .. } = self;
-        let deadlines = [waiters.next_deadline(), leases.next_deadline(), connections.next_deadline()];
-        (deadlines.into_iter().chain([tombstones.next_deadline(), observers.next_deadline()])).flatten().min()
+        let deadlines = [
+            waiters.next_deadline(),
+            leases.next_deadline(),
+            connections.next_deadline(),
+            tombstones.next_deadline(),
+            observers.next_deadline(),
+        ];
+        deadlines.into_iter().fold(None, earliest)
     }
 
     /// Returns the next token to be issued, or `u64::MAX` if tokens are exhausted.
@@ -308,4 +318,8 @@ impl Engine {
             ..self.stats
         }
     }
+}
+
+fn earliest(one: Option<Nanos>, other: Option<Nanos>) -> Option<Nanos> {
+    one.zip(other).map(|(one, other)| one.min(other)).or(one).or(other)
 }

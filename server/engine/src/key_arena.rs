@@ -8,6 +8,8 @@ const MAX_RETAINED_ENTRIES: usize = 4096;
 const RETAINED_BYTES_PER_KEY: usize = 32;
 
 /// An item that borrows a key, and possibly a declared value, and can be rebound to other ones.
+///
+/// The implementations are always inlined: most callers know the variant, so the match disappears.
 pub(crate) trait Keyed: Copy {
     type With<'b>;
 
@@ -42,6 +44,7 @@ impl<T> Default for KeyArena<T> {
 }
 
 impl<T> KeyArena<T> {
+    #[inline(always)]
     pub(crate) fn push(&mut self, value: T, key: &[u8], declared: &[u8]) {
         // Keys and values are short and batches are bounded, so the offsets always fit.
         let start = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
@@ -131,6 +134,7 @@ impl<T> Entry<T> {
 impl Keyed for Answer<'_> {
     type With<'b> = Answer<'b>;
 
+    #[inline(always)]
     fn key(&self) -> &[u8] {
         match *self {
             Self::Granted { key, .. }
@@ -141,6 +145,7 @@ impl Keyed for Answer<'_> {
             | Self::Declared { key, .. }
             | Self::DeclareRejected { key, .. }
             | Self::Observed { key, .. }
+            | Self::ObserveRejected { key, .. }
             | Self::Released { key, .. }
             | Self::Renewed { key, .. }
             | Self::NotHeld { key, .. }
@@ -154,10 +159,12 @@ impl Keyed for Answer<'_> {
         }
     }
 
+    #[inline(always)]
     fn declared(&self) -> &[u8] {
         if let Self::Observed { value, .. } = *self { value } else { &[] }
     }
 
+    #[inline(always)]
     fn rebind<'b>(&self, key: &'b [u8], value: &'b [u8]) -> Answer<'b> {
         match *self {
             Self::Granted { token, owner, ends_ms, share, .. } => {
@@ -172,6 +179,7 @@ impl Keyed for Answer<'_> {
             Self::Observed { id, token, holders, waiters, .. } => {
                 Answer::Observed { id, token, holders, waiters, key, value }
             }
+            Self::ObserveRejected { id, .. } => Answer::ObserveRejected { id, key },
             Self::Released { token, .. } => Answer::Released { token, key },
             Self::Renewed { token, ends_ms, .. } => Answer::Renewed { token, ends_ms, key },
             Self::NotHeld { token, .. } => Answer::NotHeld { token, key },
@@ -193,6 +201,7 @@ impl Keyed for Answer<'_> {
 impl Keyed for Effect<'_> {
     type With<'b> = Effect<'b>;
 
+    #[inline(always)]
     fn key(&self) -> &[u8] {
         match *self {
             Self::Grant { key, .. }
@@ -210,10 +219,12 @@ impl Keyed for Effect<'_> {
         }
     }
 
+    #[inline(always)]
     fn declared(&self) -> &[u8] {
         if let Self::Declare { value, .. } = *self { value } else { &[] }
     }
 
+    #[inline(always)]
     fn rebind<'b>(&self, key: &'b [u8], value: &'b [u8]) -> Effect<'b> {
         match *self {
             Self::Grant { owner, token, lease_secs, .. } => Effect::Grant { key, owner, token, lease_secs },

@@ -122,6 +122,7 @@ pub mod record;
 mod renew;
 mod replica;
 mod restore;
+mod small_map;
 mod store;
 mod table;
 mod tombstones;

@@ -10,6 +10,7 @@ use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::occupancy::Occupancy;
 use crate::queue::Queue;
+use crate::small_map::SmallMap;
 use crate::store::Store;
 use crate::types::Share;
 
@@ -37,7 +38,7 @@ enum Holders {
 pub(crate) struct SharedHolders {
     pub(crate) occupancy: Occupancy,
     /// The ID of each share in [`Locks::shares`].
-    by_token: BTreeMap<u64, u32>,
+    by_token: SmallMap<u64, u32>,
 }
 
 #[derive(Debug)]
@@ -187,7 +188,7 @@ impl Locks {
             ensure(self.find(&lock.key) == Some(id), "each key is held once")?;
             ensure(lock.holder_count() > 0, "each key has a holder")?;
             let Some(SharedHolders { occupancy, by_token }) = lock.shared() else { continue };
-            for (&token, &share) in by_token {
+            for (token, &share) in by_token.iter() {
                 let found = self.shares.get(share).filter(|it| (it.lock, it.grant.token) == (id, token));
                 let owner = found.ok_or("each share is found by its key and token")?.grant.owner;
                 let is_only = self.grant_of_owner(id, owner) == Some(GrantId::share(share));
@@ -253,7 +254,7 @@ impl Locks {
             Holders::Shared(_) if fault!(IgnoresShareKey) => {
                 self.shares.iter().find(|(_, it)| it.grant.token == token).map(|(id, _)| GrantId::share(id))
             }
-            Holders::Shared(shared) => shared.by_token.get(&token).copied().map(GrantId::share),
+            Holders::Shared(shared) => shared.by_token.get(token).copied().map(GrantId::share),
         }
     }
 
@@ -268,9 +269,9 @@ impl Locks {
     /// Returns a key's grants in token order.
     pub(crate) fn grants_of(&self, id: u32) -> impl Iterator<Item = GrantId> {
         let lock = self.store.get(id);
-        let shares = lock.and_then(Lock::shared).into_iter().flat_map(|shared| shared.by_token.values());
+        let shares = lock.and_then(Lock::shared).into_iter().flat_map(|shared| shared.by_token.iter());
         let exclusive = lock.and_then(Lock::exclusive).map(|_| GrantId::exclusive(id));
-        exclusive.into_iter().chain(shares.copied().map(GrantId::share))
+        exclusive.into_iter().chain(shares.map(|(_, &id)| GrantId::share(id)))
     }
 
     /// Returns the generation and slot that a new share with this token would get.
@@ -279,7 +280,7 @@ impl Locks {
             return Some(Share { generation: token, slot: 0, limit });
         };
         let generation =
-            if fault!(GenerationFollowsOldest) { *by_token.keys().next()? } else { occupancy.generation() };
+            if fault!(GenerationFollowsOldest) { by_token.first_key()? } else { occupancy.generation() };
         Some(Share { generation, slot: occupancy.free_slot(), limit })
     }
 
@@ -298,7 +299,7 @@ impl Locks {
         };
         if matches!(holders, Holders::Vacant) {
             let occupancy = Occupancy::new(share.generation);
-            *holders = Holders::Shared(Box::new(SharedHolders { occupancy, by_token: BTreeMap::new() }));
+            *holders = Holders::Shared(Box::new(SharedHolders { occupancy, by_token: SmallMap::new() }));
             self.shared_keys += 1;
         }
         let Holders::Shared(shared) = holders else { return None };
@@ -324,7 +325,7 @@ impl Locks {
         let SharedGrant { grant, share, .. } =
             self.shares.remove(id, |it| seed.of_owner(it.grant.owner, it.lock))?;
         shared.occupancy.remove(share);
-        shared.by_token.remove(&grant.token);
+        shared.by_token.remove(grant.token);
         if shared.by_token.is_empty() {
             *holders = Holders::Vacant;
             self.shared_keys -= 1;
@@ -340,7 +341,7 @@ impl Locks {
             (Holders::Exclusive(current), Location::Exclusive(_)) => current,
             (Holders::Shared(shared), Location::Share(id)) => {
                 let current = &mut self.shares.get_mut(id)?.grant;
-                shared.by_token.remove(&current.token);
+                shared.by_token.remove(current.token);
                 shared.by_token.insert(grant.token, id);
                 current
             }

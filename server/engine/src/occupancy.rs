@@ -1,11 +1,10 @@
 //! The summary of a key's shares that the admission rule needs. The engine uses it to decide, and
 //! the table to validate those decisions.
 
-use std::collections::BTreeMap;
-
 use smallvec::SmallVec;
 
 use crate::invariant::ensure;
+use crate::small_map::SmallMap;
 use crate::types::Share;
 
 /// The generation, limits and slots of one key's shares.
@@ -14,14 +13,14 @@ pub(crate) struct Occupancy {
     generation: u64,
     holders: u32,
     /// The number of holders with each limit.
-    limits: BTreeMap<u16, u32>,
+    limits: SmallMap<u16, u32>,
     /// A bitmap of the slots in use. It has at most 1,024 words.
     slots: SmallVec<[u64; 2]>,
 }
 
 impl Occupancy {
     pub(crate) fn new(generation: u64) -> Self {
-        Self { generation, holders: 0, limits: BTreeMap::new(), slots: SmallVec::new() }
+        Self { generation, holders: 0, limits: SmallMap::new(), slots: SmallVec::new() }
     }
 
     pub(crate) const fn generation(&self) -> u64 {
@@ -34,7 +33,7 @@ impl Occupancy {
 
     /// Returns the smallest limit of any holder.
     pub(crate) fn limit(&self) -> u16 {
-        self.limits.first_key_value().map_or(u16::MAX, |(&limit, _)| limit)
+        self.limits.first_key().unwrap_or(u16::MAX)
     }
 
     /// Returns whether one more holder with this limit would exceed neither it nor that of any other.
@@ -63,7 +62,10 @@ impl Occupancy {
         if let Some(word) = self.slots.get_mut(word) {
             *word |= bit;
         }
-        *self.limits.entry(share.limit).or_default() += 1;
+        match self.limits.get_mut(share.limit) {
+            Some(count) => *count += 1,
+            None => self.limits.insert(share.limit, 1),
+        }
         self.holders += 1;
     }
 
@@ -73,9 +75,9 @@ impl Occupancy {
         if let Some(word) = self.slots.get_mut(word) {
             *word &= !bit;
         }
-        match self.limits.get_mut(&share.limit) {
+        match self.limits.get_mut(share.limit) {
             Some(count) if *count > 1 => *count -= 1,
-            Some(_) | None => drop(self.limits.remove(&share.limit)),
+            Some(_) | None => drop(self.limits.remove(share.limit)),
         }
         self.holders -= 1;
     }
@@ -93,7 +95,7 @@ impl Occupancy {
         ensure(expected.holders > 0, "a shared key has a holder")?;
         expected.slots.resize(self.slots.len().max(expected.slots.len()), 0);
         let is_equal = self.holders == expected.holders
-            && self.limits == expected.limits
+            && self.limits.iter().eq(expected.limits.iter())
             && self.slots == expected.slots;
         ensure(is_equal, "a key's summary matches its shares")
     }

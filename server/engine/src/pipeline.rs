@@ -171,10 +171,12 @@ impl Pipeline {
         }
     }
 
+    #[inline(always)]
     pub(crate) fn stage(&mut self, effect: Effect<'_>) {
         self.staged.push(effect.rebind(&[], &[]), effect.key(), effect.declared());
     }
 
+    #[inline(always)]
     pub(crate) fn answer(
         &mut self,
         connections: &mut Connections,
@@ -182,11 +184,22 @@ impl Pipeline {
         answer: Answer<'_>,
         dependency: CommitDependency,
     ) {
+        self.track(connections, connection, answer.key(), dependency);
+        self.open.add(connection, answer, dependency);
+    }
+
+    /// Counts a new response, and makes later ones for its connection and key wait if it is gated.
+    fn track(
+        &mut self,
+        connections: &mut Connections,
+        connection: ConnId,
+        key: &[u8],
+        dependency: CommitDependency,
+    ) {
         connections.add_pending(connection);
         if dependency.is_gated() {
-            self.open.add_gate(self.seed.of_connection(connection, answer.key()));
+            self.open.add_gate(self.seed.of_connection(connection, key));
         }
-        self.open.add(connection, answer, dependency);
     }
 
     /// Queues a response that needs no commit. It still follows any earlier response for the same
@@ -408,6 +421,7 @@ impl PendingBatch {
         self.state == State::Settled
     }
 
+    #[inline(always)]
     fn add(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
         self.independent += usize::from(dependency == CommitDependency::Independent);
         let pending = PendingAnswer { connection, answer: answer.rebind(&[], &[]), dependency };
@@ -502,9 +516,8 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         {
             Answer::Elsewhere { owner, key }
         }
-        Answer::Granted { owner, key, .. } | Answer::Observed { id: owner, key, .. } => {
-            Answer::Busy { owner, key }
-        }
+        Answer::Granted { owner, key, .. } => Answer::Busy { owner, key },
+        Answer::Observed { id, key, .. } => Answer::ObserveRejected { id, key },
         // As far as this node knows, the previous grant is still valid.
         Answer::Claimed { owner, key, .. } | Answer::Unknown { owner, key } => {
             Answer::Elsewhere { owner, key }
@@ -515,6 +528,7 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         | Answer::Extended { .. }
         | Answer::Declared { .. }
         | Answer::DeclareRejected { .. }
+        | Answer::ObserveRejected { .. }
         | Answer::Released { .. }
         | Answer::Renewed { .. }
         | Answer::NotHeld { .. }

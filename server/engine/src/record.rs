@@ -160,6 +160,17 @@ pub fn decode(bytes: &[u8]) -> Result<Effects<'_>, BadRecord> {
     Ok(effects)
 }
 
+/// Returns whether a record has an effect that requires
+/// [`Input::ExtendedRecords`](crate::Input::ExtendedRecords), before any invalid one.
+#[must_use]
+pub fn is_extended(bytes: &[u8]) -> bool {
+    let mut reader = Reader::new(bytes);
+    reader.u8() == Some(VERSION)
+        && Effects(reader).any(|it| {
+            matches!(it, Effect::Share { .. } | Effect::WaitWithLimit { .. } | Effect::Declare { .. })
+        })
+}
+
 /// The effects of a validated record.
 #[derive(Clone, Debug)]
 pub struct Effects<'a>(Reader<'a>);

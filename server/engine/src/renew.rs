@@ -26,7 +26,7 @@ impl Engine {
             found = self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).last());
         }
         let is_leader = found.and_then(|id| self.locks.value(self.locks.lock_of(id)?)).is_some();
-        let max_hold_secs = if is_leader { self.max_leader_hold_secs } else { self.max_hold_secs };
+        let max_hold_secs = if is_leader { self.limits.leader_hold_secs } else { self.max_hold_secs };
         let Some((id, grant)) = found.and_then(|id| Some((id, self.locks.grant_mut(id)?))) else {
             let not_held = Answer::NotHeld { token, key };
             return self.answer(connection, not_held, CommitDependency::Commit);

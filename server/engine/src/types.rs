@@ -263,7 +263,8 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// The acquire was rejected and will never be granted, or the observer was rejected.
+    /// The acquire was rejected and will never be granted, or the observer exceeded a limit or was
+    /// cancelled.
     Busy {
         /// Owner of the acquire, or ID of the observer.
         owner: u64,
@@ -321,6 +322,14 @@ pub enum Answer<'a> {
         key: &'a [u8],
         /// The leader's value. Empty if there is no leader.
         value: &'a [u8],
+    },
+    /// Response to an observer: this node is not, or is no longer, the serving leader. The request
+    /// can be sent again.
+    ObserveRejected {
+        /// ID of the request.
+        id: u64,
+        /// The lock's name.
+        key: &'a [u8],
     },
     /// Released.
     Released {

@@ -211,6 +211,7 @@ impl ResponseWriter<'_> {
                 | Answer::Declared { .. }
                 | Answer::DeclareRejected { .. }
                 | Answer::Observed { .. }
+                | Answer::ObserveRejected { .. }
                 | Answer::NotLeader
                 | Answer::CloseUnknown
                 | Answer::CloseOverloaded => Ok(()),
@@ -224,7 +225,8 @@ impl ResponseWriter<'_> {
             | Answer::Elsewhere { .. }
             | Answer::Unknown { .. }
             | Answer::AcquireRejected { .. }
-            | Answer::Observed { .. } => &mut contents.outstanding.acquires,
+            | Answer::Observed { .. }
+            | Answer::ObserveRejected { .. } => &mut contents.outstanding.acquires,
             Answer::Released { .. }
             | Answer::Renewed { .. }
             | Answer::NotHeld { .. }
@@ -243,8 +245,10 @@ impl ResponseWriter<'_> {
             Ok(frame) => frame.encode(&mut contents.frames),
             Err(ending) => contents.ending = contents.ending.or(Some(ending)),
         }
-        // An acquire or observer gets `Busy` first, then the redirect.
-        if let (Answer::Busy { .. }, Some(address)) = (answer, self.leader_hint) {
+        // An acquire or observer gets its rejection first, then the redirect.
+        if let (Answer::Busy { .. } | Answer::ObserveRejected { .. }, Some(address)) =
+            (answer, self.leader_hint)
+        {
             ServerFrame::Moved { address }.encode(&mut contents.frames);
         }
         Ok(())

@@ -13,6 +13,7 @@ use ticketing_protocol::{ClientFrame, ClientMessage, Key, RequestFrame};
 pub(crate) struct Requests {
     received: Nanos,
     items: Vec<Item>,
+    /// The value of each request, if it has one, and then its key.
     texts: Vec<u8>,
 }
 
@@ -20,7 +21,6 @@ pub(crate) struct Requests {
 struct Item {
     op: Op,
     key_bytes: u8,
-    value_bytes: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ enum Op {
     Renew { lease_secs: u8, token: u64 },
     AcquireWithLimit { wait_secs: u8, lease_secs: u8, limit: u16, owner: u64 },
     Extend { wait_secs: u8, limit: u16, owner: u64 },
-    Declare { token: u64 },
+    Declare { token: u64, value_bytes: u8 },
     Observe { wait_secs: u8, id: u64, seen: u64 },
 }
 
@@ -64,7 +64,8 @@ pub(crate) struct Outstanding {
 impl Requests {
     /// Adds a request; `received` is when its frame arrived.
     pub(crate) fn push(&mut self, frame: RequestFrame<'_>, received: Nanos) {
-        let mut declared: &[u8] = &[];
+        // A key and its value have at most 160 bytes.
+        let length = |text: &[u8]| u8::try_from(text.len()).unwrap_or(u8::MAX);
         let (op, key) = match frame {
             RequestFrame::Message(message) => Op::of(message),
             RequestFrame::Acquire { wait, lease, owner, limit, key } => {
@@ -74,8 +75,8 @@ impl Requests {
                 (Op::Extend { wait_secs: wait, limit, owner }, key)
             }
             RequestFrame::Declare { token, key, value } => {
-                declared = value.as_bytes();
-                (Op::Declare { token }, key)
+                self.texts.extend_from_slice(value.as_bytes());
+                (Op::Declare { token, value_bytes: length(value.as_bytes()) }, key)
             }
             RequestFrame::Observe { wait, id, seen, key } => (Op::Observe { wait_secs: wait, id, seen }, key),
             // The decoder rejects the ops of extensions that this server does not offer.
@@ -83,13 +84,8 @@ impl Requests {
         };
         // Requests from one read share an arrival time.
         self.received = received;
-        // A key and its value have at most 160 bytes.
-        let length = |text: &[u8]| u8::try_from(text.len()).unwrap_or(u8::MAX);
-        self.items.push(Item { op, key_bytes: length(key.as_bytes()), value_bytes: length(declared) });
+        self.items.push(Item { op, key_bytes: length(key.as_bytes()) });
         self.texts.extend_from_slice(key.as_bytes());
-        if !declared.is_empty() {
-            self.texts.extend_from_slice(declared);
-        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -123,10 +119,13 @@ impl Requests {
     }
 
     /// Each request with its key and its value, which is empty except in a declaration.
-    fn with_texts(&self) -> impl Iterator<Item = (Op, &[u8], &[u8])> {
+    fn with_texts(&self) -> impl Iterator<Item = (&Op, &[u8], &[u8])> {
         let mut texts = self.texts.as_slice();
         let mut take = move |bytes: u8| texts.split_off(..usize::from(bytes)).unwrap_or_default();
-        self.items.iter().map(move |item| (item.op, take(item.key_bytes), take(item.value_bytes)))
+        self.items.iter().map(move |item| {
+            let value = if let Op::Declare { value_bytes, .. } = item.op { take(value_bytes) } else { &[] };
+            (&item.op, take(item.key_bytes), value)
+        })
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
@@ -136,7 +135,7 @@ impl Requests {
     /// Iterates in arrival order. `keeps_place` is whether the client can reattach on another connection.
     pub(crate) fn iter(&self, keeps_place: bool) -> impl Iterator<Item = Request<'_>> {
         let received = self.received;
-        self.with_texts().map(move |(op, key, value)| match op {
+        self.with_texts().map(move |(op, key, value)| match *op {
             Op::Acquire { wait_secs, lease_secs, owner } => {
                 Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place }
             }
@@ -152,7 +151,7 @@ impl Requests {
             Op::Extend { wait_secs, limit, owner } => {
                 Request::Extend { wait_secs, limit, owner, key, received }
             }
-            Op::Declare { token } => Request::Declare { token, key, value },
+            Op::Declare { token, .. } => Request::Declare { token, key, value },
             Op::Observe { wait_secs, id, seen } => Request::Observe { wait_secs, id, seen, key, received },
         })
     }

@@ -63,6 +63,9 @@ pub(crate) fn frame_of<'a>(
         }
         Answer::AcquireRejected { owner, reason, key } => rejected(b'S', reason, owner, parse_key(key)?),
         Answer::DeclareRejected { token, reason, key } => rejected(b'D', reason, token, parse_key(key)?),
+        Answer::ObserveRejected { id, key } => {
+            ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: parse_key(key)? }
+        }
         Answer::NotLeader => ServerFrame::Moved { address: leader }.into(),
         Answer::CloseUnknown => return Err(Ending::Quiet),
         Answer::CloseOverloaded => return Err(Ending::Because(Reason::Overloaded.into())),

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{CommandFactory as _, Parser};
 
 use super::command::Command;
-use super::options::Options;
+use super::extended::ExtendedOptions;
+use super::options::{Options, default_texts};
 
 /// The command line.
 #[derive(Debug, Parser)]
@@ -26,6 +27,8 @@ pub(super) struct CommandLine {
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) options: Options,
+    #[command(flatten)]
+    pub(super) extended: ExtendedOptions,
     #[command(subcommand)]
     pub(super) command: Option<Command>,
 }
@@ -62,7 +65,7 @@ Signals:
 /// The command-line definition with defaults added to the help text, for man pages and shell completions.
 #[must_use]
 pub fn command() -> clap::Command {
-    let defaults = Options::defaults().texts();
+    let defaults = default_texts();
     CommandLine::command().mut_args(|arg| match (defaults.get(arg.get_id().as_str()), arg.get_help()) {
         (Some(default), Some(help)) => {
             let help = format!("{help} [default: {default}]");

@@ -10,6 +10,7 @@ use super::command::{Command, Operation, Page};
 use super::command_line::{CommandLine, command};
 use super::environment::Secrets;
 use super::error::ConfigError;
+use super::extended::ExtendedOptions;
 use super::options::Options;
 use super::page::settings_page;
 use super::paths::{Resolved, resolve};
@@ -32,6 +33,7 @@ pub enum Invocation {
 #[derive(Debug, Default)]
 pub struct Sources {
     explicit: Options,
+    extended: ExtendedOptions,
     paths: Vec<Resolved>,
     /// Kept here because [`Operation`] and its settings are exhaustive, so they cannot be extended.
     forces_init: bool,
@@ -52,7 +54,7 @@ impl Sources {
     /// Lowers the default limits in `config` to what `resources` can sustain, and logs them. Warns about
     /// explicit limits that exceed the resources.
     pub fn fit_limits(&self, config: &mut Config, resources: Resources) {
-        fit(config, &self.explicit, resources);
+        fit(config, &self.explicit, self.extended, resources);
     }
 }
 
@@ -84,7 +86,7 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
         Some(Command::Init(args)) => {
             let path = args.config.as_deref().or(line.config.as_deref());
             // This command opens no directory, so their paths need not be valid from here.
-            let mut file = Options { data_dir: None, state_dir: None, ..read(path)? };
+            let mut file = Options { data_dir: None, state_dir: None, ..read(path)?.0 };
             resolve(&mut file, path, &Options::default())?;
             Some(Operation::init(args, file, Secrets::read())?)
         }
@@ -98,12 +100,12 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
     if let Some(operation) = operation {
         return Ok((Invocation::Operate(operation), Sources { forces_init, ..Sources::default() }));
     }
-    let (mut flags, mut file) = (line.options, read(line.config.as_deref())?);
+    let (mut flags, (mut file, extended)) = (line.options, read(line.config.as_deref())?);
     let mut paths = resolve(&mut flags, None, &Options::default())?;
     paths.extend(resolve(&mut file, line.config.as_deref(), &flags)?);
-    let explicit = flags.or(file);
-    let config = Config::new(explicit.clone(), Secrets::read())?;
-    Ok((Invocation::Serve(Box::new(config)), Sources { explicit, paths, forces_init }))
+    let (explicit, extended) = (flags.or(file), line.extended.or(extended));
+    let config = Config::with_extended(explicit.clone(), extended, Secrets::read())?;
+    Ok((Invocation::Serve(Box::new(config)), Sources { explicit, extended, paths, forces_init }))
 }
 
 /// Subcommands ignore the server's environment variables, so they do not fail on a variable that
@@ -123,6 +125,6 @@ fn matches() -> Result<ArgMatches, Error> {
 }
 
 /// Reads the config file, if there is one.
-fn read(file: Option<&Path>) -> Result<Options, ConfigError> {
-    file.map(Options::read).transpose().map(Option::unwrap_or_default)
+fn read(file: Option<&Path>) -> Result<(Options, ExtendedOptions), ConfigError> {
+    file.map(super::file::read).transpose().map(Option::unwrap_or_default)
 }

@@ -3,10 +3,11 @@
 //! [`Options`] holds the settings as the user wrote them, and [`Config`] the validated result. Code that receives a [`Config`] does not validate it again.
 //!
 //! # Adding a setting
-//! 1. `options.rs`: add a field to [`Options`], with its flag, environment variable, help heading
-//!    and help text. Put its default in [`Options::defaults`]. The precedence is flag, variable,
-//!    file, default ([`Options::or`]).
-//! 2. `server.rs`: validate it in [`Config::new`], which destructures every field, so a forgotten
+//! [`Options`], [`Config`] and [`Limits`] can be constructed exhaustively, so they cannot gain fields.
+//!
+//! 1. `extended.rs`: add a field to `ExtendedOptions`, with its flag, environment variable, help
+//!    heading, help text, config file key and default. The precedence is flag, variable, file, default.
+//! 2. `server.rs`: validate it in `Config::with_extended`, which destructures every field, so a forgotten
 //!    setting does not compile. Cluster settings are read in `membership.rs`.
 //! 3. `server/src/server.rs`: pass the value to its component in `Instance::start`. Logging
 //!    settings are used in `server/src/main.rs`.
@@ -25,6 +26,8 @@ mod command;
 mod command_line;
 mod environment;
 mod error;
+mod extended;
+mod file;
 mod invocation;
 mod membership;
 mod options;

@@ -1,24 +1,18 @@
-//! All settings, as flags, environment variables and config file keys.
+//! The settings of the public API, as flags, environment variables and config file keys.
 
-use std::fs::File;
-use std::io::Read as _;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 use super::error::ConfigError;
+use super::extended::ExtendedOptions;
+use super::file;
 
-/// The timeout for reading the config file.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The size limit of the config file.
-const MAX_FILE_BYTES: u64 = 1024 * 1024;
-
-const NO_IP_ADDRESS: &str =
+pub(super) const NO_IP_ADDRESS: &str =
     "expected an IP address and a port, such as 127.0.0.1:5225 or [::1]:5225; host names are not resolved";
 
 /// An operator's shell may list all admin addresses in `TICKETING_ADMIN`, which a server also reads.
@@ -35,59 +29,6 @@ const LIMITS: &str = "Resource limits";
 
 pub(super) fn ip_address(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| if text.contains(',') { NO_LIST } else { NO_IP_ADDRESS })
-}
-
-/// Describes a config file error without mentioning Rust types.
-fn describe_error(error: &toml::de::Error, file: &str) -> String {
-    let mut text = error.to_string();
-    if let Some(problem) = error.span().and_then(|span| describe_syntax_error(file, span.start)) {
-        return text.replacen(error.message(), &problem, 1);
-    }
-    for (typical, words) in [
-        ("expected u32", "expected a whole number from 0 to 4294967295"),
-        ("expected u16", "expected a whole number from 0 to 65535"),
-        ("expected u64", "expected a whole number"),
-        ("invalid socket address syntax", NO_IP_ADDRESS),
-    ] {
-        text = text.replace(typical, words);
-    }
-    let unknown = text.split_once("unknown field `").and_then(|(_, rest)| rest.split_once('`'));
-    let Some((unknown, _)) = unknown else { return text };
-    let meant = unknown.trim_start_matches('-').to_lowercase().replace('_', "-");
-    if meant != unknown && text.contains(&format!("`{meant}`")) {
-        text = text.replacen(", expected", &format!(" (did you mean `{meant}`?), expected"), 1);
-    }
-    text
-}
-
-/// Explains common TOML syntax errors in the line that contains the byte offset `at`.
-fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
-    let start = file.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
-    let line = file.get(start..)?.lines().next()?;
-    if toml::from_str::<toml::Table>(line).is_ok() {
-        return None;
-    }
-    // Spaces and tabs are valid anywhere.
-    if let Some(invisible) = ticketing_inputs::invisible(line.replace([' ', '\t'], "_").as_bytes()) {
-        let (column, name) = (invisible.place, invisible.name());
-        return Some(format!("invisible character in column {column}: {name}"));
-    }
-    let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), value.trim());
-    let is_typographic = |c: char| "“”„‟‘’‚‛«»″′".contains(c);
-    if value.starts_with(is_typographic) || value.ends_with(is_typographic) {
-        let value = value.trim_matches(is_typographic);
-        return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{value}\""));
-    }
-    let quoted = format!("{name} = \"{value}\"");
-    let is_bare = !value.is_empty() && !value.contains(['"', '\'', '#']) && !value.starts_with(['[', '{']);
-    if !is_bare || toml::from_str::<toml::Table>(&quoted).is_err() {
-        return None;
-    }
-    // Do not suggest quotes for a numeric setting.
-    let error = toml::from_str::<Options>(&quoted).err();
-    let is_text = error.is_none_or(|error| !error.message().contains("invalid type"));
-    is_text.then(|| format!("a string needs quotes: {quoted}"))
 }
 
 /// The settings as the user wrote them. `None` means not set.
@@ -143,10 +84,6 @@ pub struct Options {
     /// disables renewal
     #[arg(long, env = "TICKETING_MAX_HOLD", help_heading = STORAGE, value_name = "SECS")]
     pub max_hold: Option<u32>,
-    /// Replaces --max-hold for an elected leader, that is, a holder that has declared a value.
-    /// Defaults to --max-hold if that is set, and otherwise to no limit
-    #[arg(long, env = "TICKETING_MAX_LEADER_HOLD", help_heading = STORAGE, value_name = "SECS")]
-    pub max_leader_hold: Option<u32>,
 
     /// Members of a cluster of 3 or 5 nodes, identical on every node: comma-separated
     /// `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
@@ -252,10 +189,6 @@ pub struct Options {
     /// Maximum held locks; each holder of a shared lock counts. Further acquires are rejected as busy
     #[arg(long, env = "TICKETING_MAX_HELD", help_heading = LIMITS, value_name = "N")]
     pub max_held: Option<u32>,
-    /// Maximum requests that wait for the leader of an election to change. Further ones are rejected
-    /// as busy
-    #[arg(long, env = "TICKETING_MAX_OBSERVERS", help_heading = LIMITS, value_name = "N")]
-    pub max_observers: Option<u32>,
     /// Maximum tombstones (verified rejections, kept for 10 minutes). One connection may use a
     /// quarter of the free ones; a verify beyond that closes it with `overloaded`
     #[arg(long, env = "TICKETING_MAX_TOMBSTONES", help_heading = LIMITS, value_name = "N")]
@@ -318,7 +251,6 @@ impl Options {
             max_waiters: Some(engine.waiters),
             max_places: Some(engine.places),
             max_held: Some(engine.held),
-            max_observers: Some(engine.observers),
             max_tombstones: Some(engine.tombstones),
             max_unread_output: Some(1024 * 1024),
             ..Self::default()
@@ -327,34 +259,14 @@ impl Options {
 
     /// Reads a config file, which may be a pipe. Times out after five seconds.
     ///
+    /// `max-leader-hold` and `max-observers` have no field, so they are rejected as unknown keys. Set them in
+    /// [`Limits::engine`](super::Limits::engine), or use [`invocation`](super::invocation()).
+    ///
     /// # Errors
     /// [`ConfigError::File`] with the path and, for a parse error, the line.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let wrong = |problem: String| ConfigError::File { path: path.to_owned(), problem };
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let file = path.to_owned();
-        // A pipe without a writer blocks only this thread.
-        let reader = std::thread::Builder::new().spawn(move || {
-            let mut bytes = Vec::new();
-            let read = File::open(file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
-            // The caller may have timed out.
-            let _ = sender.send(read.map(|_| bytes));
-        });
-        reader.map_err(|error| wrong(error.to_string()))?;
-        let read = receiver.recv_timeout(READ_TIMEOUT);
-        match read {
-            Err(_) => Err(wrong(format!(
-                "cannot be read: timed out after {READ_TIMEOUT:?} (is it a pipe without a writer?)"
-            ))),
-            Ok(Err(error)) => Err(wrong(error.to_string())),
-            Ok(Ok(bytes)) if bytes.len() as u64 == MAX_FILE_BYTES => {
-                Err(wrong("file is too large".to_owned()))
-            }
-            Ok(Ok(bytes)) => {
-                let text = ticketing_inputs::text(&bytes).map_err(|problem| wrong(problem.to_string()))?;
-                toml::from_str(&text).map_err(|error| wrong(describe_error(&error, &text)))
-            }
-        }
+        let text = file::read_text(path)?;
+        toml::from_str(&text).map_err(|error| file::invalid(path, file::describe_error(&error, &text)))
     }
 
     /// Fills the unset settings from `lower`.
@@ -375,14 +287,18 @@ impl Options {
             peer_tls_ca peer_round_trip state_dir init token_floor log_memory admin
             admin_allow_remote admin_secret_file log_format log_level threads max_connections max_unauthenticated
             max_in_flight max_waiters_per_key max_waiters max_places max_held max_tombstones max_unread_output
-            max_leader_hold max_observers
         }
     }
+}
 
-    /// The settings that are set, by field name, formatted as a user would write them.
-    pub(super) fn texts(&self) -> std::collections::BTreeMap<String, String> {
-        let table = toml::Table::try_from(self).unwrap_or_default();
-        let text = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        table.into_iter().map(|(name, value)| (name.replace('-', "_"), text(value))).collect()
-    }
+/// The settings that are set, by field name, formatted as a user would write them.
+pub(super) fn texts(options: &impl Serialize) -> BTreeMap<String, String> {
+    let table = toml::Table::try_from(options).unwrap_or_default();
+    let text = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    table.into_iter().map(|(name, value)| (name.replace('-', "_"), text(value))).collect()
+}
+
+/// The [`texts`] of all default values.
+pub(super) fn default_texts() -> BTreeMap<String, String> {
+    texts(&Options::defaults()).into_iter().chain(texts(&ExtendedOptions::defaults())).collect()
 }

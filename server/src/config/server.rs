@@ -10,6 +10,7 @@ use ticketing_cluster::{LOG_MEMORY, is_address};
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
 use super::error::{ConfigError, MAX_PLACE_GRACE_SECS, MAX_THREADS};
+use super::extended::ExtendedOptions;
 use super::membership::Membership;
 use super::options::{LogFormat, LogLevel, Options};
 
@@ -40,8 +41,6 @@ pub struct Config {
     pub place_grace_secs: u8,
     /// The maximum hold time in seconds, across all renewals; 0 disables renewal.
     pub max_hold_secs: u32,
-    /// Replaces `max_hold_secs` for an elected leader; `u32::MAX` is unlimited.
-    pub max_leader_hold_secs: u32,
     /// The listen address of the admin API; `None` disables it.
     pub admin: Option<SocketAddr>,
     /// The file with the admin secret; `None` disables admin authentication.
@@ -87,7 +86,8 @@ pub struct Limits {
     pub unauthenticated: u32,
     /// Maximum bytes of unread responses per connection.
     pub unread_output: usize,
-    /// The limits that the engine enforces.
+    /// The limits that the engine enforces. `--max-observers` is its field `observers`, and
+    /// `--max-leader-hold` is `leader_hold_secs`.
     pub engine: ticketing_engine::Limits,
 }
 
@@ -106,16 +106,25 @@ impl Config {
     ///
     /// # Errors
     /// [`ConfigError`] names the invalid setting and the fix.
-    pub fn new(mut options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
+    pub fn new(options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
+        Self::with_extended(options, ExtendedOptions::default(), secrets)
+    }
+
+    pub(super) fn with_extended(
+        mut options: Options,
+        extended: ExtendedOptions,
+        secrets: Secrets,
+    ) -> Result<Self, ConfigError> {
         let membership = Membership::new(&mut options, secrets.peer_secret)?;
         let explicit_max_hold = options.max_hold;
         // Exhaustive, so that a forgotten setting does not compile.
+        let ExtendedOptions { max_leader_hold, max_observers } = extended.or(ExtendedOptions::defaults());
         #[rustfmt::skip]
         let Options {
             listen, advertise, client_token_file, insecure_no_auth, tls_cert, tls_key, data_dir, restart_grace,
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
-            max_held, max_observers, max_tombstones, max_unread_output, max_leader_hold,
+            max_held, max_tombstones, max_unread_output,
             // Handled by `Membership`.
             cluster: _, slot: _, peer_listen: _, peer_secret_file: _, peer_tls_cert: _, peer_tls_key: _,
             peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, token_floor: _, log_memory: _,
@@ -135,6 +144,11 @@ impl Config {
                 held: at_least_one("max-held", max_held)?,
                 observers: at_least_one("max-observers", max_observers)?,
                 tombstones: at_least_one("max-tombstones", max_tombstones)?,
+                leader_hold_secs: match max_leader_hold {
+                    Some(0) => return Err(ConfigError::Zero("max-leader-hold")),
+                    // An operator who has bounded all holds does not expect an exception.
+                    secs => secs.or(explicit_max_hold).unwrap_or(u32::MAX),
+                },
                 ..ticketing_engine::Limits::default()
             },
         };
@@ -174,11 +188,6 @@ impl Config {
                 secs => return Err(ConfigError::PlaceGrace(secs)),
             },
             max_hold_secs: max_hold.unwrap_or_default(),
-            max_leader_hold_secs: match max_leader_hold {
-                Some(0) => return Err(ConfigError::Zero("max-leader-hold")),
-                // An operator who has bounded all holds does not expect an exception.
-                secs => secs.or(explicit_max_hold).unwrap_or(u32::MAX),
-            },
             admin,
             admin_secret_file,
             log_format: log_format.unwrap_or(LogFormat::Text),

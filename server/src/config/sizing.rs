@@ -6,6 +6,7 @@
 use ticketing_cluster::LOG_MEMORY;
 use tracing::{info, warn};
 
+use super::extended::ExtendedOptions;
 use super::options::Options;
 use super::resources::Resources;
 use super::server::{ADMIN_CONNECTIONS, Config};
@@ -45,7 +46,7 @@ struct Excess {
 }
 
 /// Lowers the limits that `explicit` does not set, and logs the result.
-pub(super) fn fit(config: &mut Config, explicit: &Options, resources: Resources) {
+pub(super) fn fit(config: &mut Config, explicit: &Options, extended: ExtendedOptions, resources: Resources) {
     let Resources { open_files, memory, .. } = resources;
     let memory_mib = memory.map(|bytes| bytes / MIB);
     if let Some(memory) = memory {
@@ -53,7 +54,7 @@ pub(super) fn fit(config: &mut Config, explicit: &Options, resources: Resources)
             let needed_mib = reserved_memory(config) / MIB;
             warn!(memory_mib, needed_mib, "too little memory to run safely: raise the memory limit");
         }
-        for Excess { setting, value, supported } in fit_memory(config, explicit, memory) {
+        for Excess { setting, value, supported } in fit_memory(config, explicit, extended, memory) {
             warn!(
                 setting,
                 value,
@@ -135,7 +136,12 @@ fn reserved_memory(config: &Config) -> u64 {
 }
 
 /// Leaves explicit limits unchanged, because real keys and workloads are usually far below the worst case.
-fn fit_memory(config: &mut Config, explicit: &Options, memory: u64) -> Vec<Excess> {
+fn fit_memory(
+    config: &mut Config,
+    explicit: &Options,
+    extended: ExtendedOptions,
+    memory: u64,
+) -> Vec<Excess> {
     let budget = memory.saturating_sub(reserved_memory(config));
     // With a log, a key is in the engine, the state machine, two snapshots and their serialized forms.
     let (key, place) = if config.has_log() { (2 * KIB, 512) } else { (512, 0) };
@@ -157,7 +163,13 @@ fn fit_memory(config: &mut Config, explicit: &Options, memory: u64) -> Vec<Exces
         scaled("max-held", &mut limits.engine.held, |it| it.max_held, key),
         scaled("max-tombstones", &mut limits.engine.tombstones, |it| it.max_tombstones, key),
         scaled("max-waiters", &mut limits.engine.waiters, |it| it.max_waiters, 768),
-        scaled("max-observers", &mut limits.engine.observers, |it| it.max_observers, 768),
+        Scaled {
+            setting: "max-observers",
+            value: &mut limits.engine.observers,
+            default: ExtendedOptions::defaults().max_observers,
+            is_explicit: extended.max_observers.is_some(),
+            bytes: 768,
+        },
         scaled("max-waiters-per-key", &mut limits.engine.waiters_per_key, |it| it.max_waiters_per_key, 0),
         scaled("max-places", &mut limits.engine.places, |it| it.max_places, place),
     ];
@@ -218,7 +230,12 @@ mod tests {
 
     fn fitted(options: &Options, open_files: Option<u64>, memory: Option<u64>) -> Config {
         let mut config = config(options);
-        fit(&mut config, options, Resources { open_files, memory, ..Resources::default() });
+        fit(
+            &mut config,
+            options,
+            ExtendedOptions::default(),
+            Resources { open_files, memory, ..Resources::default() },
+        );
         config
     }
 
@@ -252,6 +269,18 @@ mod tests {
     }
 
     #[test]
+    fn only_the_default_of_max_observers_is_lowered() {
+        let observers = |max_observers| {
+            let extended = ExtendedOptions { max_observers, ..ExtendedOptions::default() };
+            let mut config = Config::with_extended(node(), extended, Secrets::default()).unwrap();
+            fit_memory(&mut config, &node(), extended, 128 * MIB);
+            config.limits.engine.observers
+        };
+        assert!(observers(None) < 2_000);
+        assert_eq!(observers(Some(50_000)), 50_000);
+    }
+
+    #[test]
     fn connections_leave_the_reserved_descriptors() {
         assert_eq!(fitted(&Options::default(), Some(256), None).limits.connections, 232);
         assert_eq!(fitted(&node(), Some(256), None).limits.connections, 114);
@@ -267,7 +296,7 @@ mod tests {
     fn explicit_limits_are_kept_and_reported_if_they_do_not_fit() {
         let excess = |options: Options, mib| {
             let mut config = config(&options);
-            let excess = fit_memory(&mut config, &options, mib * MIB);
+            let excess = fit_memory(&mut config, &options, ExtendedOptions::default(), mib * MIB);
             assert_eq!(Some(config.limits.engine.held), options.max_held);
             excess.iter().map(|excess| excess.setting).collect::<Vec<_>>()
         };

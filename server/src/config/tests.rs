@@ -6,6 +6,8 @@ use ticketing_cluster::{RESTART_GRACE_SECS, Timing};
 
 use super::command::Command;
 use super::command_line::CommandLine;
+use super::extended::ExtendedOptions;
+use super::options::texts;
 use super::*;
 
 const SECRET: &[u8] = b"sixteen bytes or more";
@@ -114,9 +116,10 @@ fn every_setting_is_passed_on_from_the_file() {
         max-tombstones = 11
         max-unread-output = 12
     "#;
-    let file: Options = toml::from_str(all).unwrap();
-    let passed = Options::default().or(file.clone()).texts();
-    assert_eq!(passed, file.texts());
+    let (file, extended) = file::parse(all).unwrap();
+    let mut passed = texts(&Options::default().or(file.clone()));
+    passed.extend(texts(&ExtendedOptions::default().or(extended)));
+    assert_eq!(passed, texts(&file).into_iter().chain(texts(&extended)).collect());
     let flags = command().get_arguments().filter(|arg| arg.get_env().is_some()).count();
     assert_eq!(passed.len() + 1, flags, "every flag but --config has a config file key");
 }
@@ -137,11 +140,14 @@ fn invalid_key_or_value_is_rejected_with_its_line() {
     for (text, expected) in [
         ("threads = 1\nmax-holt = 5\n", ["line 2", "max-holt"]),
         ("max-held = -5\n", ["line 1", "max-held"]),
+        ("threads = 1\nmax-observers = -5\n", ["line 2", "a whole number"]),
+        ("max_observers = 5\n", ["line 1", "did you mean `max-observers`"]),
+        ("max-observer = 5\n", ["line 1", "`max-observers`"]),
         ("listen = \"somewhere\"\n", ["line 1", "listen"]),
         ("client-token = \"not in a file of settings\"\n", ["line 1", "client-token"]),
     ] {
         std::fs::write(&path, text).unwrap();
-        let error = Options::read(&path).unwrap_err().to_string();
+        let error = file::read(&path).unwrap_err().to_string();
         assert!(error.contains(path.to_str().unwrap()), "{error}");
         assert!(expected.iter().all(|part| error.contains(part)), "{error}");
     }
@@ -162,9 +168,10 @@ fn toml_syntax_errors_are_explained() {
         ("listen\u{a0}= \"127.0.0.1:5225\"", "invisible character in column 7: U+00A0, no-break space"),
         ("\tmax-held =\u{200b} 3", "invisible character in column 12: U+200B, zero width space"),
         ("max-held = many", "line 2"),
+        ("max-observers = many", "line 2"),
     ] {
         std::fs::write(&path, format!("# of the shop\n{line}\nthreads = 5\n")).unwrap();
-        let error = Options::read(&path).unwrap_err().to_string();
+        let error = file::read(&path).unwrap_err().to_string();
         assert!(error.contains(expected_text) && error.contains("line 2"), "{error}");
         assert_eq!(error.contains("needs quotes"), expected_text.contains("needs quotes"), "{error}");
     }
@@ -201,14 +208,16 @@ fn conflicting_settings_are_rejected() {
 
 #[test]
 fn max_leader_hold_defaults_to_an_explicit_max_hold_or_to_no_limit() {
-    let options = |max_hold, max_leader_hold| Options { max_hold, max_leader_hold, ..Options::default() };
+    let config = |max_hold, max_leader_hold| {
+        let extended = ExtendedOptions { max_leader_hold, ..ExtendedOptions::default() };
+        Config::with_extended(Options { max_hold, ..Options::default() }, extended, secrets(None))
+    };
     for (max_hold, max_leader_hold, expected) in
         [(None, None, u32::MAX), (Some(60), None, 60), (Some(60), Some(90), 90)]
     {
-        let config = Config::new(options(max_hold, max_leader_hold), secrets(None)).unwrap();
-        assert_eq!(crate::engine::engine(&config).unwrap().max_leader_hold_secs, expected);
+        assert_eq!(config(max_hold, max_leader_hold).unwrap().limits.engine.leader_hold_secs, expected);
     }
-    assert!(rejection(options(None, Some(0)), None).contains("--max-leader-hold must be at least 1"));
+    assert!(config(None, Some(0)).unwrap_err().to_string().contains("--max-leader-hold must be at least 1"));
 }
 
 #[test]

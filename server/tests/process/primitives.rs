@@ -231,7 +231,7 @@ fn a_new_cluster_serves_shares_at_once_and_a_failover_preserves_them() {
     wait_until("the follower is ready", TIMEOUT, || follower.admin_get("/readyz").0 == 200);
     let mut raw = open(follower);
     raw.send(wire::observe("cron", 6, 0, 0));
-    assert_eq!(response(&mut raw), Reply::busy(6, "cron"));
+    assert_eq!(response(&mut raw), Reply::Rejected { op: 'O', code: 5, id: 6, key: "cron".into() });
     assert!(matches!(response(&mut raw), Reply::Moved(_)));
 
     cluster.kill(old);

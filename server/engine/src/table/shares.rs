@@ -1,6 +1,6 @@
 //! The replicated shares, grouped by key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
@@ -10,6 +10,7 @@ use super::violation::Rule;
 use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::occupancy::Occupancy;
+use crate::small_map::SmallMap;
 use crate::types::{Nanos, Share};
 
 #[derive(Clone)]
@@ -23,9 +24,9 @@ pub(super) struct Shares {
 struct SharedKey {
     key: SmallVec<[u8; 24]>,
     occupancy: Occupancy,
-    by_token: BTreeMap<u64, Entry>,
+    by_token: SmallMap<u64, Entry>,
     /// The token of each owner.
-    owners: BTreeMap<u64, u64>,
+    owners: SmallMap<u64, u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -51,17 +52,17 @@ impl Shares {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (LockRef<'_>, Share)> {
-        self.keys.iter().flat_map(|it| it.by_token.iter().map(|(&token, entry)| entry.view(&it.key, token)))
+        self.keys.iter().flat_map(|it| it.by_token.iter().map(|(token, entry)| entry.view(&it.key, token)))
     }
 
     /// Returns the smallest token among a key's shares, or `None` if it has none.
     pub(super) fn first_token(&self, key: &[u8]) -> Option<u64> {
-        self.find(key)?.by_token.keys().next().copied()
+        self.find(key)?.by_token.first_key()
     }
 
     /// Returns the token of this owner's share.
     pub(super) fn token_of(&self, key: &[u8], owner: u64) -> Option<u64> {
-        self.find(key)?.owners.get(&owner).copied()
+        self.find(key)?.owners.get(owner).copied()
     }
 
     /// Inserts a share, unless it may not be held together with the key's other shares.
@@ -75,7 +76,7 @@ impl Shares {
         match self.find(key) {
             Some(others) => others.check_admission(held, share)?,
             None => {
-                let (by_token, owners) = (BTreeMap::new(), BTreeMap::new());
+                let (by_token, owners) = (SmallMap::new(), SmallMap::new());
                 let occupancy = Occupancy::new(generation);
                 self.keys.insert(hash, SharedKey { key: key.into(), occupancy, by_token, owners });
             }
@@ -93,8 +94,8 @@ impl Shares {
     pub(super) fn remove<'k>(&mut self, key: &'k [u8], token: u64) -> Option<(LockRef<'k>, Share)> {
         let hash = self.keys.seed().of_key(key);
         let shared = self.keys.find_mut(hash, |it| *it.key == *key)?;
-        let entry = shared.by_token.remove(&token)?;
-        shared.owners.remove(&entry.owner);
+        let entry = shared.by_token.remove(token)?;
+        shared.owners.remove(entry.owner);
         shared.occupancy.remove(entry.share);
         if shared.by_token.is_empty() {
             self.keys.remove(hash, |it| *it.key == *key);
@@ -111,7 +112,7 @@ impl Shares {
         lease: (Nanos, u8, u32),
     ) -> Option<[(LockRef<'k>, Share); 2]> {
         let hash = self.keys.seed().of_key(key);
-        let entry = self.keys.find_mut(hash, |it| *it.key == *key)?.by_token.get_mut(&token)?;
+        let entry = self.keys.find_mut(hash, |it| *it.key == *key)?.by_token.get_mut(token)?;
         let before = entry.view(key, token);
         (entry.since, entry.lease_secs, entry.held_secs) = lease;
         Some([before, entry.view(key, token)])
@@ -122,8 +123,8 @@ impl Shares {
         let mut names = BTreeSet::new();
         for SharedKey { key, occupancy, by_token, owners } in self.keys.iter() {
             ensure(names.insert(key.as_slice()), "each key is held once")?;
-            occupancy.check(by_token.values().map(|entry| entry.share))?;
-            let is_indexed = by_token.iter().all(|(token, entry)| owners.get(&entry.owner) == Some(token));
+            occupancy.check(by_token.iter().map(|(_, entry)| entry.share))?;
+            let is_indexed = by_token.iter().all(|(token, entry)| owners.get(entry.owner) == Some(&token));
             ensure(is_indexed && owners.len() == by_token.len(), "each share is found by its owner")?;
         }
         ensure(self.len == self.iter().count(), "the share count is correct")
@@ -151,7 +152,7 @@ impl SharedKey {
         if occupancy.has_slot(share.slot) {
             return Err(Rule::SlotInUse { token, slot: share.slot });
         }
-        if self.owners.contains_key(&owner) || self.by_token.contains_key(&token) {
+        if self.owners.get(owner).is_some() || self.by_token.get(token).is_some() {
             return Err(Rule::DuplicateShare { owner, token });
         }
         Ok(())

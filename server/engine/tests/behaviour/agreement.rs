@@ -123,6 +123,7 @@ fn schedules_cover_all_important_cases() {
         "locks were restored",
         "not extended",
         "not held",
+        "observe rejected",
         "not leader",
         "not renewed",
         "observed a leader",

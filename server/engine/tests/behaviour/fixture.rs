@@ -37,6 +37,7 @@ pub(crate) fn high_limits() -> Config {
         timers_per_tick: 1_000,
         observers: 1_000,
         wakeups_per_input: 1_000,
+        leader_hold_secs: u32::MAX,
     };
     Config { limits, hash_seed: [1, 2], extended_records: true, ..Config::default() }
 }

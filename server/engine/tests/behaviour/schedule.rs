@@ -255,6 +255,7 @@ fn config() -> impl Strategy<Value = Config> {
         timers_per_tick: ALL_AT_ONCE,
         observers: 100,
         wakeups_per_input: 100,
+        leader_hold_secs: u32::MAX,
     });
     let counts = (1u32..5, 1u32..8, 1u32..4, 1u32..5, 0u32..4, 0u32..4);
     let tight = (counts, 1u32..3, 1u32..3, (0u32..4, 1u32..3)).prop_map(
@@ -275,6 +276,7 @@ fn config() -> impl Strategy<Value = Config> {
                 timers_per_tick,
                 observers,
                 wakeups_per_input,
+                leader_hold_secs: u32::MAX,
             }
         },
     );
@@ -283,13 +285,12 @@ fn config() -> impl Strategy<Value = Config> {
     let max_hold_secs = prop_oneof![3 => Just(86_400), 1 => 1u32..8];
     let max_holds = (max_hold_secs, prop_oneof![Just(u32::MAX), 1u32..8]);
     (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_holds).prop_map(
-        |(limits, next_token, hash_seed, place_grace_secs, (max_hold_secs, max_leader_hold_secs))| Config {
-            limits,
+        |(limits, next_token, hash_seed, place_grace_secs, (max_hold_secs, leader_hold_secs))| Config {
+            limits: Limits { leader_hold_secs, ..limits },
             hash_seed,
             next_token,
             place_grace_secs,
             max_hold_secs,
-            max_leader_hold_secs,
             renews: true,
             extended_records: false,
         },

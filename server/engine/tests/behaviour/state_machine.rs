@@ -128,6 +128,7 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
             let (key, value) = (name(key), name(value));
             format!("observed {key} for {id}: {token} {value:?}, {holders} hold, {waiters} wait")
         }
+        Answer::ObserveRejected { id, key } => format!("not leader of {} for {id}", name(key)),
         Answer::NotLeader => "not leader".to_owned(),
         Answer::CloseUnknown => "close, unknown".to_owned(),
         Answer::CloseOverloaded => "close, overloaded".to_owned(),
@@ -275,6 +276,7 @@ pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
         Answer::Extended { .. } => "extended",
         Answer::Declared { .. } => "declared",
         Answer::DeclareRejected { .. } => "declare rejected",
+        Answer::ObserveRejected { .. } => "observe rejected",
         Answer::Observed { token: 0, .. } => "observed no leader",
         Answer::Observed { .. } => "observed a leader",
         Answer::Granted { .. } => "granted",

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod engine;
+mod shares;
 mod table;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -117,6 +117,9 @@ impl Checker {
                 self.answered(to, RequestId::Acquire { owner: id, key });
                 self.check_observed(to, id, key, (token, value));
             }
+            Answer::ObserveRejected { id, key } => {
+                self.answered(to, RequestId::Acquire { owner: id, key: own(key) });
+            }
             Answer::NotLeader => *self.not_leader.entry(to).or_default() += 1,
             Answer::CloseUnknown | Answer::CloseOverloaded => *self.closes_sent.entry(to).or_default() += 1,
         }

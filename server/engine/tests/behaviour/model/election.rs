@@ -38,7 +38,9 @@ impl Model {
         let has_room = self.observers.len() < self.limits.observers as usize
             && self.pending_acquires(conn) < self.limits.in_flight_per_connection as usize
             && !self.observers.contains_key(&(conn, id));
-        if self.retired || waits && (self.drained || !has_room) {
+        if self.retired || waits && self.drained {
+            self.respond_in_order(conn, key, Answer::ObserveRejected { id, key });
+        } else if waits && !has_room {
             self.respond_in_order(conn, key, Answer::Busy { owner: id, key });
         } else if waits {
             self.latest_observed = self.latest_observed.max(received);
@@ -79,10 +81,16 @@ impl Model {
         }
     }
 
-    pub(super) fn reject_observers(&mut self, matches: impl Fn(ConnId, u64, Key) -> bool) {
-        let rejected = self.observers.extract_if(.., |&(conn, id), it| matches(conn, id, it.key));
-        for ((conn, owner), Observer { key, .. }) in rejected.collect::<Vec<_>>() {
-            self.respond_in_order(conn, key, Answer::Busy { owner, key });
+    pub(super) fn cancel_observer(&mut self, conn: ConnId, id: u64, key: Key) {
+        if self.observers.get(&(conn, id)).is_some_and(|it| it.key == key) {
+            self.observers.remove(&(conn, id));
+            self.respond_in_order(conn, key, Answer::Busy { owner: id, key });
+        }
+    }
+
+    pub(super) fn reject_observers(&mut self) {
+        for ((conn, id), Observer { key, .. }) in std::mem::take(&mut self.observers) {
+            self.respond_in_order(conn, key, Answer::ObserveRejected { id, key });
         }
     }
 

@@ -207,7 +207,7 @@ impl Model {
         if !self.drained && !self.retired {
             self.drained = true;
             self.reject_all(|waiter| !waiter.is_replicated);
-            self.reject_observers(|_, _, _| true);
+            self.reject_observers();
         }
     }
 
@@ -218,7 +218,7 @@ impl Model {
         self.retired = true;
         self.pipeline.abandon(rejection(self.was_replicated.clone()));
         self.reject_all(|_| true);
-        self.reject_observers(|_, _, _| true);
+        self.reject_observers();
         self.detached.clear();
     }
 }

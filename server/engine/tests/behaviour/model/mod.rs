@@ -144,7 +144,6 @@ pub(crate) struct Model {
     unclaimed: BTreeSet<(ConnId, u64, Key)>,
     grace_secs: u8,
     max_hold_secs: u64,
-    max_leader_hold_secs: u64,
     renews: bool,
     extended_records: bool,
     next_arrival: u64,
@@ -179,7 +178,6 @@ impl Model {
             unclaimed: BTreeSet::new(),
             grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs.into(),
-            max_leader_hold_secs: config.max_leader_hold_secs.into(),
             renews: config.renews,
             extended_records: config.extended_records,
             next_arrival: 1,
@@ -405,7 +403,8 @@ fn rejection(was_replicated: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> 
         Answer::Granted { owner, token, .. } if was_replicated.contains(&token) => {
             Answer::Elsewhere { owner, key }
         }
-        Answer::Granted { owner, .. } | Answer::Observed { id: owner, .. } => Answer::Busy { owner, key },
+        Answer::Granted { owner, .. } => Answer::Busy { owner, key },
+        Answer::Observed { id, .. } => Answer::ObserveRejected { id, key },
         Answer::Claimed { owner, .. } | Answer::Unknown { owner, .. } => Answer::Elsewhere { owner, key },
         _ => Answer::NotLeader,
     }

@@ -37,7 +37,7 @@ impl Model {
                 let is_match =
                     |waiter: &Waiter| (waiter.conn, waiter.owner, waiter.key) == (conn, owner, key);
                 self.reject(is_match, Self::respond_in_order);
-                self.reject_observers(|of, id, observed| (of, id, observed) == (conn, owner, key));
+                self.cancel_observer(conn, owner, key);
             }
             Request::Renew { lease_secs, token, key, received } => {
                 self.renew(now, conn, (token, key), (lease_secs, received));
@@ -217,7 +217,8 @@ impl Model {
         };
         lock.verified = true;
         let (lock, held) = (*lock, lock.held(now));
-        let max_hold_secs = if lock.value.is_some() { self.max_leader_hold_secs } else { self.max_hold_secs };
+        let max_hold_secs =
+            if lock.value.is_some() { self.limits.leader_hold_secs.into() } else { self.max_hold_secs };
         let secs = u64::from(lease_secs).min(max_hold_secs.saturating_sub(held));
         let is_longer = lock.lease.is_some_and(|lease| lease.due < now + secs * SECOND);
         if !self.renews || secs == 0 || !is_longer {

@@ -15,6 +15,7 @@ scenarios![
     observation_waits_for_a_commit,
     observers_are_bounded,
     observers_end_with_their_connection_or_leader,
+    only_a_serving_leader_lets_observers_wait,
     notifications_are_bounded_per_input,
     leader_has_its_own_maximum_hold,
     value_survives_a_failover,
@@ -116,7 +117,7 @@ fn observer_times_out_with_the_current_state<M: StateMachine>() {
 /// A partitioned leader cannot commit, so it must not report a leader that may be outdated.
 pub(crate) fn observation_waits_for_a_commit<M: StateMachine>() {
     for (outcome, response) in
-        [(Input::Refused(1), "c9: busy k for 7"), (Input::Unknown(1), "c9: close, unknown")]
+        [(Input::Refused(1), "c9: not leader of k for 7"), (Input::Unknown(1), "c9: close, unknown")]
     {
         let mut fixture = Fixture::<M>::new(&high_limits());
         fixture.observe(9, K, 7, 0, 0);
@@ -147,14 +148,30 @@ fn observers_end_with_their_connection_or_leader<M: StateMachine>() {
         (Input::HalfClosed(ConnId(9)), NOTHING),
         (Input::Closed(ConnId(9)), NOTHING),
         (Input::Detached(ConnId(9)), NOTHING),
-        (Input::Drain, "c9: busy k for 7"),
-        (Input::Retire, "c9: busy k for 7"),
+        (Input::Drain, "c9: not leader of k for 7"),
+        (Input::Retire, "c9: not leader of k for 7"),
     ];
     for (end, response) in ends {
         let mut fixture = Fixture::<M>::new(&high_limits());
         fixture.observe(9, K, 7, 0, 60);
         fixture.handle(end);
         assert_eq!((fixture.settle(), fixture.next_deadline()), (response.to_owned(), None), "{end:?}");
+    }
+}
+
+/// The client retries this response, but not `Busy`, so it takes precedence over a limit.
+fn only_a_serving_leader_lets_observers_wait<M: StateMachine>() {
+    let limits = Limits { observers: 0, ..high_limits().limits };
+    for (end, read) in [
+        (Input::Drain, "c9: observed k for 8: 0 \"\", 0 hold, 0 wait"),
+        (Input::Retire, "c9: not leader of k for 8"),
+    ] {
+        let mut fixture = Fixture::<M>::new(&Config { limits, ..high_limits() });
+        fixture.handle(end);
+        fixture.observe(9, K, 7, 0, 60);
+        assert_eq!(fixture.responses(), "c9: not leader of k for 7");
+        fixture.observe(9, K, 8, 0, 0);
+        assert_eq!(fixture.settle(), read);
     }
 }
 
@@ -172,7 +189,8 @@ fn notifications_are_bounded_per_input<M: StateMachine>() {
 }
 
 fn leader_has_its_own_maximum_hold<M: StateMachine>() {
-    let mut fixture = elected::<M>(&Config { max_hold_secs: 20, max_leader_hold_secs: 50, ..high_limits() });
+    let limits = Limits { leader_hold_secs: 50, ..high_limits().limits };
+    let mut fixture = elected::<M>(&Config { limits, max_hold_secs: 20, ..high_limits() });
     fixture.acquire(3, OTHER, 3, 0);
     fixture.settle();
     fixture.renew(1, K, 1, 250);

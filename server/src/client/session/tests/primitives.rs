@@ -63,6 +63,11 @@ async fn each_response_completes_its_request() {
             Answer::Observed { id: 1, token: 0, holders: 2, waiters: 3, key, value: b"" },
             ResponseFrame::Observed { id: 1, token: 0, holders: 2, waiters: 3, key: name, value: None },
         ),
+        (
+            RequestFrame::Observe { wait: 9, id: 1, seen: 0, key: name },
+            Answer::ObserveRejected { id: 1, key },
+            ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id: 1, key: name },
+        ),
     ] {
         fixture.send_frame(request).await;
         fixture.requests().await;

@@ -1,0 +1,126 @@
+//! Reads and parses the config file, and explains its errors.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use toml::Spanned;
+use toml::de::{DeTable, Deserializer};
+
+use super::error::ConfigError;
+use super::extended::ExtendedOptions;
+use super::options::{NO_IP_ADDRESS, Options};
+
+/// The timeout for reading the config file.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The size limit of the config file.
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
+
+/// Reads all settings of a config file.
+pub(super) fn read(path: &Path) -> Result<(Options, ExtendedOptions), ConfigError> {
+    let text = read_text(path)?;
+    parse(&text).map_err(|mut error| {
+        error.set_input(Some(&text));
+        // The list of valid keys comes from `Options` alone.
+        let all = format!("expected one of `{}`, `listen`", ExtendedOptions::KEYS.join("`, `"));
+        invalid(path, describe_error(&error, &text).replacen("expected one of `listen`", &all, 1))
+    })
+}
+
+/// Splits the keys between the two types. `#[serde(flatten)]` would lose the position of an error.
+pub(super) fn parse(text: &str) -> Result<(Options, ExtendedOptions), toml::de::Error> {
+    let mut table = DeTable::parse(text)?;
+    let extended =
+        ExtendedOptions::KEYS.iter().filter_map(|&key| table.get_mut().remove_entry(key)).collect();
+    let extended = Spanned::new(table.span(), extended);
+    Ok((
+        Options::deserialize(Deserializer::from(table))?,
+        ExtendedOptions::deserialize(Deserializer::from(extended))?,
+    ))
+}
+
+/// Reads a file, which may be a pipe, in any supported encoding.
+pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let file = path.to_owned();
+    // A pipe without a writer blocks only this thread.
+    let reader = std::thread::Builder::new().spawn(move || {
+        let mut bytes = Vec::new();
+        let read = File::open(file).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
+        // The caller may have timed out.
+        let _ = sender.send(read.map(|_| bytes));
+    });
+    reader.map_err(|error| invalid(path, error.to_string()))?;
+    let text = match receiver.recv_timeout(READ_TIMEOUT) {
+        Err(_) => {
+            Err(format!("cannot be read: timed out after {READ_TIMEOUT:?} (is it a pipe without a writer?)"))
+        }
+        Ok(Err(error)) => Err(error.to_string()),
+        Ok(Ok(bytes)) if bytes.len() as u64 == MAX_FILE_BYTES => Err("file is too large".to_owned()),
+        Ok(Ok(bytes)) => {
+            ticketing_inputs::text(&bytes).map(String::from).map_err(|problem| problem.to_string())
+        }
+    };
+    text.map_err(|problem| invalid(path, problem))
+}
+
+pub(super) fn invalid(path: &Path, problem: String) -> ConfigError {
+    ConfigError::File { path: path.to_owned(), problem }
+}
+
+/// Describes a config file error without mentioning Rust types.
+pub(super) fn describe_error(error: &toml::de::Error, file: &str) -> String {
+    let mut text = error.to_string();
+    if let Some(problem) = error.span().and_then(|span| describe_syntax_error(file, span.start)) {
+        return text.replacen(error.message(), &problem, 1);
+    }
+    for (typical, words) in [
+        ("expected u32", "expected a whole number from 0 to 4294967295"),
+        ("expected u16", "expected a whole number from 0 to 65535"),
+        ("expected u64", "expected a whole number"),
+        ("invalid socket address syntax", NO_IP_ADDRESS),
+    ] {
+        text = text.replace(typical, words);
+    }
+    let unknown = text.split_once("unknown field `").and_then(|(_, rest)| rest.split_once('`'));
+    let Some((unknown, _)) = unknown else { return text };
+    let meant = unknown.trim_start_matches('-').to_lowercase().replace('_', "-");
+    if meant != unknown && (text.contains(&format!("`{meant}`")) || ExtendedOptions::KEYS.contains(&&*meant))
+    {
+        text = text.replacen(", expected", &format!(" (did you mean `{meant}`?), expected"), 1);
+    }
+    text
+}
+
+/// Explains common TOML syntax errors in the line that contains the byte offset `at`.
+fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
+    let start = file.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
+    let line = file.get(start..)?.lines().next()?;
+    if toml::from_str::<toml::Table>(line).is_ok() {
+        return None;
+    }
+    // Spaces and tabs are valid anywhere.
+    if let Some(invisible) = ticketing_inputs::invisible(line.replace([' ', '\t'], "_").as_bytes()) {
+        let (column, name) = (invisible.place, invisible.name());
+        return Some(format!("invisible character in column {column}: {name}"));
+    }
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (name.trim(), value.trim());
+    let is_typographic = |c: char| "“”„‟‘’‚‛«»″′".contains(c);
+    if value.starts_with(is_typographic) || value.ends_with(is_typographic) {
+        let value = value.trim_matches(is_typographic);
+        return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{value}\""));
+    }
+    let quoted = format!("{name} = \"{value}\"");
+    let is_bare = !value.is_empty() && !value.contains(['"', '\'', '#']) && !value.starts_with(['[', '{']);
+    if !is_bare || toml::from_str::<toml::Table>(&quoted).is_err() {
+        return None;
+    }
+    // Do not suggest quotes for a numeric setting.
+    let error = parse(&quoted).err();
+    let is_text = error.is_none_or(|error| !error.message().contains("invalid type"));
+    is_text.then(|| format!("a string needs quotes: {quoted}"))
+}
