@@ -14,4 +14,6 @@ ticketing_engine::faults! {
     EmptySnapshots,
     /// A new cluster reissues the fencing tokens of its predecessor.
     NewClusterReusesTokens,
+    /// A node uses only the feature level that every member has reported since it started.
+    LevelFalls,
 }

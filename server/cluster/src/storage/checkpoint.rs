@@ -18,15 +18,10 @@ use ticketing_engine::Nanos;
 use crate::storage::contents::{Contents, HardState, Timestamped};
 use crate::storage::directory::rewrite;
 use crate::storage::error::DataDirError;
+use crate::storage::format::Format;
 use crate::storage::identity::Identity;
 use crate::storage::record::{seal, unseal};
 use crate::types::raft::{Entry, term};
-
-/// Format 1: the tables are complete, as in the first release.
-const COMPLETE: u32 = 1;
-
-/// Format 2: later commits are in the WAL. The first release rejects this format, because it would miss them.
-const WITH_WAL: u32 = 2;
 
 /// Entries by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -107,7 +102,7 @@ impl Checkpoint {
         self.write(|transaction| {
             transaction.open_table(LOG)?;
             let mut meta = transaction.open_table(META)?;
-            put(&mut meta, name::FORMAT, &COMPLETE)?;
+            put(&mut meta, name::FORMAT, &Format::default().number())?;
             put(&mut meta, name::IDENTITY, identity)?;
             put(&mut meta, name::COMMITS, &0_u64)?;
             put(&mut meta, name::UPGRADED, &identity.form.is_some())
@@ -117,7 +112,8 @@ impl Checkpoint {
     /// Whether later commits are in a WAL.
     pub(super) fn has_wal(&self) -> Result<bool, DataDirError> {
         let format = || get::<u32>(&self.database.begin_read()?.open_table(META)?, name::FORMAT);
-        Ok(format().map_err(|problem| problem.at(&self.path, "read"))? == Some(WITH_WAL))
+        let format = format().map_err(|problem| problem.at(&self.path, "read"))?;
+        Ok(format.and_then(Format::from_number).is_some_and(|format| format.has_wal))
     }
 
     /// Reads the whole database.
@@ -130,9 +126,7 @@ impl Checkpoint {
         let meta = transaction.open_table(META)?;
         let missing = |name| Problem::Damaged(format!("record {name:?}"), "it is missing".to_owned());
         let format = get::<u32>(&meta, name::FORMAT)?.ok_or_else(|| missing(name::FORMAT))?;
-        if format > WITH_WAL {
-            return Err(Problem::Newer(format));
-        }
+        let format = Format::from_number(format).ok_or(Problem::Newer(format))?;
         let mut contents = Contents {
             identity: get(&meta, name::IDENTITY)?.ok_or_else(|| missing(name::IDENTITY))?,
             hard_state: HardState {
@@ -145,7 +139,7 @@ impl Checkpoint {
                 is_upgraded: get(&meta, name::UPGRADED)?.unwrap_or(false),
             },
             entries: Vec::new(),
-            has_wal: format == WITH_WAL,
+            format,
             changed: u64::MAX,
             commits: get(&meta, name::COMMITS)?.ok_or_else(|| missing(name::COMMITS))?,
         };
@@ -168,18 +162,18 @@ impl Checkpoint {
         Ok(contents)
     }
 
-    /// Records that a WAL follows this checkpoint, and stores proposal times for batches that had none.
-    pub(super) fn begin_wal(&self, times: &[ProposalTime]) -> Result<(), DataDirError> {
+    /// Stores the format, and proposal times for batches that had none.
+    pub(super) fn set_format(&self, format: Format, times: &[ProposalTime]) -> Result<(), DataDirError> {
         self.write(|transaction| {
             let mut ages = transaction.open_table(AGES)?;
             times.iter().try_for_each(|time| put_age(&mut ages, time))?;
-            put(&mut transaction.open_table(META)?, name::FORMAT, &WITH_WAL)
+            put(&mut transaction.open_table(META)?, name::FORMAT, &format.number())
         })
     }
 
     /// Writes `contents` to the database and records that no WAL follows.
     pub(super) fn end_wal(&self, contents: &Contents) -> Result<(), DataDirError> {
-        let Contents { hard_state, entries, changed, commits, .. } = contents;
+        let Contents { hard_state, entries, format, changed, commits, .. } = contents;
         let first = entries.first().map_or(u64::MAX, |stamped| stamped.entry.index());
         let unchanged = first..*changed;
         self.write(|transaction| {
@@ -208,7 +202,7 @@ impl Checkpoint {
             put(&mut meta, name::SUPERSEDED, is_superseded)?;
             put(&mut meta, name::UPGRADED, is_upgraded)?;
             put(&mut meta, name::COMMITS, commits)?;
-            put(&mut meta, name::FORMAT, &COMPLETE)
+            put(&mut meta, name::FORMAT, &Format { has_wal: false, ..*format }.number())
         })
     }
 
@@ -279,7 +273,7 @@ impl<E: Into<redb::Error>> From<E> for Problem {
 impl Problem {
     pub(super) fn at(self, path: &Path, what: &'static str) -> DataDirError {
         match self {
-            Self::Newer(found) => DataDirError::Newer { path: path.to_owned(), found, known: WITH_WAL },
+            Self::Newer(found) => DataDirError::Newer { path: path.to_owned(), found, known: Format::MAX },
             Self::Damaged(place, problem) => DataDirError::damaged(path, place, problem),
             Self::Database(redb::Error::Io(source)) if source.kind() != io::ErrorKind::InvalidData => {
                 DataDirError::io(path, what)(source)

@@ -4,6 +4,7 @@ use openraft::entry::RaftEntry as _;
 use serde::{Deserialize, Serialize};
 use ticketing_engine::Nanos;
 
+use crate::storage::format::Format;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Reading;
 use crate::types::raft::{Entry, LogId, Vote};
@@ -15,8 +16,8 @@ pub(super) struct Contents {
     pub(super) hard_state: HardState,
     /// Ordered by index.
     pub(super) entries: Vec<Timestamped<Entry>>,
-    /// Whether the checkpoint records that a WAL follows it.
-    pub(super) has_wal: bool,
+    /// The format that the checkpoint records.
+    pub(super) format: Format,
     /// Entries from this index on are not in the database.
     pub(super) changed: u64,
     /// The number of storage commits.

@@ -14,7 +14,7 @@
 //! `node` is created atomically: it is written under another name, synced and renamed. A single
 //! thread writes the log with group commit. It appends all pending writes to the WAL as one record,
 //! calls fsync once, and then acknowledges them in order. A graceful shutdown checkpoints the WAL
-//! into the database, which an earlier release can open. After a crash the WAL remains, and only a
+//! into the database, which an earlier release can open unless its [`format`](mod@format) is higher. After a crash the WAL remains, and only a
 //! release that supports it can start. Every record has a checksum, so corruption is reported with
 //! its location.
 //!
@@ -33,6 +33,7 @@ pub(crate) mod data_dir;
 mod directory;
 mod entries;
 pub(crate) mod error;
+mod format;
 pub(crate) mod identity;
 mod lifetime;
 pub(crate) mod log;

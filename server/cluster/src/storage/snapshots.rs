@@ -92,6 +92,11 @@ impl Snapshots {
         }
     }
 
+    /// Returns when the directory's format allows a snapshot with shares.
+    pub(crate) async fn extend_format(&self) -> Result<(), io::Error> {
+        self.writer.write_and_wait(Write::ExtendedSnapshot).await
+    }
+
     /// Returns when the log records the last snapshot that was saved, so that recovery detects its loss.
     pub(crate) async fn wait_until_recorded(&self) -> Result<(), io::Error> {
         // Writes complete in order.

@@ -16,6 +16,7 @@ use crate::state::registry::Registry;
 use crate::storage::error::DataDirError;
 use crate::storage::snapshots::{Loaded, Snapshots};
 use crate::storage::store::SnapshotStamp;
+use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{Applied, Entry, LogId, SnapshotMeta, StoredMembership, Types};
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
@@ -108,6 +109,11 @@ impl StateMachine {
     /// Saves a snapshot to disk, if the node is durable.
     async fn persist(&self, meta: &SnapshotMeta, image: &Image) -> Result<(), io::Error> {
         let Some(disk) = self.disk.clone() else { return Ok(()) };
+        // The local log may lack the entry that set the level. A standalone server has no level, but applies
+        // only entries that it has written.
+        if image.registry.level() >= FeatureLevels::SHARES {
+            disk.extend_format().await?;
+        }
         let (meta, image, clock) = (meta.clone(), image.clone(), self.clock);
         let saved = spawn_blocking(move || {
             let now = clock();

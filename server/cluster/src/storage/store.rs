@@ -11,6 +11,7 @@ use crate::storage::checkpoint::{Checkpoint, ProposalTime};
 use crate::storage::contents::{Contents, HardState, Timestamped};
 use crate::storage::directory::Directory;
 use crate::storage::error::DataDirError;
+use crate::storage::format::{self, Format};
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::{Lifetime, Uptime};
 use crate::storage::wal::{Record, Wal};
@@ -32,6 +33,15 @@ pub(crate) enum Write {
     Superseded,
     /// Rollback to an earlier release is ruled out.
     Upgraded,
+    /// A snapshot that needs [`Format::is_extended`] is about to be saved.
+    ExtendedSnapshot,
+}
+
+impl Write {
+    fn is_extended(&self) -> bool {
+        matches!(self, Self::ExtendedSnapshot)
+            || matches!(self, Self::Append(entries) if entries.iter().any(format::is_extended))
+    }
 }
 
 /// The time at which a snapshot was written. The lease ages in the snapshot are relative to it.
@@ -77,8 +87,8 @@ pub(super) struct Store {
     commits: u64,
     /// The number of commits that the checkpoint covers.
     checkpointed: u64,
-    /// Whether the checkpoint records that a WAL follows it.
-    has_wal: bool,
+    /// The format that the checkpoint records.
+    format: Format,
     /// Recovered batches without a proposal time. They count from startup, and the next commit persists that.
     unstamped: Vec<ProposalTime>,
 }
@@ -94,7 +104,7 @@ impl Store {
         let mut contents = checkpoint.read()?;
         let checkpointed = contents.commits;
         let wal = Wal::read(directory, &mut contents)?;
-        let is_wal_empty = contents.has_wal && contents.commits == checkpointed;
+        let is_wal_empty = contents.format.has_wal && contents.commits == checkpointed;
         if is_wal_empty && acknowledged.is_none_or(|acknowledged| acknowledged > checkpointed) {
             let problem =
                 "the server was not shut down gracefully, and its WAL files (journal-N) are missing or empty";
@@ -114,7 +124,7 @@ impl Store {
         let damaged = |(place, problem)| DataDirError::damaged(checkpoint.path(), place, problem);
         contents.check().map_err(damaged)?;
 
-        let (end, has_wal) = (contents.end(), contents.has_wal);
+        let (end, format) = (contents.end(), contents.format);
         let Contents { identity, hard_state, entries, commits, .. } = contents;
         let lifetime = Lifetime::after(hard_state.node_time.clone(), clock, uptime);
         let mut unstamped = Vec::new();
@@ -143,7 +153,7 @@ impl Store {
             end,
             commits,
             checkpointed,
-            has_wal,
+            format,
             unstamped,
         };
         // A recovered commit may be acknowledged now although it never was before.
@@ -175,9 +185,11 @@ impl Store {
     }
 
     fn write(&mut self, writes: &[Write], committed: Option<LogId>) -> Result<Duration, DataDirError> {
-        if !self.has_wal || !self.unstamped.is_empty() {
-            self.checkpoint.begin_wal(&self.unstamped)?;
-            (self.has_wal, self.unstamped) = (true, Vec::new());
+        let is_extended = self.format.is_extended || writes.iter().any(Write::is_extended);
+        let format = Format { has_wal: true, is_extended };
+        if format != self.format || !self.unstamped.is_empty() {
+            self.checkpoint.set_format(format, &self.unstamped)?;
+            (self.format, self.unstamped) = (format, Vec::new());
         }
         let entries = self.take(writes);
         self.hard_state.committed = committed.or(self.hard_state.committed);
@@ -213,6 +225,7 @@ impl Store {
                 }
                 Write::Superseded => hard_state.is_superseded = true,
                 Write::Upgraded => hard_state.is_upgraded = true,
+                Write::ExtendedSnapshot => {}
             }
         }
         entries
@@ -221,7 +234,7 @@ impl Store {
     /// Checkpoints the WAL, so that an earlier release can open the directory. If that fails, the
     /// WAL remains and no data is lost.
     pub(super) fn close(mut self) {
-        if self.has_wal
+        if self.format.has_wal
             && let Err(problem) = self.end_wal()
         {
             warn!(%problem, "cannot checkpoint the WAL: earlier releases cannot open this data directory");
@@ -237,7 +250,7 @@ impl Store {
         }
         contents.hard_state.node_time = Some(self.lifetime.reading());
         self.checkpoint.end_wal(&contents)?;
-        (self.has_wal, self.checkpointed) = (false, self.commits);
+        (self.format.has_wal, self.checkpointed) = (false, self.commits);
         self.wal.clear()
     }
 }

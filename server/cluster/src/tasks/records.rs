@@ -85,6 +85,8 @@ impl Reports {
         inner.update_state(|state| {
             // Read under the lock of the state, so that a stale level never overwrites a newer one.
             let level = running.replicated_level();
+            let level =
+                if fault!(LevelFalls) { level.min(self.levels.readable(nodes(members))) } else { level };
             state.readable = self.levels.readable_assuming(nodes(members), assumed.max(level));
             state.records = FeatureLevels::writable(state.readable, running.is_upgraded()).max(level);
             state.releases.clone_from(&self.releases);

@@ -7,6 +7,7 @@ use ticketing_engine::Epoch;
 use ticketing_peer::ClusterId;
 
 use crate::types::degradation::Degradation;
+use crate::types::feature_levels::FeatureLevels;
 
 /// A Raft node ID. IDs are never reused: a member that loses its state rejoins under a new one.
 pub type NodeId = u64;
@@ -94,6 +95,6 @@ impl ClusterState {
     /// Whether the log may contain shares, queue entries with a limit, and declared values.
     #[must_use]
     pub const fn allows_shares(&self) -> bool {
-        self.records >= 4
+        self.records >= FeatureLevels::SHARES
     }
 }

@@ -18,6 +18,8 @@ pub struct FeatureLevels(BTreeMap<NodeId, u8>);
 impl FeatureLevels {
     /// The highest level that this build supports.
     pub const MAX: u8 = 4;
+    /// The level of shares, long waits and declared values.
+    pub const SHARES: u8 = 4;
     /// The level of renewals and replicated queues.
     pub const RENEWALS: u8 = 2;
     /// The level of the first release, which does not report one.

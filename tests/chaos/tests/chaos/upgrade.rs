@@ -5,8 +5,10 @@ mod data_directories;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ticketing::blocking::{Leadership, Ticket, TicketBroker};
+use ticketing::{AcquireOptions, ErrorKind, TicketError};
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running, Scrapes};
-use ticketing_test_support::{Raw, Reply, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, wait_until, wire};
 
 use super::client::Client;
 use super::levels::{assert_features_work, wait_for_features};
@@ -45,15 +47,32 @@ fn is_renewed(renewing: &mut Raw, held: u64) -> bool {
     }
 }
 
-/// Whether the leader grants a share. It must otherwise reject the request as unsupported.
-fn grants_a_share(cluster: &Cluster) -> bool {
-    let addr = cluster.address(cluster.wait_leader());
-    let mut session = cluster.as_client(|| Raw::open_with_all_extensions(addr));
-    session.send(wire::acquire_with_limit("shared", 1, 0, 1, 2));
-    match session.read() {
-        Reply::ShareGranted { .. } => true,
-        Reply::Rejected { op: 'S', code: 1, .. } => false,
-        other => panic!("expected a share or a rejection, got {other:?}"),
+/// The real client's long waits, shares and campaigns all succeed, or all fail as unsupported without taking
+/// an exclusive lock instead.
+#[track_caller]
+fn assert_level_4_calls(cluster: &Cluster, are_supported: bool) {
+    let lease = Duration::from_secs(250);
+    let addresses = cluster.addresses();
+    let outcomes = cluster.as_client(|| {
+        let broker = TicketBroker::connect(addresses.iter().map(ToString::to_string)).unwrap();
+        let options = |wait| AcquireOptions { wait, lease, ..AcquireOptions::default() };
+        let acquires = [
+            ("long-wait", broker.request("long-wait", options(Duration::from_secs(3600)))),
+            ("shared", broker.request("shared", options(TIMEOUT)).shared()),
+            ("semaphore", broker.request("semaphore", options(TIMEOUT)).limit(2)),
+        ];
+        let mut outcomes =
+            Vec::from(acquires.map(|(key, acquire)| (key, acquire.wait().and_then(Ticket::release))));
+        outcomes.push(("election", broker.campaign("election", "value").and_then(Leadership::resign)));
+        // Before the client closes, which would release a lock that it had taken instead.
+        for (key, _) in &outcomes {
+            broker.try_acquire(key, lease).and_then(Ticket::release).unwrap();
+        }
+        outcomes
+    });
+    let expected = if are_supported { Ok(()) } else { Err(ErrorKind::Unsupported) };
+    for (key, outcome) in outcomes {
+        assert_eq!(outcome.as_ref().copied().map_err(TicketError::kind), expected, "{key}: {outcome:?}");
     }
 }
 
@@ -129,11 +148,13 @@ fn a_released_cluster_with_data_directories_is_upgraded_under_load() {
 fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
     let mut cluster = builder.stable_leader().program(released(2)).start();
     wait_for_features(&cluster);
+    assert_level_4_calls(&cluster, false);
     let held = Client::new(&cluster).take("held", 0, 250);
     let running = cluster.load(&load());
     rolling_restart(&mut cluster, &running, None);
     wait_for_features(&cluster);
-    assert!(!grants_a_share(&cluster), "a share would prevent the rollback");
+    // Their records would prevent the rollback.
+    assert_level_4_calls(&cluster, false);
     rolling_restart(&mut cluster, &running, Some(&released(2)));
 
     cluster.node(Host(0)).restart_with(None);
@@ -151,7 +172,7 @@ fn upgrade_from_level_2(builder: ClusterBuilder) -> Cluster {
 fn a_cluster_at_level_2_is_upgraded_under_load_and_then_rejects_that_release() {
     let mut cluster = upgrade_from_level_2(Cluster::builder());
     wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
-    assert!(grants_a_share(&cluster));
+    assert_level_4_calls(&cluster, true);
     cluster.node(Host(0)).restart_with(Some(released(2)));
     wait_until("the old release is rejected", TIMEOUT, || {
         cluster.server(Host(0)).log().contains("this node supports at most 2: upgrade it")
@@ -171,4 +192,11 @@ fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_d
     cluster.node(Host(2)).start();
     wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
     assert_features_work(&cluster, "finished");
+
+    // The leader has certainly written the level.
+    let leader = cluster.wait_leader();
+    cluster.node(leader).kill();
+    // The format is checked before the member list, so the server needs no cluster settings.
+    let earlier = Server::builder().program(Some(released(2))).data_dir(&cluster.data_dir(leader.0));
+    data_directories::assert_rejects_the_format(earlier.try_start().map(drop));
 }

@@ -4,6 +4,7 @@ mod ages;
 mod backend;
 mod damage;
 mod delays;
+mod format;
 mod group_commit;
 mod kill;
 mod lost_data;
@@ -179,7 +180,7 @@ fn a_graceful_shutdown_checkpoints_and_removes_the_wal() {
     };
     let has_wal = || {
         let checkpoint = checkpoint::Checkpoint::open(&directory.path().join("node/log.redb")).unwrap();
-        checkpoint.read().unwrap().has_wal
+        checkpoint.read().unwrap().format.has_wal
     };
     let (dir, OpenedNode { mut log, .. }) = open(directory.path());
     runtime().block_on(append(&mut log, (0..100).map(|index| entry(1, index))));

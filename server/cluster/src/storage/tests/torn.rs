@@ -27,7 +27,7 @@ impl Model {
                 self.purged = Some(*upto);
             }
             Write::Vote(vote) => self.vote = Some(*vote),
-            Write::Snapshot(_) | Write::Superseded | Write::Upgraded => {}
+            Write::Snapshot(_) | Write::Superseded | Write::Upgraded | Write::ExtendedSnapshot => {}
         }
     }
 

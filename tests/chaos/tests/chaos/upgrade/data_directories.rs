@@ -1,7 +1,11 @@
 //! This release opens the data directories that earlier releases wrote. All nodes are down during the
 //! upgrade, so the state can come only from disk.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 
 use ticketing_chaos::Cluster;
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
@@ -62,6 +66,25 @@ fn domain(session: &Raw) -> String {
     rest.split([';', ' ']).next().unwrap().to_owned()
 }
 
+/// Asserts that an earlier release exited at startup because of the data directory's format.
+#[track_caller]
+pub(super) fn assert_rejects_the_format(started: Result<(), (ExitStatus, String)>) {
+    let (status, log) = started.expect_err("an earlier release has opened the data directory");
+    assert!(
+        !status.success() && log.contains("written by a newer ticketing-server (format"),
+        "{status}: {log}"
+    );
+}
+
+/// The node's files, except the database: merely opening it updates its header.
+fn log_files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(data_dir.join("node")).unwrap().map(|file| file.unwrap().path());
+    paths
+        .filter(|path| !path.ends_with("log.redb"))
+        .map(|path| (path.clone(), fs::read(path).unwrap()))
+        .collect()
+}
+
 fn open_standalone(level: u8) {
     for signal in SIGNALS {
         let dir = tempfile::tempdir().unwrap();
@@ -117,19 +140,28 @@ fn a_standalone_server_can_roll_back_until_it_grants_a_share() {
     server.kill();
     state.verify(earlier.start().addr());
 
-    let server = current.start();
-    let mut session = Raw::open_with_all_extensions(server.addr());
-    session.send(wire::acquire_with_limit("shared", 1, 0, 250, 2));
-    assert!(matches!(session.read(), Reply::ShareGranted { .. }));
-    server.kill();
-    // Serving without the share would give its key a second, exclusive holder.
-    if let Ok(mut server) = earlier.try_start() {
-        assert!(!server.wait_exit().success());
+    for (owner, signal) in (1..).zip([Signal::KILL, Signal::TERM]) {
+        let mut server = current.start();
+        let mut session = Raw::open_with_all_extensions(server.addr());
+        session.send(wire::acquire_with_limit("shared", owner, 0, 250, 2));
+        let reply = session.read();
+        assert!(
+            matches!(reply, Reply::ShareGranted { slot, .. } if u64::from(slot) == owner - 1),
+            "{reply:?}"
+        );
+        drop(session);
+        server.signal(signal);
+        server.wait_exit();
+        let before = log_files(dir.path());
+        for level in [1, 2] {
+            assert_rejects_the_format(current.clone().program(Some(released(level))).try_start().map(drop));
+        }
+        assert!(log_files(dir.path()) == before, "an earlier release changed the files");
     }
     let server = current.start();
     let mut session = Raw::open(server.addr());
-    session.acquire("shared", 2, 0, 10);
-    session.expect(&Reply::timed_out(2, "shared"));
+    session.acquire("shared", 3, 0, 10);
+    session.expect(&Reply::timed_out(3, "shared"));
 }
 
 #[test]
