@@ -23,8 +23,8 @@ const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Initial backoff after a server rejects the request. Doubles on each retry.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Acquires the lock, as one of up to `limit` holders. Anything but a confirmed grant is an error.
 pub(crate) async fn wait_for(

@@ -74,6 +74,9 @@ fn busy() {
     // The limit may clear during the wait, so the CLI keeps retrying.
     let run = ticketing(&server).run_with(["acquire", "another", "--wait", "2"]).expect(103);
     assert!(run.took >= Duration::from_secs(1), "{run:?}");
+    let run =
+        ticketing(&server).run_with(["elect", "e", "--value", "a", "--wait", "2", "--", "true"]).expect(103);
+    assert!(run.took >= Duration::from_secs(1), "{run:?}");
 }
 
 #[test]

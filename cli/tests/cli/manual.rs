@@ -80,6 +80,14 @@ fn readme_lock_example_prints_its_token() {
 }
 
 #[test]
+fn readme_examples_of_shares_and_elections_run() {
+    let server = Server::start(&[]);
+    let output = Sandbox::new(&[]).run(&server, &block("README.md", "ticketing elect"));
+    let leader = output.strip_prefix("one of many readers\none of at most four builds\n").expect(&output);
+    assert_eq!(serde_json::from_str::<Value>(leader).unwrap()["value"], "10.0.0.5:8080");
+}
+
+#[test]
 fn every_command_in_the_cli_page_runs() {
     let server = Server::start(&[]);
     let sandbox =
