@@ -11,21 +11,29 @@ import org.jspecify.annotations.Nullable;
 /**
  * A held lock as plain data, which is never released automatically. Its JSON form is the same in every language.
  *
- * <p>The {@link #generation}, {@link #slot} and {@link #limit} of a shared lock are not components. The constructor
- * creates an exclusive grant, so copy or serialize a shared one only with {@link #toJson} and {@link #fromJson}.
- *
  * @param key the lock key
  * @param token the fencing token
  * @param owner the owner ID of the acquire
  * @param domain the fencing domain, or null if the server reported none
  * @param remaining a lower bound on the remaining lease time when this value was created
+ * @param share the share, or null for an exclusive lock
  */
 public record Grant(
-        String key, long token, long owner, @Nullable String domain, Duration remaining) {
+        String key,
+        long token,
+        long owner,
+        @Nullable String domain,
+        Duration remaining,
+        @Nullable Share share) {
     /** Checks for null. The methods that use a grant validate its values. */
     public Grant {
         requireNonNull(key, "key");
         requireNonNull(remaining, "remaining");
+    }
+
+    /** Creates an exclusive grant. */
+    public Grant(String key, long token, long owner, @Nullable String domain, Duration remaining) {
+        this(key, token, owner, domain, remaining, null);
     }
 
     /** Parses the result of {@link #toJson}, or throws {@code INVALID_INPUT}. */
@@ -45,19 +53,16 @@ public record Grant(
 
     /** Returns the {@linkplain Ticket#generation generation}, which is the token for an exclusive lock. */
     public long generation() {
-        Share share = Share.of(this);
         return share == null ? token : share.generation();
     }
 
     /** Returns the {@linkplain Ticket#slot slot}, which is 0 for an exclusive lock. */
     public int slot() {
-        Share share = Share.of(this);
         return share == null ? 0 : share.slot();
     }
 
     /** Returns the {@linkplain AcquireOptions#withLimit limit}: 1 for an exclusive lock, and 65,535 for a reader. */
     public int limit() {
-        Share share = Share.of(this);
         return share == null ? 1 : share.limit();
     }
 
@@ -69,25 +74,25 @@ public record Grant(
     /** Shows the token and the owner as unsigned numbers, as every other client does. */
     @Override
     public String toString() {
-        String share = limit() == 1
+        String shared = share == null
                 ? ""
                 : ", generation=%s, slot=%s, limit=%s".formatted(Long.toUnsignedString(generation()), slot(), limit());
         return "Grant[key=%s, token=%s, owner=%s, domain=%s, remaining=%s%s]"
-                .formatted(key, Long.toUnsignedString(token), Long.toUnsignedString(owner), domain, remaining, share);
+                .formatted(key, Long.toUnsignedString(token), Long.toUnsignedString(owner), domain, remaining, shared);
     }
 
     static Grant read(Reply reply) {
-        Grant grant =
-                new Grant(reply.text(), reply.number(), reply.number(), reply.optional(Reply::text), reply.duration());
-        if (reply.flag()) {
-            Share.read(reply).attachTo(grant);
-        }
-        return grant;
+        return new Grant(
+                reply.text(),
+                reply.number(),
+                reply.number(),
+                reply.optional(Reply::text),
+                reply.duration(),
+                reply.optional(Share::read));
     }
 
     @Nullable
     Object[] fields() {
-        Share share = Share.of(this);
         Object[] shareFields =
                 share == null ? null : new Object[] {share.generation(), (long) share.slot(), (long) share.limit()};
         return new @Nullable Object[] {key, token, owner, domain, remaining, shareFields};

@@ -3,13 +3,11 @@ package io.github.ticketinglock;
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.TIMEOUT;
 import static io.github.ticketinglock.Support.isFree;
-import static io.github.ticketinglock.Support.until;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketinglock.junit.TicketingExtension;
-import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.Test;
@@ -37,15 +35,9 @@ class SharedLockTest {
     }
 
     @Test
-    void shareLivesExactlyAsLongAsItsGrant() throws Exception {
-        WeakReference<Share> ofEqualGrant = new WeakReference<>(Share.of(Grant.fromJson(SHARED_JSON)));
+    void shareIsPartOfTheGrant() {
         Grant grant = Grant.fromJson(SHARED_JSON);
-        until("the share is collected", () -> {
-            System.gc();
-            // Each new share removes the stale entries.
-            Grant.fromJson(SHARED_JSON);
-            return ofEqualGrant.refersTo(null);
-        });
+        assertEquals(new Share(7, 65_534, 65_535), grant.share());
         assertEquals(List.of(7L, 65_534, 65_535), shareOf(grant));
         assertTrue(grant.toString().endsWith(", generation=7, slot=65534, limit=65535]"), grant.toString());
         assertEquals(List.of(9L, 0, 1), shareOf(new Grant("k", 9, 0, null, Duration.ZERO)));
