@@ -3,7 +3,7 @@
 
     cargo xtask compare                 # builds and installs the dependencies, then runs this
 
-Prints a table. Exits with 1 if two tasks held one lock at the same time.
+Prints a table. Exits with 1 if a key had more holders than its limit.
 """
 
 from __future__ import annotations
@@ -77,6 +77,10 @@ CONTENDERS = [
     Contender("redsync, 1 ms retry delay", "Go", "Redis", "redsync_eager"),
     Contender("Ticketing", "Java", "Ticketing", "ticketing"),
     Contender("Redisson, fair lock", "Java", "Redis", "redisson_fair"),
+    Contender("Ticketing, semaphore", "Java", "Ticketing", "ticketing_semaphore"),
+    Contender("Redisson, expirable semaphore", "Java", "Redis", "redisson_semaphore"),
+    Contender("Ticketing, read/write lock", "Java", "Ticketing", "ticketing_read_write"),
+    Contender("Redisson, read/write lock", "Java", "Redis", "redisson_read_write"),
 ]
 
 
@@ -112,7 +116,7 @@ def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
         waits = [f"{wait:,.1f} ms" for wait in (row.median_wait_ms, row.p99_wait_ms, row.longest_wait_ms)]
         cells = [f"{row.alone_per_sec:,.0f}", f"{row.contended_per_sec:,.0f}", *waits, f"{row.most_overtaken:,.0f}"]
         name = f"{contender.language}: {contender.name}"
-        lines.append(f"| {'**' + name + '**' if contender.client == 'ticketing' else name} | {' | '.join(cells)} |")
+        lines.append(f"| {'**' + name + '**' if contender.client.startswith('ticketing') else name} | {' | '.join(cells)} |")
     return "\n".join(lines)
 
 

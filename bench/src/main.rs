@@ -13,6 +13,7 @@ mod process;
 mod raw;
 mod releases;
 mod report;
+mod revocation;
 mod scale;
 mod stage;
 
@@ -31,6 +32,7 @@ use tokio::runtime;
 use crate::comparison::Workload;
 use crate::languages::Client;
 use crate::plan::Plan;
+use crate::releases::Release;
 use crate::report::{Machine, Report};
 use crate::stage::Stage;
 
@@ -79,6 +81,10 @@ struct Run {
     /// Compare with this server binary of another version.
     #[arg(long, value_name = "FILE")]
     other_server: Option<PathBuf>,
+
+    /// Generate the load on `--other-server` with this `ticketing` binary, to compare the clients too.
+    #[arg(long, value_name = "FILE", requires = "other_server")]
+    other_cli: Option<PathBuf>,
 
     /// Let idle cores halt. Wake-up latency may then dominate the results.
     #[arg(long)]
@@ -130,6 +136,8 @@ enum Part {
     Durable,
     /// Time from killing the leader to the first grant.
     Failover,
+    /// Time from a forced release until its holder is notified.
+    Revocation,
     /// Throughput by number of held keys, connections and waiters.
     Growth,
     /// SDKs vs. the Rust client. Requires `--clients`.
@@ -142,7 +150,7 @@ enum Part {
 #[derive(Debug)]
 struct Others {
     clients: Vec<Client>,
-    server: Option<PathBuf>,
+    release: Option<Release>,
 }
 
 impl Part {
@@ -156,6 +164,7 @@ impl Part {
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
+            Self::Revocation => plan.revocations,
             Self::Growth => scale::growth::steps(plan.rounds),
             Self::Languages => 2 * plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
@@ -167,7 +176,13 @@ impl Part {
     const fn runs_without_spinners(self) -> bool {
         matches!(
             self,
-            Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Languages | Self::Releases
+            Self::Places
+                | Self::Cluster
+                | Self::Durable
+                | Self::Failover
+                | Self::Revocation
+                | Self::Languages
+                | Self::Releases
         )
     }
 
@@ -185,12 +200,13 @@ impl Part {
             Self::Cluster => report.findings.extend(cluster::measure(stage, keep_awake)?),
             Self::Durable => report.findings.extend(disks::measure(stage)?),
             Self::Failover => report.findings.extend(failover::measure(stage)?),
+            Self::Revocation => report.findings.extend(revocation::measure(stage)?),
             Self::Growth => report.findings.extend(scale::growth::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
             Self::Releases => {
-                let server =
-                    others.server.as_deref().context("--only releases requires --other-server FILE")?;
-                report.findings.extend(releases::measure(stage, server)?);
+                let other =
+                    others.release.as_ref().context("--only releases requires --other-server FILE")?;
+                report.findings.extend(releases::measure(stage, other)?);
             }
         }
         Ok(())
@@ -228,11 +244,12 @@ fn measure(run: &Run) -> Result<ExitCode> {
     }
     allow_connections(u64::from(plan.connections))?;
     let clients = run.clients.as_deref().map(languages::read).transpose()?.unwrap_or_default();
-    let others = Others { clients, server: run.other_server.clone() };
+    let release = run.other_server.clone().map(|server| Release { server, cli: run.other_cli.clone() });
+    let others = Others { clients, release };
     let all = if run.only.is_empty() { Part::value_variants() } else { &run.only };
     let is_possible = |part: &&Part| {
         (**part != Part::Languages || !others.clients.is_empty())
-            && (**part != Part::Releases || others.server.is_some())
+            && (**part != Part::Releases || others.release.is_some())
     };
     let parts: Vec<Part> = all.iter().filter(is_possible).copied().collect();
     ensure!(

@@ -1,6 +1,6 @@
-//! Compares the server with another version, under the same client.
+//! Compares exclusive locks with another version of the server and, optionally, of the client.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use ticketing_protocol::Extensions;
@@ -8,72 +8,93 @@ use ticketing_test_support::{Cluster, Server};
 
 use crate::figures::median;
 use crate::report::{Finding, Target};
-use crate::scale::{bytes_each, waiters::Crowd};
-use crate::stage::Stage;
+use crate::scale::{bytes_each, held::Table, waiters::Crowd};
+use crate::stage::{Stage, bench};
 
 /// A workload with long queues.
 const QUEUES: [&str; 5] = ["contended", "--tasks", "1000", "--keys", "10"];
+
+const THROUGHPUT: Target = Target::AtLeast(97.0);
+
+/// Resident memory grows in whole pages and allocator chunks, so equal layouts differ slightly.
+const MEMORY: Target = Target::AtMost(103.0);
+
+/// The binaries of another version.
+#[derive(Debug)]
+pub(crate) struct Release {
+    pub(crate) server: PathBuf,
+    /// Generates the load on that server. Defaults to the current CLI.
+    pub(crate) cli: Option<PathBuf>,
+}
 
 /// The number of progress steps.
 pub(crate) const fn steps(rounds: u32) -> u32 {
     3 * rounds + 1
 }
 
-/// Measures this version's share of the other's throughput, and its additional memory per waiter.
-pub(crate) fn measure(stage: &Stage, other: &Path) -> Result<Vec<Finding>> {
-    let start = |program: Option<&Path>| -> Result<Server> {
-        let server = Server::builder().program(program.map(Path::to_owned)).start();
-        stage.share_cores(server.pid())?;
-        Ok(server)
+/// Measures this version's throughput and memory as percentages of the other's.
+pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
+    let programs = [None, Some(other.server.as_path())];
+    let clis = [&*stage.ticketing, other.cli.as_deref().unwrap_or(&stage.ticketing)];
+    let start = || -> Result<[Server; 2]> {
+        let servers = programs.map(|program| Server::builder().program(program.map(Path::to_owned)).start());
+        servers.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
+        Ok(servers)
     };
-    let standalone = [start(None)?, start(Some(other))?];
-    let single =
-        share(stage, &standalone.each_ref().map(|server| server.addr().to_string()), &["contended"])?;
+    let standalone = start()?;
+    let single = share(stage, clis, &standalone.each_ref().map(|it| it.addr().to_string()), &["contended"])?;
     drop(standalone);
 
-    let ours = Cluster::start_of(None, 3, false);
-    let theirs = Cluster::start_of(Some(other), 3, false);
-    for node in [&ours, &theirs].into_iter().flat_map(|cluster| cluster.nodes.iter().flatten()) {
+    let clusters = programs.map(|program| Cluster::start_of(program, 3, false));
+    for node in clusters.iter().flat_map(|cluster| cluster.nodes.iter().flatten()) {
         stage.share_cores(node.pid())?;
     }
-    let nodes = [ours.clients(), theirs.clients()];
-    let contended = share(stage, &nodes, &["contended"])?;
-    let queues = share(stage, &nodes, &QUEUES)?;
-    drop((ours, theirs));
+    let nodes = clusters.each_ref().map(Cluster::clients);
+    let contended = share(stage, clis, &nodes, &["contended"])?;
+    let queues = share(stage, clis, &nodes, &QUEUES)?;
+    drop(clusters);
 
-    stage.step("versions: memory per waiter");
-    let more = waiter(stage, &start(None)?, Extensions::PLACES)?
-        - waiter(stage, &start(Some(other))?, Extensions::FIRST)?;
+    stage.step("versions: memory");
+    let memory = |per_item: fn(&Stage, &Server) -> Result<f64>| -> Result<f64> {
+        let [ours, theirs] = start()?;
+        Ok(100.0 * per_item(stage, &ours)? / per_item(stage, &theirs)?)
+    };
     Ok(vec![
-        Finding::new("standalone throughput vs. other version", single, "%", Target::AtLeast(95.0)),
-        Finding::new("3-node throughput vs. other version", contended, "%", Target::AtLeast(95.0)),
-        Finding::new(
-            "3-node throughput vs. other version, 1,000 tasks/10 keys",
-            queues,
-            "%",
-            Target::AtLeast(90.0),
-        ),
-        Finding::new("extra memory per waiter vs. other version", more, "B", Target::AtMost(32.0)),
+        Finding::new("standalone throughput vs. other version", single, "%", THROUGHPUT),
+        Finding::new("3-node throughput vs. other version", contended, "%", THROUGHPUT),
+        Finding::new("3-node throughput vs. other version, 1,000 tasks/10 keys", queues, "%", THROUGHPUT),
+        Finding::new("memory per held lock vs. other version", memory(per_lock)?, "%", MEMORY),
+        Finding::new("memory per waiter vs. other version", memory(per_waiter)?, "%", MEMORY),
     ])
 }
 
-/// The median throughput of the first server, as a percentage of the second's.
-fn share(stage: &Stage, servers: &[String; 2], workload: &[&str]) -> Result<f64> {
+/// The median throughput of the first client and server, as a percentage of the second pair's.
+fn share(stage: &Stage, clis: [&Path; 2], servers: &[String; 2], workload: &[&str]) -> Result<f64> {
     let mut shares = Vec::new();
-    for _ in 0..stage.plan.rounds {
+    for round in 0..stage.plan.rounds {
         stage.step("versions: throughput");
-        let [ours, theirs] =
-            servers.each_ref().map(|servers| stage.bench(servers, workload, stage.plan.cycles));
-        shares.push(100.0 * ours?.cycles_per_sec / theirs?.cycles_per_sec);
+        let mut rates = [0.0; 2];
+        // The order alternates, so that neither side always follows the other.
+        for side in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
+            rates[side] = bench(clis[side], &servers[side], workload, stage.plan.cycles)?.cycles_per_sec;
+        }
+        shares.push(100.0 * rates[0] / rates[1]);
     }
     Ok(median(shares))
 }
 
+/// The server's memory per held lock, in bytes.
+fn per_lock(stage: &Stage, server: &Server) -> Result<f64> {
+    let mut table = Table::open(server.addr(), stage.plan.held_keys)?;
+    let before = server.usage().rss;
+    table.take_all()?;
+    Ok(bytes_each(before, server.usage().rss, stage.plan.held_keys))
+}
+
 /// The server's memory per waiter, in bytes.
-fn waiter(stage: &Stage, server: &Server, extensions: Extensions) -> Result<f64> {
-    let waiters = stage.plan.waiters;
-    let mut crowd = Crowd::open(server.addr(), waiters, extensions)?;
+fn per_waiter(stage: &Stage, server: &Server) -> Result<f64> {
+    let mut crowd = Crowd::open(server.addr(), stage.plan.waiters, Extensions::PLACES)?;
     let before = server.usage().rss;
     crowd.queue()?;
-    Ok(bytes_each(before, server.usage().rss, waiters))
+    Ok(bytes_each(before, server.usage().rss, stage.plan.waiters))
 }

@@ -1,7 +1,7 @@
 //! The environment of a run: its sizes, its servers and its progress bar.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -68,11 +68,7 @@ impl Stage {
 
     /// Runs `ticketing bench` against these servers.
     pub(crate) fn bench(&self, servers: &str, workload: &[&str], cycles: u64) -> Result<Figures> {
-        let cycles = cycles.to_string();
-        let args = [&["--server", servers, "--json", "bench"], workload, &["--cycles", &cycles]].concat();
-        let figures: Figures = process::json(&self.ticketing, &args)?;
-        ensure!(figures.cycles_per_sec > 0.0, "`ticketing bench` completed no cycles");
-        Ok(figures)
+        bench(&self.ticketing, servers, workload, cycles)
     }
 
     /// Starts an echo server on the servers' cores and returns its address.
@@ -87,4 +83,13 @@ impl Drop for Stage {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }
+}
+
+/// Runs `ticketing bench` with this binary.
+pub(crate) fn bench(cli: &Path, servers: &str, workload: &[&str], cycles: u64) -> Result<Figures> {
+    let cycles = cycles.to_string();
+    let args = [&["--server", servers, "--json", "bench"], workload, &["--cycles", &cycles]].concat();
+    let figures: Figures = process::json(cli, &args)?;
+    ensure!(figures.cycles_per_sec > 0.0, "`ticketing bench` completed no cycles");
+    Ok(figures)
 }

@@ -50,7 +50,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 }
 
 /// Held keys and their tokens.
-pub(super) struct Table {
+pub(crate) struct Table {
     connections: Vec<Connection>,
     tokens: Vec<u64>,
     next: u32,
@@ -58,7 +58,7 @@ pub(super) struct Table {
 
 impl Table {
     /// Opens a table of `keys` keys over two connections.
-    pub(super) fn open(address: SocketAddr, keys: u32) -> Result<Self> {
+    pub(crate) fn open(address: SocketAddr, keys: u32) -> Result<Self> {
         Self::open_over(address, keys, 2)
     }
 
@@ -69,7 +69,7 @@ impl Table {
     }
 
     /// Acquires every key once.
-    pub(super) fn take_all(&mut self) -> Result<()> {
+    pub(crate) fn take_all(&mut self) -> Result<()> {
         self.run(u32::try_from(self.tokens.len())? / BURST, 2, false)
     }
 

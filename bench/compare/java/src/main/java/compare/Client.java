@@ -5,42 +5,51 @@ import io.github.ticketinglock.TicketBroker;
 import java.io.IOException;
 import java.io.InputStream;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
+import org.redisson.api.RPermitExpirableSemaphore;
+import org.redisson.api.RReadWriteLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.api.redisnode.RedisNode.InfoSection;
 import org.redisson.api.redisnode.RedisNodes;
 import org.redisson.config.Config;
 
 /** A lock client, used as its documentation describes. */
-record Client(String versions, Acquire acquire, Runnable close) {
+record Client(String versions, Primitive primitive, Acquire acquire, Runnable close) {
     /** The lease TTL and the wait timeout, both longer than any round. */
     private static final Duration LEASE = Duration.ofSeconds(60);
 
     interface Acquire {
-        /** Acquires the lock, and returns its release. */
-        Runnable apply(String key) throws InterruptedException;
+        /** Acquires the key with a {@linkplain Primitive#limit limit}, and returns its release. */
+        Runnable apply(String key, int limit) throws InterruptedException;
     }
 
     static Client open(String name, String address) throws IOException {
         return switch (name) {
-            case "ticketing" -> ticketing(address);
-            case "redisson_fair" -> redisson(address);
-            default ->
-                throw new IllegalArgumentException("unknown client " + name + ": expected ticketing or redisson_fair");
+            case "ticketing" -> ticketing(address, Primitive.EXCLUSIVE);
+            case "ticketing_semaphore" -> ticketing(address, Primitive.SEMAPHORE);
+            case "ticketing_read_write" -> ticketing(address, Primitive.READ_WRITE);
+            case "redisson_fair" -> redisson(address, Primitive.EXCLUSIVE);
+            case "redisson_semaphore" -> redisson(address, Primitive.SEMAPHORE);
+            case "redisson_read_write" -> redisson(address, Primitive.READ_WRITE);
+            default -> throw new IllegalArgumentException("unknown client " + name + ": see CONTENDERS in run.py");
         };
     }
 
-    private static Client ticketing(String address) throws IOException {
+    private static Client ticketing(String address, Primitive primitive) throws IOException {
         TicketBroker broker = TicketBroker.connect(address);
         AcquireOptions options = AcquireOptions.defaults().withWait(LEASE).withLease(LEASE);
-        String versions = version("io.github.ticketing-lock", "ticketing");
-        return new Client(versions, key -> broker.acquire(key, options)::release, broker::close);
+        AcquireOptions shared = options.withShared(true);
+        Acquire acquire = (key, limit) ->
+                broker.acquire(key, limit == Primitive.UNLIMITED ? shared : options.withLimit(limit))::release;
+        return new Client(version("io.github.ticketing-lock", "ticketing"), primitive, acquire, broker::close);
     }
 
-    private static Client redisson(String address) throws IOException {
+    private static Client redisson(String address, Primitive primitive) throws IOException {
         Config config = new Config();
         config.useSingleServer().setAddress("redis://" + address);
         RedissonClient redisson = Redisson.create(config);
@@ -48,12 +57,36 @@ record Client(String versions, Acquire acquire, Runnable close) {
                 .getInstance()
                 .info(InfoSection.SERVER)
                 .get("redis_version");
-        Acquire acquire = key -> {
-            RLock lock = redisson.getFairLock(key);
-            lock.lock(LEASE.toSeconds(), TimeUnit.SECONDS);
-            return lock::unlock;
+        Acquire acquire = switch (primitive) {
+            case EXCLUSIVE -> (key, limit) -> lock(redisson.getFairLock(key));
+            case SEMAPHORE -> permits(redisson);
+            case READ_WRITE ->
+                (key, limit) -> {
+                    RReadWriteLock lock = redisson.getReadWriteLock(key);
+                    return lock(limit == 1 ? lock.writeLock() : lock.readLock());
+                };
         };
-        return new Client(version("org.redisson", "redisson") + ", Redis " + server, acquire, redisson::shutdown);
+        String versions = version("org.redisson", "redisson") + ", Redis " + server;
+        return new Client(versions, primitive, acquire, redisson::shutdown);
+    }
+
+    private static Runnable lock(RLock lock) {
+        lock.lock(LEASE.toSeconds(), TimeUnit.SECONDS);
+        return lock::unlock;
+    }
+
+    /** Uses the semaphore whose permits have leases. The plain one leaks the permit of a crashed holder. */
+    private static Acquire permits(RedissonClient redisson) {
+        Map<String, RPermitExpirableSemaphore> semaphores = new ConcurrentHashMap<>();
+        return (key, limit) -> {
+            RPermitExpirableSemaphore semaphore = semaphores.computeIfAbsent(key, name -> {
+                RPermitExpirableSemaphore created = redisson.getPermitExpirableSemaphore(name);
+                created.trySetPermits(limit);
+                return created;
+            });
+            String permit = semaphore.acquire(LEASE.toSeconds(), TimeUnit.SECONDS);
+            return () -> semaphore.release(permit);
+        };
     }
 
     private static String version(String group, String artifact) throws IOException {

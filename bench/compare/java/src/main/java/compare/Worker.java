@@ -16,7 +16,7 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 
 /**
- * Threads acquire and release locks through one client: first one lock each, then shared locks.
+ * Threads acquire and release locks through one client: first one key each, then contended keys.
  *
  * <pre>java -jar worker.jar ticketing 127.0.0.1:5225 --tasks=64 --keys=4 --secs=1</pre>
  *
@@ -44,15 +44,17 @@ final class Worker {
 
         void visit(Client client) throws InterruptedException {
             long arrival = arrivals.getAndIncrement();
+            int limit = client.primitive().limit(arrival);
             long start = System.nanoTime();
-            Runnable release = client.acquire().apply(name);
+            Runnable release = client.acquire().apply(name, limit);
             served.add(List.of(arrival, (System.nanoTime() - start) / 1000));
-            if (holders.incrementAndGet() > 1) {
-                violations.incrementAndGet();
-            }
+            int onEntry = holders.incrementAndGet();
             // Yield, so that another task would enter if the lock allowed it.
             Thread.yield();
-            holders.decrementAndGet();
+            // The count at the exit reveals a reader that has joined a writer.
+            if (Math.max(onEntry, holders.getAndDecrement()) > limit) {
+                violations.incrementAndGet();
+            }
             release.run();
         }
     }
