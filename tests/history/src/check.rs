@@ -18,9 +18,11 @@ pub fn check(history: &History, rules: &Rules) -> Vec<Violation> {
         rules::tokens::check(&facts, &mut found);
         rules::gaps::check(&facts, &mut found);
         rules::holds::check(&facts, &mut found);
+        rules::generations::check(&facts, &mut found);
         rules::releases::check(&facts, &mut found);
         rules::verdicts::check(&facts, &mut found);
         rules::queue::check(&facts, &mut found);
+        rules::observations::check(&facts, &mut found);
         rules::stuck::check(&facts, &mut found);
     }
     found.finish()

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::model::{Call, Event, History, Nanos, Op, Outcome, SECOND};
+use crate::model::{Call, Event, History, Nanos, Op, Outcome, SECOND, Share};
 use crate::rules::Rules;
 
 pub(crate) struct Facts<'h> {
@@ -29,6 +29,9 @@ pub(crate) struct KeyFacts<'h> {
     pub(crate) unobserved: Vec<Unobserved<'h>>,
     /// Releases that were at least partly sent, by token.
     pub(crate) releases: HashMap<u64, Releases<'h>>,
+    /// All acquires, whatever their outcome.
+    pub(crate) acquires: Vec<&'h Op>,
+    pub(crate) observations: Vec<&'h Op>,
 }
 
 /// A grant that its client observed.
@@ -43,7 +46,24 @@ pub(crate) struct Grant<'h> {
     pub(crate) ends: Nanos,
     /// The expiry that the client claims.
     pub(crate) claimed: Option<Nanos>,
+    /// The length of the lease. For a campaign, this includes its renewals.
     pub(crate) lease: Nanos,
+    /// `None` if the grant is exclusive.
+    pub(crate) share: Option<Share>,
+}
+
+impl Grant<'_> {
+    pub(crate) fn generation(&self) -> u64 {
+        self.share.map_or(self.token, |share| share.generation)
+    }
+
+    pub(crate) fn slot(&self) -> u16 {
+        self.share.map_or(0, |share| share.slot)
+    }
+
+    pub(crate) fn limit(&self) -> u16 {
+        self.share.map_or(1, |share| share.limit)
+    }
 }
 
 /// An acquire that may have been granted without the client's knowledge.
@@ -112,6 +132,7 @@ impl<'h> Facts<'h> {
                     let key = facts.keys.entry(&op.key).or_default();
                     key.releases.entry(token).or_default().ops.push(op);
                 }
+                Call::Observe => facts.keys.entry(&op.key).or_default().observations.push(op),
                 Call::Release { .. } | Call::Verify { .. } => {}
             }
         }
@@ -155,17 +176,22 @@ impl<'h> Facts<'h> {
 
     fn acquire(&mut self, op: &'h Op, lease: Nanos) {
         let verifies = self.verifies.get(&op.id).map_or(&[][..], Vec::as_slice);
-        let granted = |op: &Op| match op.returned.map(|returned| (returned.at, returned.outcome)) {
-            Some((at, Outcome::Granted { token, ends })) => Some((at, token, ends)),
-            _ => None,
-        };
+        let granted =
+            |op: &Op| op.returned.and_then(|returned| Some((returned.at, returned.outcome.as_grant()?)));
         let key = self.keys.entry(&op.key).or_default();
+        key.acquires.push(op);
         let known = std::iter::once(op).chain(verifies.iter().copied()).filter_map(granted);
-        if let Some((returned, token, claimed)) = known.min_by_key(|(at, ..)| *at) {
+        if let Some((returned, (token, claimed, share))) = known.min_by_key(|(at, ..)| *at) {
             // Without a claimed expiry, use the conservative one that the protocol allows.
             let ends = claimed.unwrap_or(op.invoked.saturating_add(lease / 1000 * 995));
             let ends = self.forgot.after(op.invoked).map_or(ends, |lost| ends.min(lost));
-            key.grants.push(Grant { op, token, returned, ends, claimed, lease });
+            let mut grant = Grant { op, token, returned, ends, claimed, lease, share };
+            if op.call.value().is_some() {
+                grant.lease += claimed.map_or(0, |claimed| claimed.saturating_sub(returned));
+                // A campaign queues again after it has lost a grant.
+                key.unobserved.push(Unobserved { op, until: returned });
+            }
+            key.grants.push(grant);
         } else if matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::GivenBack)) {
             let refused = |op: &&&Op| op.outcome() == Some(Outcome::NotAcquired);
             let until = verifies.iter().filter(refused).filter_map(|op| op.returned).map(|it| it.at).min();
@@ -183,11 +209,29 @@ impl<'h> Facts<'h> {
         let drift = lease / 1_000_000 * u64::from(self.rules.drift_ppm);
         Some(begun.saturating_add(lease + drift).saturating_add(self.rules.late_expiry?))
     }
+
+    /// When a grant has certainly ended. `None` if lease expiry is unbounded.
+    pub(crate) fn ended_by(&self, key: &KeyFacts<'_>, grant: &Grant<'_>) -> Option<Nanos> {
+        let released = key.confirmed_release(grant.token).and_then(|op| op.returned);
+        released.map(|released| released.at).or_else(|| self.expired_by(grant.returned, grant.lease))
+    }
+
+    /// When a grant that its client did not observe has certainly ended. `None` if that is unbounded.
+    pub(crate) fn unobserved_ended_by(&self, unobserved: &Unobserved<'_>) -> Option<Nanos> {
+        let Call::Acquire { wait_secs, lease_secs, .. } = unobserved.op.call else { return None };
+        let wait = (u64::from(wait_secs) * SECOND).saturating_add(self.rules.late_answer?);
+        let granted = unobserved.op.invoked.saturating_add(wait).min(unobserved.until);
+        self.expired_by(granted, u64::from(lease_secs) * SECOND)
+    }
 }
 
 impl<'h> KeyFacts<'h> {
     pub(crate) fn first_release(&self, token: u64) -> Option<Nanos> {
         self.releases.get(&token).and_then(Releases::first_invoked)
+    }
+
+    pub(crate) fn confirmed_release(&self, token: u64) -> Option<&'h Op> {
+        self.releases.get(&token).and_then(Releases::confirmed)
     }
 
     /// When the client can no longer be certain that it holds the grant.

@@ -42,7 +42,7 @@ mod summary;
 
 pub use check::check;
 pub use lines::{BadLine, write_line};
-pub use model::{Call, Event, History, Nanos, Note, Op, Outcome, Returned, SECOND, Sent};
+pub use model::{Call, Event, History, Nanos, Note, Op, Outcome, Returned, SECOND, Sent, Share};
 pub use report::{Rule, Violation};
 pub use rules::Rules;
 pub use summary::Summary;

@@ -91,7 +91,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Call, Event, Outcome, Returned, Sent};
+    use crate::model::{Call, Event, Outcome, Returned, Sent, Share};
 
     fn history() -> History {
         let op = |id, call, outcome: Option<Outcome>| Op {
@@ -103,7 +103,16 @@ mod tests {
             invoked: u64::MAX - 1,
             returned: outcome.map(|outcome| Returned { at: u64::MAX, outcome }),
         };
-        let acquire = Call::Acquire { wait_secs: 0, lease_secs: 250, cancelled: true, queued: Some(4) };
+        let acquire = Call::Acquire {
+            wait_secs: 0,
+            lease_secs: 250,
+            limit: 1,
+            value: Some(8),
+            reattached: true,
+            cancelled: true,
+            queued: Some(4),
+        };
+        let share = Share { generation: u64::MAX, slot: 1, limit: 2 };
         let granted = Outcome::Granted { token: u64::MAX, ends: Some(7) };
         let events = [
             Event::Forgot,
@@ -120,6 +129,8 @@ mod tests {
                 op(3, Call::Release { token: 5 }, Some(Outcome::NotHeld { retried: true })),
                 op(4, Call::Verify { of: 1 }, Some(Outcome::NotAcquired)),
                 op(5, Call::Release { token: 5 }, None),
+                op(6, Call::acquire_with_limit(600, 2, 2), Some(Outcome::grant(6, 7, Some(share)))),
+                op(7, Call::Observe, Some(Outcome::Observed { token: 6, value: 8 })),
             ],
             notes: events.map(|event| Note { from: 1, to: 2, event }).to_vec(),
         }

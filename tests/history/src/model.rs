@@ -55,9 +55,20 @@ pub enum Call {
     /// Acquires the lock.
     Acquire {
         /// The wait, in seconds.
-        wait_secs: u8,
+        wait_secs: u32,
         /// Length of the lease, in seconds.
         lease_secs: u8,
+        /// The maximum number of holders that it tolerates; 1 is an exclusive lock. If the client
+        /// changed it while waiting, this is the lowest one.
+        #[serde(default = "exclusive")]
+        limit: u16,
+        /// Makes it a campaign: the client declares this value before the acquire returns, and then
+        /// auto-renews the lease. No other campaign for the key may have the same value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        value: Option<u64>,
+        /// The client may have resumed it on another connection, which gives a share a new token.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        reattached: bool,
         /// The client sent a cancel, so `Busy` is a valid outcome.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         cancelled: bool,
@@ -75,6 +86,23 @@ pub enum Call {
         /// The `id` of that acquire.
         of: u64,
     },
+    /// Reads the leader of the key's election.
+    Observe,
+}
+
+const fn exclusive() -> u16 {
+    1
+}
+
+/// What a grant with a limit above 1 has in addition to its token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// The token of the grant that started the key's uninterrupted run of shares.
+    pub generation: u64,
+    /// A number below `limit` that no concurrent holder has.
+    pub slot: u16,
+    /// The maximum number of holders that it tolerates, itself included.
+    pub limit: u16,
 }
 
 /// The completion of a request.
@@ -96,10 +124,28 @@ pub enum Outcome {
         /// Fencing token.
         token: u64,
         /// The expiry of the lease as the client sees it. If absent, it is computed from the
-        /// invocation of the acquire.
+        /// invocation of the acquire. For a campaign, this is when the client stopped leading.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ends: Option<Nanos>,
     },
+    /// Like `Granted`, for an acquire with a limit above 1.
+    Shared {
+        /// Fencing token.
+        token: u64,
+        /// The expiry of the lease as the client sees it.
+        ends: Nanos,
+        /// Its generation, slot and limit.
+        share: Share,
+    },
+    /// The result of an observation.
+    Observed {
+        /// The leader's token, or 0 if there is no leader.
+        token: u64,
+        /// The leader's value. Ignored if there is no leader.
+        value: u64,
+    },
+    /// An acquire was rejected because the feature level of the service is too low.
+    Unsupported,
     /// The wait of an acquire expired.
     TimedOut,
     /// An acquire was rejected: it does not hold the lock and never will.
@@ -167,7 +213,58 @@ impl Call {
     /// An acquire with this wait and this lease, both in seconds.
     #[must_use]
     pub const fn acquire(wait_secs: u8, lease_secs: u8) -> Self {
-        Self::Acquire { wait_secs, lease_secs, cancelled: false, queued: None }
+        Self::acquire_with_limit(wait_secs as u32, lease_secs, 1)
+    }
+
+    /// An acquire that tolerates `limit` holders, including itself.
+    #[must_use]
+    pub const fn acquire_with_limit(wait_secs: u32, lease_secs: u8, limit: u16) -> Self {
+        Self::new_acquire(wait_secs, lease_secs, limit, None)
+    }
+
+    /// A campaign that declares `value`.
+    #[must_use]
+    pub const fn campaign(wait_secs: u32, lease_secs: u8, value: u64) -> Self {
+        Self::new_acquire(wait_secs, lease_secs, 1, Some(value))
+    }
+
+    const fn new_acquire(wait_secs: u32, lease_secs: u8, limit: u16, value: Option<u64>) -> Self {
+        Self::Acquire {
+            wait_secs,
+            lease_secs,
+            limit,
+            value,
+            reattached: false,
+            cancelled: false,
+            queued: None,
+        }
+    }
+
+    /// The value of a campaign.
+    pub(crate) const fn value(&self) -> Option<u64> {
+        if let Self::Acquire { value, .. } = self { *value } else { None }
+    }
+}
+
+impl Outcome {
+    /// A grant that the client holds until `ends`. It is exclusive if `share` is `None`.
+    #[must_use]
+    pub const fn grant(token: u64, ends: Nanos, share: Option<Share>) -> Self {
+        match share {
+            Some(share) => Self::Shared { token, ends, share },
+            None => Self::Granted { token, ends: Some(ends) },
+        }
+    }
+
+    /// The token, expiry and share of a grant.
+    pub(crate) const fn as_grant(self) -> Option<(u64, Option<Nanos>, Option<Share>)> {
+        if let Self::Granted { token, ends } = self {
+            Some((token, ends, None))
+        } else if let Self::Shared { token, ends, share } = self {
+            Some((token, Some(ends), Some(share)))
+        } else {
+            None
+        }
     }
 }
 

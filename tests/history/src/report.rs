@@ -3,7 +3,7 @@
 use std::fmt;
 use std::fmt::Write as _;
 
-use crate::model::{Call, Event, History, Nanos, Op, Outcome, SECOND};
+use crate::model::{Call, Event, History, Nanos, Op, Outcome, SECOND, Share};
 
 /// The maximum number of reported violations per rule.
 const MAX_PER_RULE: usize = 20;
@@ -26,14 +26,20 @@ pub enum Rule {
     EarlyTimeout,
     /// `Busy` has a cause.
     GroundlessBusy,
+    /// A feature that has been used stays supported.
+    FeatureLevel,
     /// A token is nonzero and is issued once.
     UniqueToken,
     /// An acquire invoked after a grant was observed gets a higher token.
     TokenOrder,
     /// Every gap in the tokens is explained by an indeterminate acquire.
     TokenGap,
-    /// A key has at most one holder at a time.
+    /// The holders of a key never outnumber the smallest of their limits.
     Exclusion,
+    /// Concurrent shares have distinct slots, each below its limit.
+    Slot,
+    /// Concurrent shares have one generation. Generations never decrease, and differ across an exclusive grant.
+    Generation,
     /// A ticket never claims to last longer than its lease.
     Overclaim,
     /// A held lock is never lost.
@@ -46,10 +52,12 @@ pub enum Rule {
     LateExpiry,
     /// Waiters are served in FIFO order.
     Fifo,
-    /// A free key is granted.
+    /// A waiter is granted the key once it is free or has room.
     Stuck,
     /// The result of a verify remains true.
     Verdict,
+    /// An observed value was declared under that token and was current during the request.
+    Observation,
 }
 
 impl Rule {
@@ -63,18 +71,22 @@ impl Rule {
             Self::LateAnswer => "responses arrive in time",
             Self::EarlyTimeout => "a wait never times out early",
             Self::GroundlessBusy => "Busy has a cause",
+            Self::FeatureLevel => "the feature level never falls",
             Self::UniqueToken => "a token is issued once",
             Self::TokenOrder => "tokens increase in real time",
             Self::TokenGap => "tokens have no gap",
-            Self::Exclusion => "one holder at a time",
+            Self::Exclusion => "holders stay within their limits",
+            Self::Slot => "every share has its own slot",
+            Self::Generation => "a run of shares has its own generation",
             Self::Overclaim => "a ticket claims no more than its lease",
             Self::LostLock => "a held lock is never lost",
             Self::DoubleRelease => "a lock is released once",
             Self::PhantomRelease => "only the current grant can be released",
             Self::LateExpiry => "leases expire in time",
             Self::Fifo => "waiters are served in FIFO order",
-            Self::Stuck => "a free key is granted",
+            Self::Stuck => "a waiter that fits is granted",
             Self::Verdict => "the result of a verify remains true",
+            Self::Observation => "an observed leader was current",
         }
     }
 }
@@ -203,8 +215,17 @@ impl<'h> Findings<'h> {
             let _ = write!(line, " connection {} ({})", sent.connection, sent.order);
         }
         let _ = match &op.call {
-            Call::Acquire { wait_secs, lease_secs, cancelled, queued } => {
+            Call::Acquire { wait_secs, lease_secs, limit, value, reattached, cancelled, queued } => {
                 let _ = write!(line, ": acquire {:?} wait {wait_secs} s lease {lease_secs} s", op.key);
+                if *limit > 1 {
+                    let _ = write!(line, " limit {limit}");
+                }
+                if let Some(value) = value {
+                    let _ = write!(line, " value {value}");
+                }
+                if *reattached {
+                    line.push_str(", may have reattached");
+                }
                 if *cancelled {
                     line.push_str(", cancelled");
                 }
@@ -212,6 +233,7 @@ impl<'h> Findings<'h> {
             }
             Call::Release { token } => write!(line, ": release {:?} token {token}", op.key),
             Call::Verify { of } => write!(line, ": verify {:?} of #{of}", op.key),
+            Call::Observe => write!(line, ": observe {:?}", op.key),
         };
         match op.returned {
             None => line.push_str(" -> no response"),
@@ -221,6 +243,13 @@ impl<'h> Findings<'h> {
                     Outcome::Granted { token, ends: Some(ends) } => {
                         format!("granted, token {token}, until {}", self.time(ends))
                     }
+                    Outcome::Shared { token, ends, share: Share { generation, slot, limit } } => format!(
+                        "granted, token {token}, generation {generation}, slot {slot} of {limit}, until {}",
+                        self.time(ends)
+                    ),
+                    Outcome::Observed { token: 0, .. } => "no leader".to_owned(),
+                    Outcome::Observed { token, value } => format!("leader with token {token}, value {value}"),
+                    Outcome::Unsupported => "unsupported".to_owned(),
                     Outcome::TimedOut => "timed out".to_owned(),
                     Outcome::Busy => "busy".to_owned(),
                     Outcome::GivenBack => "abandoned".to_owned(),

@@ -1,8 +1,11 @@
 //! The invariants, one kind per file, and the parameters of the liveness checks.
 
+mod contention;
 pub(crate) mod form;
 pub(crate) mod gaps;
+pub(crate) mod generations;
 pub(crate) mod holds;
+pub(crate) mod observations;
 pub(crate) mod queue;
 pub(crate) mod releases;
 pub(crate) mod responses;
@@ -28,7 +31,8 @@ pub struct Rules {
     /// Whether the history includes all clients, so that it must explain every gap in the tokens.
     pub dense: bool,
     /// The number of grants that the service counted as lost with their connection. A client that
-    /// reconnects may be granted the key again, and then no client observes the first token.
+    /// reconnects may be granted the key again, and then no client observes the first token. Add
+    /// the grants that campaigns gave up before they queued again.
     pub lost_grants: u64,
     /// The maximum drift between client and server clocks, in parts per million.
     pub drift_ppm: u32,

@@ -9,9 +9,13 @@ pub struct Summary {
     pub acquires: usize,
     /// Granted acquires, including those that a verify found.
     pub granted: usize,
+    /// The granted acquires that are shares.
+    pub shared: usize,
+    /// Observations that returned a result.
+    pub observed: usize,
     /// Acquires that timed out.
     pub timed_out: usize,
-    /// Acquires that were rejected as busy.
+    /// Acquires that were rejected as busy or unsupported.
     pub busy: usize,
     /// Acquires that the client abandoned.
     pub given_back: usize,
@@ -25,7 +29,7 @@ pub struct Summary {
     pub not_sent: usize,
     /// Acquires whose outcome is unknown.
     pub indeterminate: usize,
-    /// Releases and verifies whose outcome is unknown.
+    /// Other requests whose outcome is unknown.
     pub unconfirmed: usize,
     /// Requests that never returned.
     pub unreturned: usize,
@@ -39,10 +43,12 @@ impl History {
         for op in &self.ops {
             let acquires = matches!(op.call, Call::Acquire { .. });
             summary.acquires += usize::from(acquires);
+            summary.shared += usize::from(matches!(op.outcome(), Some(Outcome::Shared { .. })));
             *match op.outcome() {
-                Some(Outcome::Granted { .. }) => &mut summary.granted,
+                Some(Outcome::Granted { .. } | Outcome::Shared { .. }) => &mut summary.granted,
+                Some(Outcome::Observed { .. }) => &mut summary.observed,
                 Some(Outcome::TimedOut) => &mut summary.timed_out,
-                Some(Outcome::Busy) => &mut summary.busy,
+                Some(Outcome::Busy | Outcome::Unsupported) => &mut summary.busy,
                 Some(Outcome::GivenBack) => &mut summary.given_back,
                 Some(Outcome::Released) => &mut summary.released,
                 Some(Outcome::NotHeld { .. }) => &mut summary.not_held,

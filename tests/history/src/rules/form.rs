@@ -41,8 +41,12 @@ pub(crate) fn check(history: &History, found: &mut Findings<'_>) {
 
 const fn fits(call: &Call, outcome: Outcome) -> bool {
     match outcome {
-        Outcome::Granted { .. } => matches!(call, Call::Acquire { .. } | Call::Verify { .. }),
-        Outcome::TimedOut | Outcome::Busy | Outcome::GivenBack => matches!(call, Call::Acquire { .. }),
+        Outcome::Granted { .. } => matches!(call, Call::Acquire { limit: 1, .. } | Call::Verify { .. }),
+        Outcome::Shared { .. } => matches!(call, Call::Acquire { limit: 2.., .. } | Call::Verify { .. }),
+        Outcome::TimedOut | Outcome::Busy | Outcome::Unsupported | Outcome::GivenBack => {
+            matches!(call, Call::Acquire { .. })
+        }
+        Outcome::Observed { .. } => matches!(call, Call::Observe),
         Outcome::Released | Outcome::NotHeld { .. } => matches!(call, Call::Release { .. }),
         Outcome::NotAcquired => matches!(call, Call::Verify { .. }),
         Outcome::NotSent | Outcome::Indeterminate => true,

@@ -24,15 +24,16 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
     }
 }
 
-/// Maps each token to its grant and to the earliest-returning later grant of the same key.
+/// Maps each token to its grant and to the earliest-returning grant of a later generation of the key.
 fn with_the_next<'f, 'h>(key: &'f KeyFacts<'h>) -> HashMap<u64, (&'f Grant<'h>, Option<&'f Grant<'h>>)> {
     let mut next: Option<&Grant<'_>> = None;
     let mut grants = HashMap::with_capacity(key.grants.len());
-    for grant in key.grants.iter().rev() {
-        grants.insert(grant.token, (grant, next));
-        if next.is_none_or(|next| grant.returned < next.returned) {
-            next = Some(grant);
-        }
+    let are_one_run = |one: &Grant<'_>, other: &Grant<'_>| {
+        one.share.is_some() && other.share.is_some() && one.generation() == other.generation()
+    };
+    for run in key.grants.chunk_by(are_one_run).rev() {
+        grants.extend(run.iter().map(|grant| (grant.token, (grant, next))));
+        next = next.into_iter().chain(run).min_by_key(|grant| grant.returned);
     }
     grants
 }

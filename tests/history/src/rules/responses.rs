@@ -1,16 +1,18 @@
-//! Every request gets a response, neither early nor late, and `Busy` has a cause.
+//! Every request gets a response, neither early nor late, and a rejection has a cause.
 
-use crate::facts::Facts;
+use crate::facts::{Facts, Grant};
 use crate::model::{Call, Nanos, Op, Outcome, SECOND};
 use crate::report::{Findings, Rule};
 
 pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
+    let needs_level = |grant: &&Grant<'_>| grant.share.is_some() || grant.op.call.value().is_some();
+    let first_use = facts.grants().filter(needs_level).min_by_key(|grant| grant.returned);
     for op in &facts.history.ops {
         let wait = match op.call {
             Call::Acquire { wait_secs, .. } => u64::from(wait_secs) * SECOND,
             Call::Release { .. } => 0,
-            // The caller chooses the timeout of a verify.
-            Call::Verify { .. } => continue,
+            // The caller chooses the timeout of a verify, and a watch has none.
+            Call::Verify { .. } | Call::Observe => continue,
         };
         in_time(facts, op, wait, found);
         if let Call::Acquire { cancelled, .. } = op.call {
@@ -21,6 +23,11 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
                 }
                 Some((Outcome::Busy, _)) if !facts.rules.busy && !cancelled => {
                     found.add(Rule::GroundlessBusy, &[op], "rejected as busy".to_owned());
+                }
+                Some((Outcome::Unsupported, _)) => {
+                    if let Some(used) = first_use.filter(|used| used.returned < op.invoked) {
+                        found.add(Rule::FeatureLevel, &[used.op, op], "rejected as unsupported".to_owned());
+                    }
                 }
                 _ => {}
             }

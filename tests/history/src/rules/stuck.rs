@@ -1,19 +1,23 @@
-//! A free key is granted: while an acquire waits, or when a try-acquire fails, another client must
-//! be able to hold the key.
+//! A waiter that fits is granted: while an acquire waits, or when a try-acquire fails, another
+//! client must be able to hold the key, and a shared key must be [contended](super::contention).
 
 use std::collections::HashMap;
 
-use crate::facts::{Facts, KeyFacts, Releases};
-use crate::model::{Call, Nanos, Outcome, Returned, SECOND};
+use super::contention;
+use crate::facts::{Facts, KeyFacts};
+use crate::model::{Call, Nanos, Outcome, Returned};
 use crate::report::{Findings, Rule};
 
 /// An interval in which a key may be held.
 type Span = (Nanos, Nanos);
 
+/// The spans of each key.
+type Spans<'h> = HashMap<&'h str, Vec<Span>>;
+
 pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
     let Some(late) = facts.rules.late_answer else { return };
-    let mut rejected: HashMap<&str, Vec<Span>> = HashMap::new();
-    let mut timed_out: HashMap<&str, Vec<Span>> = HashMap::new();
+    let mut rejected: Spans<'_> = HashMap::new();
+    let mut timed_out: Spans<'_> = HashMap::new();
     if facts.rules.busy {
         // A grant that was lost with its leader before it committed blocked other acquires meanwhile.
         for op in &facts.history.ops {
@@ -30,7 +34,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
             }
         }
     }
-    let spans: Option<HashMap<&str, Vec<Span>>> = facts
+    let spans: Option<Spans<'_>> = facts
         .keys
         .iter()
         .map(|(&name, key)| {
@@ -39,14 +43,29 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         })
         .collect();
     let Some(spans) = spans else { return };
+    check_waits(facts, (&spans, &timed_out), "the key was free", found);
+    let contended = facts.keys.iter().filter_map(|(&name, key)| Some((name, contention::spans(facts, key)?)));
+    check_waits(facts, (&contended.collect(), &timed_out), "the key had room", found);
+}
+
+/// Checks that the acquires of each key in `blocked` wait only during its spans. A try may also fail
+/// during a span of `timed_out`.
+fn check_waits(
+    facts: &Facts<'_>,
+    (blocked, timed_out): (&Spans<'_>, &Spans<'_>),
+    why: &str,
+    found: &mut Findings<'_>,
+) {
+    let Some(late) = facts.rules.late_answer else { return };
     for op in &facts.history.ops {
         let (Call::Acquire { wait_secs, .. }, Some(returned)) = (&op.call, op.returned) else { continue };
-        let held = spans.get(&*op.key).map_or(&[][..], Vec::as_slice);
+        let Some(held) = blocked.get(&*op.key) else { continue };
         let waited = match returned.outcome {
             Outcome::TimedOut => true,
-            Outcome::Granted { .. } => *wait_secs > 0,
+            Outcome::Granted { .. } | Outcome::Shared { .. } => *wait_secs > 0,
             Outcome::Busy | Outcome::GivenBack | Outcome::NotSent | Outcome::Indeterminate => false,
             Outcome::Released | Outcome::NotHeld { .. } | Outcome::NotAcquired => false,
+            Outcome::Unsupported | Outcome::Observed { .. } => false,
         };
         if !waited {
             continue;
@@ -58,7 +77,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
             if last.is_none_or(|&(_, to)| to < op.invoked)
                 && !lost.any(|&(from, to)| from <= returned.at && op.invoked <= to)
             {
-                found.add(Rule::Stuck, &[op], "timed out although the key was free".to_owned());
+                found.add(Rule::Stuck, &[op], format!("timed out although {why}"));
             }
             continue;
         }
@@ -66,7 +85,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         if from < to
             && let Some(free) = first_gap(held, from, to)
         {
-            let seen = format!("still waiting although the key was free at {}", found.time(free));
+            let seen = format!("still waiting although {why} at {}", found.time(free));
             found.add(Rule::Stuck, &[op], seen);
         }
     }
@@ -78,18 +97,10 @@ fn spans(facts: &Facts<'_>, key: &KeyFacts<'_>, mut spans: Vec<Span>, late: Nano
     for grant in &key.grants {
         let is_direct = grant.op.returned.is_some_and(|returned| returned.at == grant.returned);
         let earliest = if is_direct { grant.returned.saturating_sub(late) } else { 0 };
-        let released = key.releases.get(&grant.token).and_then(Releases::confirmed);
-        let to = match released.and_then(|op| op.returned) {
-            Some(released) => released.at,
-            None => facts.expired_by(grant.returned, grant.lease)?,
-        };
-        spans.push((grant.op.invoked.max(earliest), to));
+        spans.push((grant.op.invoked.max(earliest), facts.ended_by(key, grant)?));
     }
     for unobserved in &key.unobserved {
-        let Call::Acquire { wait_secs, lease_secs, .. } = unobserved.op.call else { continue };
-        let wait = u64::from(wait_secs) * SECOND;
-        let granted = unobserved.op.invoked.saturating_add(wait).saturating_add(late).min(unobserved.until);
-        spans.push((unobserved.op.invoked, facts.expired_by(granted, u64::from(lease_secs) * SECOND)?));
+        spans.push((unobserved.op.invoked, facts.unobserved_ended_by(unobserved)?));
     }
     spans.sort_unstable();
     let mut merged: Vec<Span> = Vec::new();

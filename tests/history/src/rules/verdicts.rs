@@ -1,6 +1,6 @@
 //! The result of a verify remains true: the acquire holds the lock, or it never will.
 
-use crate::facts::{Facts, Grant, KeyFacts, Releases};
+use crate::facts::{Facts, Grant, KeyFacts};
 use crate::model::{Op, Outcome, Returned};
 use crate::report::{Findings, Rule};
 
@@ -9,7 +9,7 @@ pub(crate) fn check(facts: &Facts<'_>, found: &mut Findings<'_>) {
         for grant in &key.grants {
             for &verify in facts.verifies.get(&grant.op.id).map_or(&[][..], Vec::as_slice) {
                 let Some(Returned { at, outcome }) = verify.returned else { continue };
-                if let Outcome::Granted { token, .. } = outcome {
+                if let Some((token, ..)) = outcome.as_grant() {
                     held(facts, key, grant, verify, token, found);
                 } else if outcome == Outcome::NotAcquired && key.surely_held_at(grant, at) {
                     let seen = "not held, though its lease had not expired".to_owned();
@@ -33,7 +33,10 @@ fn held(
         let seen = format!("held under token {token} and under token {}", grant.token);
         found.add(Rule::Verdict, &[verify, acquire], seen);
     }
-    if matches!(acquire.outcome(), Some(Outcome::TimedOut | Outcome::Busy | Outcome::NotSent)) {
+    if matches!(
+        acquire.outcome(),
+        Some(Outcome::TimedOut | Outcome::Busy | Outcome::Unsupported | Outcome::NotSent)
+    ) {
         found.add(
             Rule::Verdict,
             &[verify, acquire],
@@ -49,7 +52,7 @@ fn held(
             "held, although an earlier verify denied it".to_owned(),
         );
     }
-    let released = key.releases.get(&token).and_then(Releases::confirmed);
+    let released = key.confirmed_release(token);
     if let Some(release) = released.filter(|op| before(op)) {
         found.add(Rule::Verdict, &[release, verify, acquire], "held, though it was released".to_owned());
     }

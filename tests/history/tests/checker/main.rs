@@ -2,9 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bugs;
+mod elections;
+mod example;
 mod mutations;
 mod scale;
 mod scenario;
 mod service;
+mod shares;
 mod soundness;
 mod world;

@@ -453,7 +453,7 @@ fn a_malformed_history() {
                 index,
                 match scenario.history.ops[index].call {
                     Call::Acquire { .. } | Call::Verify { .. } => Outcome::Released,
-                    Call::Release { .. } => Outcome::TimedOut,
+                    Call::Release { .. } | Call::Observe => Outcome::TimedOut,
                 },
             ),
             _ => scenario.op(index).call = Call::Verify { of: u64::MAX },
@@ -502,7 +502,7 @@ fn a_violation_prints_the_relevant_history() {
     let [violation] = &violations[..] else { panic!("{violations:?}") };
     assert_eq!((violation.rule, &violation.ops[..]), (Rule::Exclusion, &[1, 2][..]));
     let expected = "\
-violated: one holder at a time, key \"seat:12\": token 42 was granted by 0.200000 s while token 41 was held until 9.950000 s
+violated: holders stay within their limits, key \"seat:12\": token 42 was granted by 0.200000 s while token 41 was held until 9.950000 s
 > 0.000000 s #1 process 1 connection 7 (1): acquire \"seat:12\" wait 5 s lease 10 s -> 0.050000 s granted, token 41
 > 0.020000 s #2 process 2 connection 7 (2): acquire \"seat:12\" wait 5 s lease 10 s -> 0.200000 s granted, token 42
   0.100000 s #3 process 3 connection 7 (3): release \"seat:12\" token 40 -> 0.110000 s not held
