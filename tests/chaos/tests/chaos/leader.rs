@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ticketing_chaos::{Cluster, Load};
+use ticketing_history::Summary;
 use ticketing_test_support::{Reply, Signal, wait_until, wire};
 
 use super::client::Client;
@@ -11,9 +12,9 @@ use super::{
     is_long_run, load, measure_outage, read_for, rounds,
 };
 
-fn kill_leaders(nodes: usize, times: usize) {
+fn kill_leaders(nodes: usize, times: usize, load: &Load) -> Summary {
     let mut cluster = Cluster::builder().nodes(nodes).start();
-    let running = cluster.load(&load());
+    let running = cluster.load(load);
     let mut outages = Samples::default();
     for round in 0..times {
         cluster.wait_all_voters();
@@ -30,16 +31,25 @@ fn kill_leaders(nodes: usize, times: usize) {
     let summary = finish_and_check_dense(running, &cluster);
     assert!(summary.indeterminate > 0, "no request was in flight at a crash: {summary:?}");
     outages.report(&format!("failover of {nodes} nodes"));
+    summary
 }
 
 #[test]
 fn leaders_are_killed_under_load() {
-    kill_leaders(3, rounds(8));
+    kill_leaders(3, rounds(8), &load());
 }
 
 #[test]
 fn leaders_of_five_are_killed_under_load() {
-    kill_leaders(5, rounds(4));
+    kill_leaders(5, rounds(4), &load());
+}
+
+#[test]
+fn leaders_are_killed_under_a_load_of_shares() {
+    // Few keys and long holds, so that shares overlap and queues form.
+    let (limits, hold) = (&[1, 2, 3, 3, u16::MAX, u16::MAX], Duration::from_millis(30));
+    let summary = kill_leaders(3, rounds(4), &Load { keys: 2, limits, hold, leases: &[2, 5], ..load() });
+    assert!(summary.shared > 100, "{summary:?}");
 }
 
 /// A follower crash causes no election and no failed request.
