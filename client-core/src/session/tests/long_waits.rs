@@ -109,7 +109,7 @@ fn repeated_attach_repeats_the_limit_while_an_extension_is_pending() {
     for _ in 0..2 {
         rig.attach_with_limit(1, HOUR, 50);
         assert_eq!(rig.write_all(), ["W 1 lease 10", "X 1 wait 255 limit 50"]);
-        rig.receive(ticketing_protocol::ServerMessage::Unknown { owner: 1, key: key() }).unwrap();
+        rig.receive(ServerMessage::Unknown { owner: 1, key: key() }).unwrap();
     }
 }
 

@@ -73,7 +73,7 @@ impl runner::Session for Session {
             "place" | "set_limit" => {
                 let (placement, limit) = (self.placements[&of(call)].clone(), new_limit(call));
                 thread::spawn(move || {
-                    reply.place(limit.map_or_else(|| placement.place(), |it| placement.set_limit(it)))
+                    reply.place(limit.map_or_else(|| placement.place(), |it| placement.set_limit(it)));
                 });
             }
             "release" => {
