@@ -41,8 +41,8 @@ impl World {
                     format!("node {}: {held} held, {tombstone_count} tombstones, {queued} queued", node.slot);
                 self.ctx.ledger.fail("Memory", text);
             }
-            let Stats { held, waiters, tombstones, connections, .. } = stats;
-            if [held, waiters, tombstones, connections] != [0; 4] || pending > 0 {
+            let Stats { held, waiters, observers, tombstones, connections, .. } = stats;
+            if [held, waiters, observers, tombstones, connections] != [0; 5] || pending > 0 {
                 self.ctx.ledger.fail("Memory", format!("node {}: its engine retains {stats:?}", node.slot));
             }
             if node.connections() > 0 {

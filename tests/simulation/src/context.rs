@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use crate::cluster::members::Members;
 use crate::events::{Event, NodeEvent, Queue, WorldEvent};
+use crate::lease_mutants::Extensions;
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::plan::Plan;
@@ -14,6 +15,9 @@ use crate::record::Record;
 use crate::release::Operator;
 use crate::time::{self, SECOND, Time};
 use crate::trace::{Line, Trace};
+
+/// The key of the election in an extended run.
+pub(crate) const ELECTION: &str = "election";
 
 /// The time within which a client releases an unwanted grant.
 const RELEASE_TIMEOUT: Time = 5 * SECOND;
@@ -46,6 +50,7 @@ pub(crate) struct Context {
     pub(crate) refusal: f64,
     /// Acquires without a response, which the `SendsAgain` mutant resends.
     pub(crate) lost: Vec<((u8, u32), Vec<u8>)>,
+    pub(crate) extensions: Extensions,
     /// The run has finished.
     pub(crate) over: bool,
 }
@@ -98,8 +103,11 @@ impl Context {
     }
 
     /// Records that a client received a grant.
-    pub(crate) fn received(&mut self, owner: u64, token: u64) {
+    pub(crate) fn received(&mut self, owner: u64, token: u64, ends_ms: u32) {
         self.ledger.received(owner, token);
+        if let Some(until) = self.extensions.granted(self.plan.mutant, owner, ends_ms) {
+            self.ledger.check_lease_end(token, until);
+        }
         if self.fair {
             self.world_in(RELEASE_TIMEOUT, WorldEvent::GrantReceived(token));
         }

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use crate::cluster::Message;
 use crate::cluster::log::Command;
 use crate::network::endpoint::{Endpoint, Side};
+use crate::scripts::Step;
 use crate::time::Time;
 
 #[derive(Debug)]
@@ -54,6 +55,7 @@ pub(crate) enum NodeEvent {
 #[derive(Debug)]
 pub(crate) enum WorldEvent {
     Fault,
+    Script(Step),
     Repair(Repair),
     Elect,
     /// The current leader is deposed.

@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::events::{Repair, WorldEvent};
 use crate::mutant::Mutant;
 use crate::network::endpoint::{Endpoint, Side};
+use crate::scripts::Step;
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::trace::Line;
 use crate::world::World;
@@ -167,6 +168,32 @@ impl World {
         }
     }
 
+    /// Performs a step of a script.
+    pub(crate) fn perform(&mut self, step: Step) {
+        let (nodes, clients) = (self.nodes(), self.clients());
+        match step {
+            Step::Acquire(client, acquire) => {
+                self.with_client(client, |ctx, client| client.start_scripted(ctx, acquire))
+            }
+            Step::Depose => elect::elect(&mut self.ctx, &mut self.nodes),
+            Step::IsolateWithLeader(client, lasts) => {
+                let leader =
+                    elect::leader(&self.ctx, &self.nodes).and_then(|index| nodes.get(index).copied());
+                let (isolated, others): (Vec<_>, Vec<_>) = nodes
+                    .iter()
+                    .chain(&clients)
+                    .partition(|&&it| Some(it) == leader || it == Endpoint::Client(client));
+                self.cut_for(between(&isolated, &others), lasts);
+            }
+            Step::Isolate(client, lasts) => self.cut_for(between(&[Endpoint::Client(client)], &nodes), lasts),
+            Step::Disconnect(client) => self.hang_up_all(Endpoint::Client(client), Side::Client, true),
+            Step::Restart(client) => {
+                self.end_client(client, false);
+                self.repair_in(SECOND, Repair::Start(Endpoint::Client(client)));
+            }
+        }
+    }
+
     fn any_node(&mut self) -> u8 {
         let any = self.ctx.random.index(self.nodes.len());
         // Prefer the leader, whose faults are the most interesting.
@@ -197,6 +224,14 @@ impl World {
         self.ctx.note(Line::Cut(links.clone()));
         let mean = if self.ctx.random.chance(0.2) { 2 * MINUTE } else { 10 * SECOND };
         self.repair_in(mean, Repair::Heal(links));
+        self.something_changed();
+    }
+
+    fn cut_for(&mut self, links: Links, lasts: Time) {
+        let Context { now, queue, random, network, .. } = &mut *self.ctx;
+        network.cut(*now, queue, random, &links);
+        self.ctx.note(Line::Cut(links.clone()));
+        self.ctx.world_in(lasts, WorldEvent::Repair(Repair::Heal(links)));
         self.something_changed();
     }
 

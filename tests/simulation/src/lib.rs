@@ -36,6 +36,12 @@
 //! An hour takes half a CPU-second in a debug build. `cargo xtask test --all` simulates 1,000 hours
 //! on all cores.
 //!
+//! # Extended runs
+//!
+//! Every third seed is an [extended](is_extended) run at feature level 4. Its callers also use shares,
+//! long waits and limit changes, campaign in an election, and observe it. It starts with a script that
+//! forces an interleaving which random faults rarely produce.
+//!
 //! # Checkers
 //!
 //! The [ledger](Broken) observes all processes in true time, and keeps its own records of the log,
@@ -53,6 +59,7 @@ mod context;
 mod events;
 mod executor;
 mod faults;
+mod lease_mutants;
 mod ledger;
 mod mutant;
 mod network;
@@ -62,6 +69,7 @@ mod record;
 mod release;
 mod repair;
 mod run;
+mod scripts;
 mod server;
 mod socket;
 mod time;
@@ -72,6 +80,7 @@ mod world;
 
 pub use ledger::{Broken, Count};
 pub use mutant::Mutant;
+pub use plan::is_extended;
 pub use run::{Campaign, Failure, campaign, replay, run};
 #[cfg(feature = "seeded-faults")]
 pub use run::{as_clients_see_it, run_with_checks};

@@ -59,6 +59,8 @@ mutants! {
     WritesWhatItReads = "writes-what-it-reads",
     /// A leader writes new records before the operator has finished the upgrade.
     WritesBeforeTheWord = "writes-before-the-word",
+    /// A node lowers the feature level while a member is unreachable.
+    LevelFalls = "level-falls",
     /// The engine is not notified of closed connections.
     ForgetsClosed = "forgets-closed",
     /// The engine is not notified of undelivered grants.
@@ -71,6 +73,10 @@ mutants! {
     SendsAgain = "sends-again",
     /// The client counts a lease from the receipt of the grant.
     CountsFromAnswer = "counts-from-answer",
+    /// The client counts a lease from the last extension that it sent, even if that crossed the grant.
+    RebasesOnSend = "rebases-on-send",
+    /// The client counts a verified lease from the last acknowledged extension, and does not renew it.
+    VerifyCountsFromExtend = "verify-counts-from-extend",
     /// The client's clock drifts more than the margin allows for.
     DriftBeyondMargin = "drift-beyond-margin",
     /// A holder keeps acting while it releases the lock.

@@ -12,9 +12,20 @@ use crate::time::{MICROSECOND, MILLISECOND, MINUTE, SECOND, Time};
 const NODE_DRIFT: (i32, i32) = (-10_000, 2_500);
 const CLIENT_DRIFT: (i32, i32) = (-2_500, 10_000);
 
+/// The longest wait of an extended run, in seconds.
+pub(crate) const MAX_LONG_WAIT_SECS: u64 = 600;
+
+/// Whether the run of this seed uses shares, long waits and an election.
+#[must_use]
+pub const fn is_extended(seed: u64) -> bool {
+    seed.is_multiple_of(3)
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) mutant: Option<Mutant>,
+    /// The log has set feature level 4, and callers use its features.
+    pub(crate) is_extended: bool,
     pub(crate) nodes: u8,
     pub(crate) clients: u8,
     /// Concurrent callers per client.
@@ -47,7 +58,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn draw(random: &mut Random, mutant: Option<Mutant>) -> Self {
+    pub(crate) fn draw(random: &mut Random, mutant: Option<Mutant>, is_extended: bool) -> Self {
         let nodes = if random.chance(0.7) { 3 } else { 5 };
         let durable = random.chance(0.3);
         let keys = random.between(1, 5);
@@ -55,6 +66,7 @@ impl Plan {
         let names = ["seat:12", "k", "\u{1b}\t", "ключ", "a-name-that-is-longer-than-what-is-kept-inline"];
         Self {
             mutant,
+            is_extended,
             nodes,
             clients: u8::try_from(random.between(2, 6)).unwrap_or(2),
             workers: u8::try_from(random.between(1, 4)).unwrap_or(1),
@@ -62,7 +74,7 @@ impl Plan {
             durable,
             loses_quorum: !durable && random.chance(0.12),
             faulty_for: random.between(20 * MINUTE, 100 * MINUTE),
-            upgrade: random.pick(&[&[][..], &[], &[2], &[2, 1, 2]]).unwrap_or(&[]),
+            upgrade: random.pick(&[&[][..], &[], &[2], &[2, 1, 2]]).filter(|_| !is_extended).unwrap_or(&[]),
             fault_pause: random.around(40 * SECOND).max(2 * SECOND),
             think: random.around(8 * SECOND).max(50 * MILLISECOND),
             usual_secs: random.pick(&[3, 10, 30, 250]).unwrap_or(10),

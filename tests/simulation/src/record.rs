@@ -47,6 +47,14 @@ impl Record {
         }
     }
 
+    /// Records that an attach was sent.
+    pub(crate) fn reattached(&mut self, owner: u64) {
+        let op = self.acquires.get(&owner).and_then(|&index| self.history.ops.get_mut(index));
+        if let Some(Op { call: Call::Acquire { reattached, .. }, .. }) = op {
+            *reattached = true;
+        }
+    }
+
     /// Records the outcome of a request. The first one counts, because a late response to an
     /// abandoned request reaches no caller.
     pub(crate) fn ends(&mut self, now: Time, index: usize, outcome: Outcome) {

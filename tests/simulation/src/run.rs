@@ -134,6 +134,11 @@ impl fmt::Display for Campaign {
         write!(f, "{committed} entries ({skipped} skipped), {handed_off} hand-offs, {claimed} claims ")?;
         write!(f, "({superseded} of locks in use), {places} queue entries, ")?;
         write!(f, "{renewed} leases renewed, {expired} expired; ")?;
+        let Count { shared, extended, declared, observed, .. } = self.count;
+        write!(
+            f,
+            "{shared} concurrent shares, {extended} extensions, {declared} values, {observed} observations; "
+        )?;
         let Count { faults, epochs, snapshots, replaced, upgrades, .. } = self.count;
         write!(f, "{faults} faults, {epochs} epochs, {snapshots} snapshots, {replaced} voters replaced, ")?;
         write!(f, "{upgrades} upgrades")
@@ -170,6 +175,10 @@ impl std::ops::AddAssign for Count {
         self.handed_off += other.handed_off;
         self.claimed += other.claimed;
         self.superseded += other.superseded;
+        self.shared += other.shared;
+        self.extended += other.extended;
+        self.declared += other.declared;
+        self.observed += other.observed;
         self.committed += other.committed;
         self.skipped += other.skipped;
         self.epochs += other.epochs;

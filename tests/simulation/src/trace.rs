@@ -38,7 +38,7 @@ pub(crate) enum Line {
     EpochEnded { slot: u8, epoch: Epoch },
     Committed { index: u64, term: u64, what: String },
     BatchOutcome { slot: u8, epoch: Epoch, seq: Seq, outcome: BatchOutcome },
-    Asked { client: u8, owner: u64, key: Arc<str>, wait: u8, lease: u8 },
+    Asked { client: u8, owner: u64, key: Arc<str>, wait: u32, lease: u8, limit: u16 },
     Granted { client: u8, owner: u64, token: u64, left_ms: u64, verified: bool },
     Refused { client: u8, owner: u64, why: &'static str },
     Releases { client: u8, token: u64 },
@@ -114,8 +114,11 @@ impl fmt::Display for Line {
             Self::BatchOutcome { slot, epoch, seq, outcome } => {
                 write!(f, "node {slot}: {epoch} batch {seq}: {outcome:?}")
             }
-            Self::Asked { client, owner, key, wait, lease } => {
-                write!(f, "client {client}: {owner:x} requests {key}, wait {wait}, lease {lease}")
+            Self::Asked { client, owner, key, wait, lease, limit } => {
+                write!(
+                    f,
+                    "client {client}: {owner:x} requests {key}, wait {wait}, lease {lease}, limit {limit}"
+                )
             }
             Self::Granted { client, owner, token, left_ms, verified } => {
                 let how = if *verified { "verified" } else { "granted" };

@@ -4,7 +4,8 @@
 //! The previous release is modelled by current code that reports the old feature level and writes
 //! only old records. The ledger detects a record that it could not read.
 //!
-//! This models the gossiped step from feature level 1 to 2. The replicated level is tested in `tests/chaos`.
+//! This models the gossiped step from feature level 1 to 2. An extended run starts at the replicated
+//! level 4; the step to it is tested in `tests/chaos`.
 
 use ticketing_cluster::FeatureLevels;
 
@@ -112,10 +113,13 @@ impl World {
         }
         if let Some(node) = self.nodes.get_mut(usize::from(slot)) {
             let release = &mut node.release;
+            let reaches_all = levels.len() == usize::from(ctx.plan.nodes);
             levels.into_iter().for_each(|(node, reads)| release.levels.record(node, reads));
             release.is_upgraded = is_upgraded;
             release.readable = release.levels.readable(ctx.members.all());
             release.records = match ctx.plan.mutant {
+                Some(Mutant::LevelFalls) if ctx.plan.is_extended && !reaches_all => FeatureLevels::RENEWALS,
+                Some(_) | None if ctx.plan.is_extended => FeatureLevels::MAX,
                 Some(Mutant::WritesWhatItReads) => release.reads,
                 Some(Mutant::WritesBeforeTheWord) => release.readable,
                 Some(_) | None => FeatureLevels::writable(release.readable, is_upgraded),

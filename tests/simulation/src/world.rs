@@ -13,14 +13,16 @@ use crate::cluster::members::Members;
 use crate::context::{self, Context, Workload};
 use crate::events::{Event, NodeEvent, Queue, WorldEvent};
 use crate::executor;
+use crate::lease_mutants::Extensions;
 use crate::ledger::{Broken, Count, Ledger};
 use crate::mutant::Mutant;
 use crate::network::Network;
 use crate::network::endpoint::{Endpoint, Side};
-use crate::plan::Plan;
+use crate::plan::{MAX_LONG_WAIT_SECS, Plan, is_extended};
 use crate::random::Random;
 use crate::record::Record;
 use crate::release::Operator;
+use crate::scripts;
 use crate::server::{self, Node};
 use crate::time::{self, MILLISECOND, MINUTE, SECOND, Time};
 use crate::trace::{Line, Trace};
@@ -139,7 +141,7 @@ fn simulate(seed: u64, mutant: Option<Mutant>, lines: usize, checkers: Checkers)
 impl World {
     fn new(seed: u64, mutant: Option<Mutant>, lines: usize, checks: bool) -> Self {
         let mut random = Random::new(seed);
-        let plan = Plan::draw(&mut random, mutant);
+        let plan = Plan::draw(&mut random, mutant, is_extended(seed));
         let network = Network::new(plan.nodes, plan.clients, plan.delay, plan.buffers);
         let operator = Operator::new(plan.nodes, plan.upgrade);
         let mut ctx = Box::new(Context {
@@ -158,6 +160,7 @@ impl World {
             workload: watch::Sender::default(),
             refusal: 0.0,
             lost: Vec::new(),
+            extensions: Extensions::default(),
             over: false,
             plan,
         });
@@ -166,7 +169,8 @@ impl World {
         let nodes = (0..nodes).map(|slot| Node::initial_member(&mut ctx, slot)).collect();
         let clients = (0..clients).map(|number| Client::new(&mut ctx, number)).collect();
         ctx.world_in(SECOND, WorldEvent::Elect);
-        ctx.world_in(ctx.plan.fault_pause, WorldEvent::Fault);
+        let script_ends = if ctx.plan.is_extended { schedule_script(&mut ctx, seed) } else { 0 };
+        ctx.world_in(script_ends + ctx.plan.fault_pause, WorldEvent::Fault);
         ctx.world_in(ctx.plan.faulty_for, WorldEvent::Calm);
         ctx.world_in(MINUTE, WorldEvent::Operate);
         Self { ctx, nodes, clients }
@@ -248,6 +252,7 @@ impl World {
     fn world_event(&mut self, what: WorldEvent) {
         match what {
             WorldEvent::Fault => self.fault(),
+            WorldEvent::Script(step) => self.perform(step),
             WorldEvent::Repair(repair) => self.repair(repair),
             WorldEvent::Elect => {
                 if elect::leader(&self.ctx, &self.nodes).is_none() {
@@ -283,7 +288,8 @@ impl World {
             WorldEvent::Fair => self.ctx.fair = !self.ctx.ledger.state_lost,
             WorldEvent::Quiet => {
                 self.ctx.workload.send_replace(Workload::Quiet);
-                self.ctx.world_in(MAX_REQUEST_TIME, WorldEvent::Settled);
+                let longer = if self.ctx.plan.is_extended { (MAX_LONG_WAIT_SECS - 255) * SECOND } else { 0 };
+                self.ctx.world_in(MAX_REQUEST_TIME + longer, WorldEvent::Settled);
             }
             WorldEvent::Settled => {
                 self.check_that_all_is_settled();
@@ -330,6 +336,14 @@ impl World {
         let learner = node.id;
         self.with_node(leader, |ctx, leader| leader.add_learner(ctx, learner));
     }
+}
+
+/// Schedules the script of an extended run, and returns when it ends.
+fn schedule_script(ctx: &mut Context, seed: u64) -> Time {
+    for &(at_ms, step) in scripts::of(seed) {
+        ctx.world_in(at_ms * MILLISECOND, WorldEvent::Script(step));
+    }
+    scripts::DURATION
 }
 
 fn node_event(ctx: &mut Context, node: &mut Node, what: NodeEvent) {

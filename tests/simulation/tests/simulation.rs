@@ -61,6 +61,9 @@ fn assert_something_happened(count: Count, hours: u64) {
     ] {
         assert!(happened > 10 * hours, "{count:?}");
     }
+    for happened in [count.shared, count.extended, count.declared, count.observed] {
+        assert!(happened > 5 * hours, "{count:?}");
+    }
     for happened in [count.uncertain, count.verified, count.claimed, count.snapshots, count.replaced] {
         assert!(happened > hours, "{count:?}");
     }

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use ticketing_engine::{Answer, BatchOutcome, Config, ConnId, Decider, Engine, Epoch, Input, Request};
-use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Violation, check};
+use ticketing_history::{Call, Event, History, Note, Op, Outcome, Returned, Rules, Share, Violation, check};
 
 use crate::harness::{CLOCKS, Harness, Node, clock};
 
@@ -14,6 +14,7 @@ const CONNECTION: ConnId = ConnId(1);
 #[derive(Clone, Copy)]
 enum Operation {
     Acquire { lease_secs: u8 },
+    AcquireShare { lease_secs: u8 },
     Release { token: u64 },
 }
 
@@ -40,6 +41,13 @@ impl Client {
         let call = Call::acquire(0, lease_secs);
         let outcome = self.execute(harness, key, call, Operation::Acquire { lease_secs });
         if let Outcome::Granted { token, .. } = outcome { Some(token) } else { None }
+    }
+
+    /// Like [`Self::acquire`], for a reader.
+    pub(crate) fn acquire_share(&mut self, harness: &Harness, key: &str, lease_secs: u8) -> Option<u64> {
+        let call = Call::acquire_with_limit(0, lease_secs, u16::MAX);
+        let outcome = self.execute(harness, key, call, Operation::AcquireShare { lease_secs });
+        if let Outcome::Shared { token, .. } = outcome { Some(token) } else { None }
     }
 
     pub(crate) fn release(&mut self, harness: &Harness, key: &str, token: u64) {
@@ -80,10 +88,20 @@ impl Client {
         let clock = CLOCKS[self.slot];
         let now = clock();
         self.decider.handle(now, Input::Tick);
+        self.decider.handle(now, Input::ExtendedRecords(node.cluster.state().borrow().allows_shares()));
         let request = match execute {
             Operation::Acquire { lease_secs } => {
                 Request::Acquire { wait_secs: 0, lease_secs, owner, key, received: now, keeps_place: false }
             }
+            Operation::AcquireShare { lease_secs } => Request::AcquireWithLimit {
+                wait_secs: 0,
+                lease_secs,
+                limit: u16::MAX,
+                owner,
+                key,
+                received: now,
+                keeps_place: false,
+            },
             Operation::Release { token } => Request::Release { token, key },
         };
         self.decider.handle(now, Input::Request(CONNECTION, request));
@@ -99,10 +117,12 @@ impl Client {
         let mut outcome = Outcome::Indeterminate;
         self.decider.drain(|_, answer| {
             outcome = match answer {
-                Answer::Granted { token, ends_ms, .. } => {
-                    let ends = invoked + u64::from(ends_ms) * 995_000;
-                    Outcome::Granted { token, ends: Some(ends) }
+                Answer::Granted { token, ends_ms, share, .. } => {
+                    let share =
+                        share.map(|it| Share { generation: it.generation, slot: it.slot, limit: it.limit });
+                    Outcome::grant(token, invoked + u64::from(ends_ms) * 995_000, share)
                 }
+                Answer::AcquireRejected { .. } => Outcome::Unsupported,
                 Answer::TimedOut { .. } => Outcome::TimedOut,
                 Answer::Busy { .. } => Outcome::Busy,
                 Answer::Released { .. } => Outcome::Released,
@@ -116,11 +136,11 @@ impl Client {
                 | Answer::Elsewhere { .. }
                 | Answer::Unknown { .. }
                 | Answer::Renewed { .. }
-                | Answer::AcquireRejected { .. }
                 | Answer::Extended { .. }
                 | Answer::Declared { .. }
                 | Answer::DeclareRejected { .. }
                 | Answer::Observed { .. }
+                | Answer::ObserveRejected { .. }
                 | Answer::CloseOverloaded => Outcome::Indeterminate,
             }
         });

@@ -1,6 +1,7 @@
 //! A client process: the production client over simulated connections, and workers that acquire locks.
 
 mod dial;
+mod params;
 mod start;
 mod worker;
 

@@ -8,6 +8,7 @@ use super::{Client, dial, with};
 use crate::context::{self, Context};
 use crate::executor;
 use crate::random::Random;
+use crate::scripts::ScriptedAcquire;
 use crate::server::address;
 use crate::time::{Clock, SECOND};
 
@@ -66,6 +67,14 @@ impl Client {
             }
             with(who, |_, client| client.broker = Some(broker));
         });
+    }
+
+    /// Starts an acquire of a script.
+    pub(crate) fn start_scripted(&self, ctx: &Context, acquire: ScriptedAcquire) {
+        if let Some(broker) = self.broker.clone() {
+            let worker = Worker::new(self.who(), broker, ctx.workload.subscribe());
+            executor::spawn(self.process(), worker.run_scripted(acquire));
+        }
     }
 
     /// Acquires a private key, which must be granted if the cluster is available.

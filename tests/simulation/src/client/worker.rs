@@ -1,27 +1,32 @@
 //! A simulated caller that uses one lock at a time.
 
+mod election;
+
 use std::future::pending;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing::{AcquireOptions, ErrorKind, Ticket, TicketBroker, TicketError, Verdict};
-use ticketing_history::{Call, Outcome};
+use ticketing::{AcquireOptions, ErrorKind, Placement, Ticket, TicketBroker, TicketError, Verdict};
+use ticketing_history::{Call, Outcome, Share};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::params::AcquireParams;
 use super::{Client, with};
 use crate::context::{Context, Workload};
 use crate::executor;
 use crate::ledger::Rejection;
 use crate::mutant::Mutant;
+use crate::scripts::ScriptedAcquire;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::Line;
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest wait whose response always arrives within the client's 5 s grace period, given up to
-/// 2% clock drift.
-const MAX_RELIABLE_WAIT_SECS: u8 = 240;
+/// The waits whose response may miss the client's 5 s grace period, given up to 2% clock drift. The
+/// client itself ends a longer wait.
+const UNRELIABLE_WAITS_SECS: RangeInclusive<u32> = 241..=255;
 
 /// One caller of a client.
 #[derive(Debug)]
@@ -29,16 +34,6 @@ pub(super) struct Worker {
     who: (u8, u32),
     broker: TicketBroker,
     workload: watch::Receiver<Workload>,
-}
-
-struct AcquireParams {
-    key: Arc<str>,
-    wait_secs: u8,
-    lease_secs: u8,
-    /// Whether to query the queue position.
-    queries_position: bool,
-    /// When to cancel the acquire, before its wait expires.
-    cancel_after: Option<Time>,
 }
 
 /// The outcome of an acquire, as far as it affects the next one.
@@ -73,20 +68,25 @@ impl Worker {
             self.think(end).await;
             let params = self.with(|ctx, client| {
                 client.waiting += 1;
-                random_params(ctx)
+                (AcquireParams::random(ctx), ctx.plan.is_extended.then(|| ctx.random.between(1, 100)))
             });
-            let params = params.await;
-            end = self.acquire_and_hold(&params).await;
+            end = match params.await {
+                (params, Some(1..=12)) => self.campaign(&params).await,
+                (params, Some(13..=20)) => self.observe(params.lease_secs).await,
+                (params, _) => self.acquire_and_hold(&params).await,
+            };
             self.with(|_, client| client.waiting -= 1).await;
         }
+    }
+
+    pub(super) async fn run_scripted(mut self, acquire: ScriptedAcquire) {
+        self.acquire_and_hold(&AcquireParams::scripted(acquire)).await;
     }
 
     /// Acquires a private key, which must be granted if the cluster is available.
     pub(super) async fn probe(mut self) {
         let key = format!("probe-{}", self.who.0).into();
-        let params =
-            AcquireParams { key, wait_secs: 5, lease_secs: 5, queries_position: false, cancel_after: None };
-        let end = self.acquire_and_hold(&params).await;
+        let end = self.acquire_and_hold(&AcquireParams::exclusive(key, 5, 5)).await;
         let how = if end == End::Granted { "granted" } else { "not granted" };
         self.with(|_, client| client.probe = Some(how)).await;
     }
@@ -121,13 +121,13 @@ impl Worker {
             lease: Duration::from_secs(params.lease_secs.into()),
             min_remaining: None,
         };
-        let mut acquire = self.broker.acquire_with(&params.key, options);
+        let mut acquire = self.broker.acquire_with(&params.key, options).limit(params.limit);
         let owner = acquire.owner();
         let asked = self.with(|ctx, client| {
             ctx.ledger.asks(client.who(), owner, &params.key);
             let (key, wait, lease) = (Arc::clone(&params.key), params.wait_secs, params.lease_secs);
-            ctx.note(Line::Asked { client: client.number, owner, key, wait, lease });
-            let call = Call::acquire(wait, lease);
+            ctx.note(Line::Asked { client: client.number, owner, key, wait, lease, limit: params.limit });
+            let call = Call::acquire_with_limit(wait, lease, params.min_limit());
             (ctx.record.begins(ctx.now, client.who(), &params.key, call, Some(owner)), ctx.fair)
         });
         let (op, fair) = asked.await;
@@ -135,6 +135,10 @@ impl Worker {
             let placement = acquire.placement();
             let process = executor::current();
             process.map(|process| executor::spawn(process, async move { drop(placement.place().await) }));
+        }
+        if !params.limit_changes.is_empty() {
+            let changes = change_limit(acquire.placement(), params.limit_changes.clone());
+            executor::current().map(|process| executor::spawn(process, changes));
         }
         let outcome = tokio::select! {
             biased;
@@ -190,13 +194,14 @@ impl Worker {
             };
             ctx.record.ends(ctx.now, op, outcome);
             ctx.note(Line::Refused { client, owner, why });
-            let is_late = kind == ErrorKind::Indeterminate && params.wait_secs > MAX_RELIABLE_WAIT_SECS;
+            let is_late =
+                kind == ErrorKind::Indeterminate && UNRELIABLE_WAITS_SECS.contains(&params.wait_secs);
             if fair && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease) && !is_late {
                 let text = format!("without any fault, {owner:x} received: {error}");
                 ctx.ledger.fail("Liveness", text);
             }
             ctx.ledger.count.uncertain += u64::from(kind == ErrorKind::Indeterminate);
-            kind == ErrorKind::Indeterminate && ctx.random.chance(0.6)
+            kind == ErrorKind::Indeterminate && (params.scripted_hold.is_some() || ctx.random.chance(0.6))
         });
         if verifies.await {
             return self.verify(error, params).await;
@@ -234,17 +239,13 @@ impl Worker {
 
     /// Holds a lock, sometimes beyond its lease, and releases it.
     async fn hold(&mut self, ticket: Ticket, params: &AcquireParams, op: usize, verified: bool) {
-        let (owner, token) = (ticket.owner(), ticket.token());
-        let (left, lease) = (ticket.remaining(), u64::from(params.lease_secs) * SECOND);
-        let pause = self.with(|ctx, client| {
-            let left = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
-            let left = if ctx.plan.is(Mutant::CountsFromAnswer) { lease / 1_000 * 995 } else { left };
-            let until = client.clock.when(client.clock.at(ctx.now) + left);
-            let left_ms = left / MILLISECOND;
-            ctx.note(Line::Granted { client: client.number, owner, token, left_ms, verified });
-            ctx.ledger.count.verified += u64::from(verified);
-            ctx.ledger.holds(ctx.now, owner, token, until);
-            ctx.record.ends(ctx.now, op, Outcome::Granted { token, ends: Some(until) });
+        let lease = u64::from(params.lease_secs) * SECOND;
+        self.accept(&ticket, lease, op, verified).await;
+        if let Some(hold) = params.scripted_hold {
+            sleep(Duration::from_nanos(hold)).await;
+            return self.release(ticket).await;
+        }
+        let pause = self.with(|ctx, _| {
             match *ctx.workload.borrow() {
                 Workload::Burst => ctx.random.around(10 * MILLISECOND),
                 // In the quiet phase, the lock is released immediately.
@@ -266,8 +267,52 @@ impl Worker {
         self.release(ticket).await;
     }
 
+    /// Reports a new ticket to the checkers.
+    async fn accept(&self, ticket: &Ticket, lease: Time, op: usize, verified: bool) {
+        let (owner, token, left) = (ticket.owner(), ticket.token(), ticket.remaining());
+        self.with(|ctx, client| {
+            let left = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
+            let left = if ctx.plan.is(Mutant::CountsFromAnswer) { lease / 1_000 * 995 } else { left };
+            let until = client.clock.when(client.clock.at(ctx.now) + left);
+            let left_ms = left / MILLISECOND;
+            ctx.note(Line::Granted { client: client.number, owner, token, left_ms, verified });
+            ctx.ledger.count.verified += u64::from(verified);
+            ctx.ledger.holds(ctx.now, owner, token, until);
+            let share = ticket.share().map(|it| (it.generation, it.slot, it.limit));
+            ctx.ledger.check_share(
+                token,
+                share.map(|(generation, slot, limit)| ticketing_engine::Share { generation, slot, limit }),
+            );
+            let share = share.map(|(generation, slot, limit)| Share { generation, slot, limit });
+            ctx.record.ends(ctx.now, op, Outcome::grant(token, until, share));
+        })
+        .await;
+    }
+
+    /// Releases token 0, or the ticket's token under another key. Neither is ever held.
+    async fn release_foreign_token(&self, ticket: &Ticket) {
+        let choice = self.with(|ctx, _| {
+            let other = ctx
+                .plan
+                .keys
+                .get(ctx.random.index(ctx.plan.keys.len()))
+                .filter(|other| ***other != *ticket.key());
+            other.map_or_else(|| (ticket.key().into(), 0), |other| (Arc::clone(other), ticket.token()))
+        });
+        let (key, token) = choice.await;
+        if self.broker.release(&key, token).await.is_ok() {
+            self.with(|ctx, _| {
+                ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"))
+            })
+            .await;
+        }
+    }
+
     /// Works under the lock, sometimes renewing it.
     async fn work(&self, ticket: &Ticket, params: &AcquireParams, pause: Time) {
+        if self.with(|ctx, _| params.limit > 1 && ctx.random.chance(0.05)).await {
+            self.release_foreign_token(ticket).await;
+        }
         // Pure chance would rarely make a late attach meet a lease that is longer than its own.
         if self.with(|ctx, _| ctx.ledger.has_lost_attach(ticket.owner()) && ctx.random.chance(0.5)).await {
             self.renew(ticket, (u64::from(params.lease_secs) + 20).min(250)).await;
@@ -356,32 +401,17 @@ impl Worker {
     }
 }
 
+async fn change_limit(placement: Placement, changes: Vec<(Time, u16)>) {
+    for (pause, limit) in changes {
+        sleep(Duration::from_nanos(pause)).await;
+        // The ledger learns the effect from the leader's inputs.
+        drop(placement.set_limit(limit).await);
+    }
+}
+
 async fn cancel_after(pause: Option<Time>) {
     match pause {
         Some(pause) => sleep(Duration::from_nanos(pause)).await,
         None => pending().await,
-    }
-}
-
-fn random_params(ctx: &mut Context) -> AcquireParams {
-    let in_burst = *ctx.workload.borrow() == Workload::Burst;
-    // During a burst, max workers contend for one key.
-    let all_the_same = in_burst && ctx.random.chance(0.8);
-    let index = if all_the_same { 0 } else { ctx.random.index(ctx.plan.keys.len()) };
-    let usual = if in_burst { 3 } else { ctx.plan.usual_secs };
-    let secs = |ctx: &mut Context, usual: u64, max: u64| {
-        let max = if ctx.random.chance(0.05) { max } else { usual.min(max) };
-        u8::try_from(ctx.random.between(1, max)).unwrap_or(1)
-    };
-    let lease_secs = secs(ctx, usual, 250);
-    let wait_secs = if ctx.random.chance(0.1) { 0 } else { secs(ctx, 3 * usual, 255) };
-    let waits = wait_secs > 0;
-    AcquireParams {
-        key: ctx.plan.keys.get(index).cloned().unwrap_or_else(|| "k".into()),
-        wait_secs,
-        lease_secs,
-        queries_position: waits && ctx.random.chance(0.1),
-        cancel_after: (waits && ctx.random.chance(0.15))
-            .then(|| ctx.random.between(0, u64::from(wait_secs) * SECOND)),
     }
 }

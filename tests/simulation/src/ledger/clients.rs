@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use ticketing_engine::Epoch;
+use ticketing_engine::{Epoch, Share};
 
+use super::holders::limit_of;
 use super::{Acquire, End, Grant, Ledger, PLACE_GRACE, Rejection};
 use crate::time::Time;
 
@@ -17,6 +18,8 @@ impl Ledger {
             key,
             newer_than,
             refused: None,
+            timed_out: false,
+            is_campaign: false,
             verified: false,
             had_place: false,
             has_place: false,
@@ -27,6 +30,17 @@ impl Ledger {
         if self.asks.insert(owner, ask).is_some() {
             self.fail("Owner", format!("{owner:x} was used before"));
         }
+    }
+
+    /// A client sends an acquire for a campaign.
+    pub(crate) fn campaigns(&mut self, client: (u8, u32), owner: u64, key: &Arc<str>) {
+        self.asks(client, owner, key);
+        self.asks.entry(owner).and_modify(|ask| ask.is_campaign = true);
+    }
+
+    /// A client received a timeout.
+    pub(crate) fn timed_out(&mut self, owner: u64) {
+        self.asks.entry(owner).and_modify(|ask| ask.timed_out = true);
     }
 
     /// A client received a grant.
@@ -78,6 +92,26 @@ impl Ledger {
         let key = grant.key.clone();
         self.holders.push(token);
         self.check_exclusion(now, &key, token);
+        self.check_lease_end(token, until);
+    }
+
+    /// A client's lease must not outlast the server's, even if the holder then releases it in time.
+    pub(crate) fn check_lease_end(&mut self, token: u64, until: Time) {
+        let Some(grant) = self.grants.get(&token) else { return };
+        let end = grant.first_end.max(grant.renewed_until.unwrap_or(0));
+        if until > end {
+            let excess = (until - end) / 1_000_000;
+            self.fail("Lease", format!("the client counts the lease of {token} {excess} ms too long"));
+        }
+    }
+
+    /// A ticket must have the generation, slot and limit that the log has.
+    pub(crate) fn check_share(&mut self, token: u64, share: Option<Share>) {
+        if let Some(logged) =
+            self.grants.get(&token).map(|grant| grant.share).filter(|&logged| logged != share)
+        {
+            self.fail("Commit", format!("the ticket of {token} has {share:?}, but the log has {logged:?}"));
+        }
     }
 
     /// A caller's lease was renewed: it now holds the lock with certainty until `until`.
@@ -97,6 +131,7 @@ impl Ledger {
             self.holders.push(token);
         }
         self.check_exclusion(now, &key, token);
+        self.check_lease_end(token, until);
     }
 
     /// A client sent a release, for its caller or as compensation.
@@ -114,7 +149,7 @@ impl Ledger {
         }
     }
 
-    /// At most one caller may act on a key.
+    /// The callers that may act on a key never outnumber the smallest of their limits.
     fn check_exclusion(&mut self, now: Time, key: &[u8], token: u64) {
         let grants = &self.grants;
         let acts = |token: &u64| {
@@ -122,9 +157,13 @@ impl Ledger {
             grant.is_some_and(|it| it.release_at.is_none() && it.holder.is_some_and(|(_, until)| until > now))
         };
         self.holders.retain(acts);
-        let of_key = |other: &&u64| grants.get(other).is_some_and(|grant| *grant.key == *key);
-        if let Some(other) = self.holders.iter().filter(of_key).find(|&&other| other != token) {
-            let text = format!("{token} and {other} are certainly held at the same time");
+        let of_key = |other: &u64| grants.get(other).filter(|grant| *grant.key == *key);
+        let others = self.holders.iter().filter(|&&other| other != token && of_key(&other).is_some());
+        let limit =
+            others.clone().chain([&token]).filter_map(of_key).map(|grant| limit_of(grant.share)).min();
+        if limit.is_some_and(|limit| others.clone().count() >= limit) {
+            let text =
+                format!("{token} and {:?} are certainly held at the same time", others.collect::<Vec<_>>());
             self.fail("Exclusion", text);
         }
     }
@@ -137,6 +176,8 @@ impl Ledger {
             Rejection::NotAcquired => self.count.verified += 1,
         }
         let Some(ask) = self.asks.get_mut(&owner) else { return };
+        // The client reports `Busy` if a long wait times out because it was not extended.
+        let no = if no == Rejection::Busy && ask.timed_out { Rejection::TimedOut } else { no };
         ask.refused = Some(no);
         let (had_place, verified) = (ask.had_place, ask.verified);
         if no == Rejection::Busy && ask.has_place {
@@ -239,15 +280,17 @@ impl Ledger {
         self.grants.get(&token).is_some_and(|grant| grant.ended == Some(End::Superseded))
     }
 
-    /// The number of tokens that no client can account for: those replaced by a claim, and those
-    /// granted by one leader after another had sent the waiter's final response.
+    /// The number of tokens that no client can account for: those replaced by a claim, those
+    /// granted by one leader after another had sent the waiter's final response, and those that a
+    /// campaign did not return.
     pub(crate) fn lost_grants(&self) -> u64 {
         let was_gone = |ask: &&Acquire| {
             ask.had_place
                 && ask.token.is_some()
                 && matches!(ask.refused, Some(Rejection::TimedOut | Rejection::Busy))
         };
-        self.count.claimed + self.asks.values().filter(was_gone).count() as u64
+        let is_hidden = |ask: &&Acquire| ask.is_campaign && ask.token.is_some() && ask.kept.is_none();
+        self.count.claimed + self.asks.values().filter(|ask| was_gone(ask) || is_hidden(ask)).count() as u64
     }
 
     /// A verify for this acquire reached a server.

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use ticketing_engine::{Effect, Epoch, Progress, Replica, record};
+use ticketing_engine::{Effect, Epoch, Progress, Replica, Share, record};
 
-use super::{End, Grant, Ledger, PLACE_GRACE, PROMPT};
+use super::{Broken, End, Grant, Ledger, PLACE_GRACE, PROMPT};
 use crate::cluster::log::{Command, Entry};
 use crate::time::{SECOND, Time};
 use crate::trace::{Line, Trace};
@@ -82,15 +82,39 @@ impl Ledger {
             Ok(effects) => effects,
             Err(bad) => return self.fail("Log", format!("{epoch}: {bad}")),
         };
-        for effect in effects {
+        let (mut effects, mut claimed) = (effects.peekable(), None);
+        while let Some(effect) = effects.next() {
+            if let Err(Broken { rule, text }) = self.held.apply(effect) {
+                self.fail(rule, text);
+            }
             match effect {
                 Effect::Grant { key, owner, token, lease_secs } => {
-                    if let Some(current) = self.held.get(key) {
-                        self.fail("Exclusion", format!("{token} is granted while {current} holds the key"));
-                    }
-                    self.grant((key, owner, None), token, lease_secs, epoch, progress);
+                    self.grant(now, (key, owner, None), (token, lease_secs, None), epoch, progress);
                 }
-                Effect::Release { key, token } => self.end(now, key, token, End::Released, epoch),
+                Effect::Share { key, owner, token, lease_secs, generation, slot, limit } => {
+                    self.count.shared += u64::from(generation != token && claimed.is_none());
+                    let share = Some(Share { generation, slot, limit });
+                    self.grant(
+                        now,
+                        (key, owner, claimed.take()),
+                        (token, lease_secs, share),
+                        epoch,
+                        progress,
+                    );
+                }
+                Effect::Release { key, token } => {
+                    // The claim of a share is its release, followed by a share for the same owner.
+                    let mut end = End::Released;
+                    if let Some(&Effect::Share { owner, .. }) = effects.peek()
+                        && self.grants.get(&token).is_some_and(|it| it.owner == owner)
+                    {
+                        self.count.claimed += 1;
+                        claimed = Some(token);
+                        end = if self.has_lost_attach(owner) { End::Superseded } else { end };
+                    }
+                    self.end(now, key, token, end, epoch);
+                }
+                Effect::Declare { key, token, value } => self.start_term(now, key, token, value),
                 Effect::Expire { key, token } => self.end(now, key, token, End::Expired, epoch),
                 Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                     // An owner that claims a grant receives a new token.
@@ -105,7 +129,13 @@ impl Ledger {
                         End::Released
                     };
                     self.end(now, key, ended, end, epoch);
-                    self.grant((key, owner, is_claim.then_some(ended)), token, lease_secs, epoch, progress);
+                    self.grant(
+                        now,
+                        (key, owner, is_claim.then_some(ended)),
+                        (token, lease_secs, None),
+                        epoch,
+                        progress,
+                    );
                 }
                 Effect::Renew { token, lease_secs, .. } => {
                     if let Some(grant) = self.grants.get_mut(&token) {
@@ -113,7 +143,7 @@ impl Ledger {
                         self.count.renewed += 1;
                     }
                 }
-                Effect::Wait { owner, place, .. } => {
+                Effect::Wait { owner, place, .. } | Effect::WaitWithLimit { owner, place, .. } => {
                     self.count.places += 1;
                     if let Some(other) = self.places.insert(place, owner) {
                         self.fail(
@@ -139,18 +169,15 @@ impl Ledger {
                     }
                 }
                 Effect::AddTombstone { .. } | Effect::RemoveTombstone { .. } => {}
-                Effect::Share { .. } | Effect::Declare { .. } | Effect::WaitWithLimit { .. } => {
-                    self.fail("Log", format!("{epoch}: no simulated client requests {effect:?}"));
-                }
             }
         }
     }
 
     fn grant(
         &mut self,
+        now: Time,
         (key, owner, instead_of): (&[u8], u64, Option<u64>),
-        token: u64,
-        lease_secs: u8,
+        (token, lease_secs, share): (u64, u8, Option<Share>),
         epoch: Epoch,
         progress: Progress,
     ) {
@@ -173,12 +200,13 @@ impl Ledger {
                 }
             }
         }
-        self.held.insert(key.into(), token);
         let lease = u64::from(lease_secs) * SECOND;
         let grant = Grant {
             key: key.into(),
             owner,
             lease,
+            share,
+            first_end: now + lease,
             epoch,
             ended: None,
             applied_at: None,
@@ -196,9 +224,7 @@ impl Ledger {
     }
 
     fn end(&mut self, now: Time, key: &[u8], token: u64, end: End, epoch: Epoch) {
-        if self.held.remove(key) != Some(token) {
-            self.fail("Log", format!("{token} ends and does not hold the key"));
-        }
+        self.end_term(now, key, token);
         let Some(grant) = self.grants.get_mut(&token) else { return };
         grant.ended = Some(end);
         let is_orphan = grant.undelivered == Some(epoch) && grant.epoch == epoch;

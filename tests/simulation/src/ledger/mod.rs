@@ -1,10 +1,12 @@
 //! The omniscient checker: it observes all processes in true time and trusts none of them.
 //!
 //! It keeps its own records of the log ([`log`]), of the responses that clients received
-//! ([`clients`]), and of the leader's queues ([`queues`]). A disagreement between them is a
-//! violation.
+//! ([`clients`]), of the holders of each key ([`holders`]), of declared values ([`elections`]), and
+//! of the leader's queues ([`queues`]). A disagreement between them is a violation.
 
 mod clients;
+mod elections;
+pub(crate) mod holders;
 mod log;
 pub(crate) mod queues;
 #[cfg(test)]
@@ -13,10 +15,12 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ticketing_engine::Epoch;
+use ticketing_engine::{Epoch, Share};
 
 use crate::cluster::log::Entry;
 use crate::time::{MILLISECOND, SECOND, Time};
+use elections::Term;
+use holders::Holders;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
 /// and batching.
@@ -61,6 +65,14 @@ pub struct Count {
     pub claimed: u64,
     /// Claims by an attach so late that the owner was already using the lock.
     pub superseded: u64,
+    /// Shares granted while the key had other holders.
+    pub shared: u64,
+    /// Extensions that found their waiter.
+    pub extended: u64,
+    /// Values that were declared.
+    pub declared: u64,
+    /// Observations that returned a result.
+    pub observed: u64,
     /// Entries that committed.
     pub committed: u64,
     /// Committed batches that were skipped.
@@ -95,6 +107,10 @@ struct Acquire {
     newer_than: u64,
     /// Its client learned that it will never be granted.
     refused: Option<Rejection>,
+    /// Its client received a timeout.
+    timed_out: bool,
+    /// It is one attempt of a campaign, so the history does not contain it.
+    is_campaign: bool,
     /// A verify for it reached a server.
     verified: bool,
     /// It had a queue entry in the log. Its final response does not wait for a commit, so another
@@ -115,6 +131,10 @@ struct Grant {
     key: Box<[u8]>,
     owner: u64,
     lease: Time,
+    /// `None` if the grant is exclusive.
+    share: Option<Share>,
+    /// The end of its first lease, counted from the commit.
+    first_end: Time,
     epoch: Epoch,
     ended: Option<End>,
     /// When the granting engine learned that it was applied.
@@ -166,8 +186,10 @@ pub(crate) struct Ledger {
     asks: BTreeMap<u64, Acquire>,
     /// The owner of each queue entry in the log.
     places: BTreeMap<u64, u64>,
-    /// The current token of each key that is held.
-    held: BTreeMap<Box<[u8]>, u64>,
+    /// The holders according to the log.
+    held: Holders,
+    /// The successive leaders of each key.
+    terms: BTreeMap<Box<[u8]>, Vec<Term>>,
     /// Tokens that a caller may act on.
     holders: Vec<u64>,
     /// Undelivered grants, with their epoch and their still-open connection.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ticketing_engine::{Answer, Nanos, QueueEntryRef, SECOND, Table};
 
-use super::{Ledger, PROMPT};
+use super::holders::Holders;
+use super::{Ledger, PLACE_GRACE, PROMPT};
 
 /// The connection of waiters from an earlier epoch that have not reattached.
 const FORMER: u64 = u64::MAX;
@@ -13,8 +14,8 @@ const FORMER: u64 = u64::MAX;
 pub(crate) struct Queues {
     arrivals: u64,
     keys: BTreeMap<Box<[u8]>, Vec<Waiter>>,
-    /// The keys granted in this batch, with the arrival number of each recipient.
-    granted: Vec<(Box<[u8]>, u64)>,
+    /// The keys granted in this batch, with their recipients.
+    granted: Vec<(Box<[u8]>, Waiter)>,
     /// The held tokens issued in this epoch. A grant from an earlier epoch lasts its whole lease,
     /// because it may have been delivered.
     held: BTreeSet<u64>,
@@ -39,6 +40,10 @@ struct Waiter {
     arrival: u64,
     /// The deadline, on the server's clock.
     until: Nanos,
+    /// The deadline if an extension that arrived after `until` still found the waiter.
+    extended_until: Nanos,
+    /// 0 for a plain acquire, which is exclusive and cannot be extended.
+    limit: u16,
     /// Whether it has a queue position that must not be overtaken.
     queues: bool,
     /// Whether its position can outlive its connection and its leader.
@@ -57,25 +62,32 @@ impl Waiter {
         // A disconnected waiter also leaves silently when its wait expires.
         !self.was_late && self.leaves_at.is_none_or(|at| now + PROMPT < at && now < self.until)
     }
+
+    /// Whether it is certainly queued as long as `other` is. The waiters of a connection leave together.
+    fn outlasts(&self, other: &Self, now: Nanos) -> bool {
+        self.is_there(now) || self.conn == other.conn && !self.was_late && now < self.until
+    }
 }
 
 impl Queues {
-    /// Starts a new epoch. Waiters with entries in the log precede all new arrivals, and have until
-    /// `until` to reattach. The other waiters have been rejected.
-    pub(crate) fn begin(&mut self, until: Nanos, table: &Table) {
+    /// Starts a new epoch. Waiters with entries in the log precede all new arrivals, and have a
+    /// grace period to reattach. Those with a limit get a new wait. The other waiters have been rejected.
+    pub(crate) fn begin(&mut self, now: Nanos, table: &Table) {
         self.keys.clear();
         self.held.clear();
         self.unclaimed.clear();
         let mut places = table.places().collect::<Vec<_>>();
         places.sort_unstable_by_key(|queued| queued.place);
         let mut latest = 0;
-        for QueueEntryRef { key, owner, wait_secs, since, .. } in places {
+        for QueueEntryRef { key, owner, wait_secs, limit, since, .. } in places {
             latest = since.max(latest);
-            self.asked(FORMER, owner, key, latest + u64::from(wait_secs) * SECOND, (true, true));
+            let from = if limit > 0 { now } else { latest };
+            self.asked(FORMER, owner, key, from + u64::from(wait_secs) * SECOND, (true, true));
+            self.has_limit(key, limit);
             self.writes(key, owner);
         }
         self.written.clear();
-        self.parted(FORMER, until);
+        self.parted(FORMER, now + PLACE_GRACE);
     }
 
     /// The server drains: waiters without an entry in the log leave, the disconnected ones silently.
@@ -104,6 +116,8 @@ impl Queues {
             owner,
             arrival: self.arrivals,
             until,
+            extended_until: until,
+            limit: 0,
             queues,
             keeps_place,
             is_written: false,
@@ -111,6 +125,35 @@ impl Queues {
             was_late: false,
         };
         self.keys.entry(key.into()).or_default().push(waiter);
+    }
+
+    /// Sets the limit of the key's latest acquire.
+    pub(crate) fn has_limit(&mut self, key: &[u8], limit: u16) {
+        if let Some(waiter) = self.keys.get_mut(key).and_then(|waiters| waiters.last_mut()) {
+            waiter.limit = limit;
+        }
+    }
+
+    /// An extension enters the engine. It never changes a position or shortens a wait.
+    pub(crate) fn extended(
+        &mut self,
+        now: Nanos,
+        (conn, owner): (u64, u64),
+        key: &[u8],
+        until: Nanos,
+        limit: u16,
+    ) {
+        let mut waiters = self.keys.get_mut(key).into_iter().flatten();
+        let Some(waiter) = waiters.find(|it| (it.conn, it.owner) == (conn, owner) && it.limit > 0) else {
+            return;
+        };
+        waiter.extended_until = waiter.extended_until.max(until);
+        if now < waiter.until {
+            waiter.until = waiter.extended_until;
+        }
+        if waiter.limit > 1 && limit > 1 {
+            waiter.limit = limit;
+        }
     }
 
     /// The engine writes a queue entry to the log.
@@ -192,7 +235,7 @@ impl Queues {
             if waiter.leaves_at.is_some() {
                 self.unclaimed.insert(token, (waiter.conn, waiter.leaves_at));
             }
-            return self.granted.push((key.into(), waiter.arrival));
+            return self.granted.push((key.into(), waiter));
         }
         match self.claims.iter().position(|&claim| claim == owner) {
             Some(claim) => _ = self.claims.swap_remove(claim),
@@ -216,12 +259,14 @@ impl Queues {
                     let early = (waiter.until - now) / 1_000_000;
                     ledger.fail("Wait", format!("the wait of {owner:x} expires {early} ms early"));
                 }
-                if now > waiter.until.max(ready) + PROMPT {
-                    let late = (now - waiter.until.max(ready)) / 1_000_000;
+                if now > waiter.extended_until.max(ready) + PROMPT {
+                    let late = (now - waiter.extended_until.max(ready)) / 1_000_000;
                     ledger.fail("Wait", format!("the wait of {owner:x} expires {late} ms late"));
                 }
             }
-            Answer::Busy { owner, key } | Answer::Elsewhere { owner, key } => {
+            Answer::Busy { owner, key }
+            | Answer::Elsewhere { owner, key }
+            | Answer::AcquireRejected { owner, key, .. } => {
                 self.take(key, |waiter| (waiter.conn, waiter.owner) == (conn, owner));
             }
             Answer::Unknown { owner, key } => {
@@ -239,11 +284,11 @@ impl Queues {
             | Answer::Verified { .. }
             | Answer::VerifiedBusy { .. }
             | Answer::Claimed { .. }
-            | Answer::AcquireRejected { .. }
             | Answer::Extended { .. }
             | Answer::Declared { .. }
             | Answer::DeclareRejected { .. }
             | Answer::Observed { .. }
+            | Answer::ObserveRejected { .. }
             | Answer::NotLeader
             | Answer::CloseUnknown
             | Answer::CloseOverloaded => {}
@@ -283,12 +328,25 @@ impl Queues {
                 ledger.fail("Place", text);
             }
         }
-        for (key, arrival) in std::mem::take(&mut self.granted) {
+        for (key, granted) in std::mem::take(&mut self.granted) {
             let waiters = self.keys.get(&key).into_iter().flatten();
-            let ahead =
-                waiters.filter(|waiter| waiter.queues && waiter.arrival < arrival && waiter.is_there(now));
+            let ahead = waiters.filter(|waiter| {
+                waiter.queues && waiter.arrival < granted.arrival && waiter.outlasts(&granted, now)
+            });
             if let Some(waiter) = ahead.min_by_key(|waiter| waiter.arrival) {
                 ledger.fail("Order", format!("{:x} arrived earlier and is still waiting", waiter.owner));
+            }
+        }
+    }
+
+    /// Checks that the head of each queue does not fit. Requires that all decisions are known.
+    pub(crate) fn check_admission(&self, ledger: &mut Ledger, now: Nanos, holders: &Holders) {
+        for (key, waiters) in &self.keys {
+            // Any waiter up to the first one that is certainly queued may be the head.
+            let mut fitting =
+                waiters.iter().take_while(|waiter| holders.admits(key, waiter.limit.max(1).into()));
+            if let Some(waiter) = fitting.find(|it| it.queues && it.is_there(now) && now < it.until) {
+                ledger.fail("Admission", format!("{:x} fits, but is still waiting", waiter.owner));
             }
         }
     }

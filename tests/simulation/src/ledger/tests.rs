@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ticketing_engine::{Answer, Effect, Epoch, Replica, record};
+use ticketing_engine::{Answer, Effect, Epoch, Replica, Share, record};
 
+use super::holders::Holders;
 use super::queues::Queues;
 use super::{Ledger, Rejection};
 use crate::cluster::log::{Command, Entry};
@@ -468,5 +469,97 @@ fn nothing_is_written_that_a_member_cannot_read() {
         fixture.passes();
         fixture.effect(Effect::Renew { key: KEY, token: 2, lease_secs: 20, held_secs: 0 });
         assert_eq!(fixture.ledger.broken().map(|broken| broken.rule), rule);
+    }
+}
+
+const fn share(owner: u64, token: u64, (generation, slot, limit): (u64, u16, u16)) -> Effect<'static> {
+    Effect::Share { key: KEY, owner, token, lease_secs: 10, generation, slot, limit }
+}
+
+#[test]
+fn shares_obey_limits_slots_and_generations() {
+    let release = |token| Effect::Release { key: KEY, token };
+    for (effects, rule) in [
+        (&[share(2, 2, (1, 1, 5))][..], None),
+        (&[share(2, 2, (1, 1, 5)), share(3, 3, (1, 2, 5))], Some("Exclusion")),
+        (&[Effect::Grant { key: KEY, owner: 2, token: 2, lease_secs: 10 }], Some("Exclusion")),
+        (&[share(2, 2, (1, 0, 5))], Some("Slot")),
+        (&[share(2, 2, (1, 2, 2))], Some("Slot")),
+        (&[share(2, 2, (2, 1, 5))], Some("Generation")),
+        (&[release(1), share(2, 2, (2, 0, 5))], None),
+        (&[release(1), share(2, 2, (1, 0, 5))], Some("Generation")),
+        // A claim changes only the token.
+        (&[release(1), share(1, 2, (1, 0, 2))], None),
+        (&[release(1), share(1, 2, (1, 1, 2))], Some("Slot")),
+        (&[release(2)], Some("Log")),
+    ] {
+        let mut holders = Holders::default();
+        holders.apply(share(1, 1, (1, 0, 2))).unwrap();
+        let result = effects.iter().try_for_each(|&effect| holders.apply(effect));
+        assert_eq!(result.err().map(|broken| broken.rule), rule, "{effects:?}");
+    }
+}
+
+#[test]
+fn a_ticket_has_the_logged_share_and_at_most_its_lease() {
+    for (slot, secs, rule) in [(0, 10, None), (1, 10, Some("Commit")), (0, 11, Some("Lease"))] {
+        let mut fixture = Fixture::new();
+        fixture.asks(1);
+        fixture.effect(share(1, 1, (1, 0, 2)));
+        fixture.ledger.holds(fixture.now, 1, 1, fixture.now + secs * SECOND);
+        fixture.ledger.check_share(1, Some(Share { generation: 1, slot, limit: 2 }));
+        assert_eq!(fixture.ledger.broken().map(|broken| broken.rule), rule);
+    }
+}
+
+#[test]
+fn the_head_of_a_queue_does_not_fit() {
+    for (limits, rule) in [([1, 5], None), ([5, 1], Some("Admission"))] {
+        let (mut ledger, mut queues, mut holders) =
+            (Ledger::default(), Queues::default(), Holders::default());
+        holders.apply(share(9, 1, (1, 0, 5))).unwrap();
+        for (owner, limit) in (1..).zip(limits) {
+            queues.asked(owner, owner, KEY, 10 * SECOND, (true, true));
+            queues.has_limit(KEY, limit);
+        }
+        queues.check_admission(&mut ledger, 0, &holders);
+        assert_eq!(ledger.broken().map(|broken| broken.rule), rule);
+    }
+}
+
+#[test]
+fn an_extension_only_lengthens_a_wait() {
+    for (extended_to, now, rule) in
+        [(20, 20, None), (20, 10, Some("Wait")), (5, 10, None), (5, 5, Some("Wait"))]
+    {
+        let (mut ledger, mut queues) = (Ledger::default(), Queues::default());
+        queues.asked(1, 1, KEY, 10 * SECOND, (true, true));
+        queues.has_limit(KEY, 1);
+        queues.extended(0, (1, 1), KEY, extended_to * SECOND, 0);
+        queues.answered(&mut ledger, (now * SECOND, 0), 1, Answer::TimedOut { owner: 1, key: KEY });
+        assert_eq!(ledger.broken().map(|broken| broken.rule), rule);
+    }
+}
+
+#[test]
+fn an_observed_value_was_current_during_the_request() {
+    // Token 1 is the leader from 2 s to 4 s.
+    for (sent, token, value, is_right) in [
+        (1, 0, "", true),
+        (1, 1, "a", true),
+        (3, 1, "a", true),
+        (3, 0, "", true),
+        (3, 1, "b", false),
+        (3, 2, "a", false),
+        (5, 1, "a", false),
+    ] {
+        let mut fixture = Fixture::held();
+        fixture.now = 2 * SECOND;
+        fixture.effect(Effect::Declare { key: KEY, token: 1, value: b"a" });
+        fixture.now = 4 * SECOND;
+        fixture.ledger.releases(fixture.now, 1);
+        fixture.releases(1);
+        fixture.ledger.observed(sent * SECOND, KEY, token, value.as_bytes());
+        if is_right { fixture.passes() } else { fixture.violates("Observation") }
     }
 }

@@ -18,6 +18,7 @@ use crate::cluster::raft::Raft;
 use crate::context::{self, Context};
 use crate::events::Event;
 use crate::executor::{self, ProcessId};
+use crate::ledger::holders::Holders;
 use crate::ledger::queues::Queues;
 use crate::network::endpoint::Endpoint;
 use crate::release::Release;
@@ -76,8 +77,9 @@ pub(crate) struct Server {
     awake_since: Time,
     /// The log is applying backpressure.
     waits: bool,
-    /// The ledger's model of the queues, and its epoch.
+    /// The ledger's model of the queues and the holders, and its epoch.
     queues: Queues,
+    holders: Holders,
     deciding: Option<Epoch>,
     /// The engine's statistics, and the number of batches in flight.
     pub(crate) stats: (Stats, usize),

@@ -1,5 +1,6 @@
 //! Server startup and exit.
 
+use ticketing_cluster::FeatureLevels;
 use ticketing_engine::{Config, Replica};
 use ticketing_server::sans_io::Core;
 
@@ -75,6 +76,9 @@ impl Node {
     fn start(&mut self, ctx: &mut Context) {
         executor::begin(self.process(), self.clock, Random::new(ctx.random.any()));
         self.server.awake_since = ctx.now;
+        if ctx.plan.is_extended {
+            self.release.records = FeatureLevels::MAX;
+        }
         let config = Config { hash_seed: self.hash_seed, ..Config::default() };
         let (slot, incarnation) = (self.slot, self.incarnation);
         let log = NodeLog::new((slot, incarnation), self.server.state.subscribe());

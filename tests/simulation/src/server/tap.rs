@@ -6,7 +6,8 @@ use ticketing_server::sans_io::Interceptor;
 
 use super::{Node, with};
 use crate::context::Context;
-use crate::ledger::PLACE_GRACE;
+use crate::ledger::holders::Holders;
+use crate::ledger::{Broken, PLACE_GRACE};
 use crate::mutant::Mutant;
 use crate::time::{SECOND, Time};
 
@@ -47,11 +48,20 @@ impl Interceptor for Tap {
             node.server.has_decided = true;
             let mut handed_off = None;
             for effect in batch.effects() {
+                if ctx.plan.is_extended
+                    && let Err(Broken { rule, text }) = node.server.holders.apply(effect)
+                {
+                    ctx.ledger.fail(rule, format!("node {} decides: {text}", node.slot));
+                }
                 // The renewal record that follows a claim only carries the hold time; no client requested it.
                 if !matches!(effect, Effect::Renew { token, .. } if handed_off == Some(token)) {
                     node.note_effect(ctx, epoch, effect);
                 }
-                handed_off = if let Effect::HandOff { token, .. } = effect { Some(token) } else { None };
+                handed_off = if let Effect::HandOff { token, .. } | Effect::Share { token, .. } = effect {
+                    Some(token)
+                } else {
+                    None
+                };
             }
         });
     }
@@ -80,6 +90,9 @@ impl Interceptor for Tap {
             let deadline = node.raft.deposed_at.max(server.awake_since) + DEPOSED;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;
+            if ctx.plan.is_extended && is_settled && decider.epoch().is_some() && !server.draining {
+                server.queues.check_admission(&mut ctx.ledger, node.clock.at(ctx.now), &server.holders);
+            }
             if node.raft.leading.is_none() && ctx.now > deadline && is_settled && !server.queues.is_empty() {
                 let text = format!("node {} is not the leader, but still has waiters", node.slot);
                 ctx.ledger.fail("Epoch", text);
@@ -101,7 +114,8 @@ impl Node {
     /// Waiters with entries in the log carry over into a new epoch, with a grace period to reattach.
     fn note_epoch(&mut self, ctx: &Context, decider: &Decider) {
         if decider.epoch().is_some() && decider.epoch() != self.server.deciding {
-            self.server.queues.begin(self.local(ctx) + PLACE_GRACE, self.replica.table());
+            self.server.queues.begin(self.local(ctx), self.replica.table());
+            self.server.holders = Holders::of(self.replica.table());
         }
         self.server.deciding = decider.epoch();
     }
@@ -144,12 +158,20 @@ impl Node {
     fn note_request(&mut self, ctx: &mut Context, decider: &Decider, id: u64, request: Request<'_>) {
         match request {
             Request::Acquire { wait_secs, owner, key, received, keeps_place, .. }
+            | Request::AcquireWithLimit { wait_secs, owner, key, received, keeps_place, .. }
                 if decider.epoch().is_some() =>
             {
                 // An acquire with a tombstone or without a wait does not queue.
                 let queues = wait_secs > 0 && !ctx.ledger.is_verified(owner);
                 let until = received + u64::from(wait_secs) * SECOND;
                 self.server.queues.asked(id, owner, key, until, (queues, keeps_place));
+                if let Request::AcquireWithLimit { limit, .. } = request {
+                    self.server.queues.has_limit(key, limit);
+                }
+            }
+            Request::Extend { wait_secs, limit, owner, key, received } => {
+                let (now, until) = (self.local(ctx), received + u64::from(wait_secs) * SECOND);
+                self.server.queues.extended(now, (id, owner), key, until, limit);
             }
             Request::Verify { owner, .. } => {
                 ctx.ledger.verified(owner);
@@ -162,7 +184,6 @@ impl Node {
             }
             Request::Acquire { .. }
             | Request::AcquireWithLimit { .. }
-            | Request::Extend { .. }
             | Request::Declare { .. }
             | Request::Observe { .. }
             | Request::Release { .. }
@@ -185,20 +206,22 @@ impl Node {
             Effect::Release { token, .. }
             | Effect::Expire { token, .. }
             | Effect::HandOff { ended: token, .. } => self.note_end(ctx, token, ready),
-            Effect::Wait { key, owner, .. } => {
+            Effect::Wait { key, owner, .. } | Effect::WaitWithLimit { key, owner, .. } => {
                 self.server.queues.writes(key, owner);
                 None
             }
             Effect::Grant { .. }
             | Effect::Share { .. }
             | Effect::Declare { .. }
-            | Effect::WaitWithLimit { .. }
             | Effect::Renew { .. }
             | Effect::Leave { .. }
             | Effect::AddTombstone { .. }
             | Effect::RemoveTombstone { .. } => None,
         };
-        if let Effect::Grant { key, owner, token, .. } | Effect::HandOff { key, owner, token, .. } = effect {
+        if let Effect::Grant { key, owner, token, .. }
+        | Effect::Share { key, owner, token, .. }
+        | Effect::HandOff { key, owner, token, .. } = effect
+        {
             self.server.queues.granted(&mut ctx.ledger, key, (owner, token), from);
         }
     }

@@ -2,13 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
+mod extended;
 mod stepped_server;
 
 use std::time::Duration;
 
 use ticketing_engine::fault::Fault;
 use ticketing_history::{Rule, Violation};
-use ticketing_simulation::{Broken, as_clients_see_it, campaign, run, run_with_checks};
+use ticketing_simulation::{Broken, as_clients_see_it, campaign, is_extended, run, run_with_checks};
 
 use stepped_server::SteppedServer;
 
@@ -18,6 +19,9 @@ const RUNS: u64 = 60;
 /// The ledger must detect a rare bug within this much simulated time.
 const LEDGER_TIME: Duration = Duration::from_secs(400 * 3600);
 const THREADS: usize = 2;
+
+/// The ledger must detect a bug in shares, long waits or elections within this many extended runs.
+const EXTENDED_RUNS: usize = 30;
 
 /// The number of runs for a bug that the engine's own invariant check detects.
 const CHECKED_RUNS: u64 = 10;
@@ -34,12 +38,14 @@ enum Detection {
     Ledger,
     /// It has no observable effect. The engine's own check reports this invariant at the faulty step.
     Check(&'static str),
-    /// Simulated clients use no limits or values. The engine's `seeded` tests detect it.
-    EngineTests,
+    /// The ledger in an extended run, and also the history checker in a scripted scenario.
+    Extended(fn() -> Vec<Violation>, Rule),
+    /// Only the ledger in an extended run, because only clients that are gone are affected.
+    ExtendedLedger,
 }
 
 const fn expected(fault: Fault) -> Detection {
-    use Detection::{Check, Ledger, RareScenario, Scenario, Simulation};
+    use Detection::{Check, Extended, Ledger, RareScenario, Scenario, Simulation};
     match fault {
         Fault::ReleasesUnderAnyToken | Fault::ConfirmsEveryRelease => Simulation(Rule::PhantomRelease),
         Fault::SkipsTokens => Simulation(Rule::TokenGap),
@@ -73,21 +79,24 @@ const fn expected(fault: Fault) -> Detection {
         | Fault::RenewalsShortenLeases
         | Fault::AcknowledgesRenewalBeforeCommit => Ledger,
         Fault::CountsQueueEntriesTwice => Check("the replicated queue entry count is correct"),
-        Fault::ReadersBarge
-        | Fault::IgnoresHolderLimits
-        | Fault::NoAdmissionOnLeave
-        | Fault::NoAdmissionOnRestore
-        | Fault::AdmitsWhileClosing
-        | Fault::RestoreDropsShares
-        | Fault::VacantGrantMatches
-        | Fault::IgnoresShareKey
-        | Fault::RenewsBySlot
-        | Fault::GenerationFollowsOldest
-        | Fault::AttachAddsShare
-        | Fault::ExtendCreatesPlace
-        | Fault::RestoresOldDeadline
-        | Fault::ValueSurvivesHandOff
-        | Fault::ObservesWithoutCommit => Detection::EngineTests,
+        Fault::ReadersBarge => Extended(extended::a_reader_behind_a_writer, Rule::Fifo),
+        Fault::IgnoresHolderLimits => Extended(extended::a_high_limit_after_low_ones, Rule::Exclusion),
+        Fault::NoAdmissionOnLeave => Extended(extended::a_writer_that_times_out, Rule::Stuck),
+        Fault::NoAdmissionOnRestore => Extended(extended::a_failover_that_drops_a_writer, Rule::Stuck),
+        Fault::RestoreDropsShares => Extended(extended::a_failover_with_shares, Rule::Exclusion),
+        Fault::VacantGrantMatches | Fault::IgnoresShareKey => {
+            Extended(extended::releases_of_foreign_tokens, Rule::PhantomRelease)
+        }
+        Fault::RenewsBySlot => Extended(extended::a_renewal_after_the_slot_is_reused, Rule::LateExpiry),
+        Fault::GenerationFollowsOldest => Extended(extended::the_first_reader_leaves, Rule::Generation),
+        Fault::AttachAddsShare => Extended(extended::an_attach_to_a_share, Rule::Stuck),
+        Fault::ExtendCreatesPlace => Extended(extended::an_extension_that_crosses_a_timeout, Rule::TokenGap),
+        Fault::RestoresOldDeadline => Extended(extended::a_failover_during_a_long_wait, Rule::GroundlessBusy),
+        Fault::ValueSurvivesHandOff => Extended(extended::a_hand_off_from_a_leader, Rule::Observation),
+        Fault::ObservesWithoutCommit => {
+            Extended(extended::an_observer_at_a_deposed_leader, Rule::Observation)
+        }
+        Fault::AdmitsWhileClosing => Detection::ExtendedLedger,
     }
 }
 
@@ -95,7 +104,12 @@ const fn expected(fault: Fault) -> Detection {
 fn every_fault_of_the_engine_is_caught() {
     let mut escaped = Vec::new();
     let mut runs = 0;
-    for &fault in Fault::ALL {
+    // For example, `SEEDED_FAULTS=ReadersBarge,RenewsBySlot` selects two faults.
+    let only = std::env::var("SEEDED_FAULTS").ok();
+    let is_selected = |fault: &&Fault| {
+        only.as_ref().is_none_or(|only| only.split(',').any(|name| name == format!("{fault:?}")))
+    };
+    for &fault in Fault::ALL.iter().filter(is_selected) {
         Fault::seed(Some(fault));
         let the = |rule, broken: Vec<Violation>| {
             let seen = broken.into_iter().find(|violation| violation.rule == rule)?;
@@ -122,7 +136,10 @@ fn every_fault_of_the_engine_is_caught() {
             }),
             Detection::Ledger => by_chance(),
             Detection::Check(invariant) => named_at_once(invariant),
-            Detection::EngineTests => continue,
+            Detection::Extended(scenario, rule) => in_an_extended_run(fault)
+                .zip(the(rule, scenario()))
+                .map(|(run, history)| format!("{run}; {history}")),
+            Detection::ExtendedLedger => in_an_extended_run(fault),
         };
         match caught {
             Some(seen) => println!("{fault:?}: {seen}"),
@@ -132,13 +149,26 @@ fn every_fault_of_the_engine_is_caught() {
     Fault::seed(None);
     assert_eq!(escaped, []);
     for &fault in Fault::ALL {
-        if let Detection::Scenario(scenario, _) | Detection::RareScenario(scenario, _) = expected(fault) {
+        if let Detection::Scenario(scenario, _)
+        | Detection::RareScenario(scenario, _)
+        | Detection::Extended(scenario, _) = expected(fault)
+        {
             assert_eq!(scenario(), [], "without {fault:?}");
         }
     }
     for seed in 1..=runs {
         assert_eq!(as_clients_see_it(seed), [], "run {seed}, without any fault");
     }
+}
+
+/// Returns the first violation in the extended runs. That run must pass without the fault.
+fn in_an_extended_run(fault: Fault) -> Option<String> {
+    let mut seeds = (1..).filter(|&seed| is_extended(seed)).take(EXTENDED_RUNS);
+    let (seed, Broken { rule, text }) = seeds.find_map(|seed| Some((seed, run(seed, None).broken?)))?;
+    Fault::seed(None);
+    assert_eq!(run(seed, None).broken, None, "seed {seed}, without {fault:?}");
+    Fault::seed(Some(fault));
+    Some(format!("seed {seed}, {rule}, {text}"))
 }
 
 /// Returns the check's message if every failing run reports this invariant before any queue entry
