@@ -112,6 +112,17 @@ class Cluster:
                 return name
         return None
 
+    def roles(self) -> dict[str, str]:
+        """Whether each node is the serving "leader", a "follower", "joining" or "unreachable"."""
+        return {name: self._role(name) for name in self._nodes}
+
+    def _role(self, name: str) -> str:
+        if not (status := self._status(name)):
+            return "unreachable"
+        if status["cluster"]["serving"]:
+            return "leader"
+        return "follower" if status["cluster"]["role"] in ("follower", "candidate", "leader") else "joining"
+
     def places(self, name: str) -> int | None:
         """The number of a leader's waiters whose queue entries have committed, or None if that is not known."""
         with suppress(OSError), urllib.request.urlopen(f"http://{self._nodes[name].admin}/metrics", timeout=1) as page:

@@ -31,6 +31,7 @@ mod suite;
 mod test;
 mod tools;
 mod uniffi;
+mod waiting_room;
 
 use std::process::ExitCode;
 
@@ -80,6 +81,13 @@ enum Task {
         queue: bool,
         #[command(flatten)]
         sale: demo::Options,
+    },
+    /// Run a virtual waiting room with a web page, and kill the leader (see `cargo xtask waiting-room --help`).
+    #[command(disable_help_flag = true)]
+    WaitingRoom {
+        /// Arguments for examples/waiting-room.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
     },
     /// Run the benchmarks (see `cargo xtask bench --help`).
     #[command(disable_help_flag = true)]
@@ -138,6 +146,7 @@ fn main() -> Result<ExitCode> {
         Task::Upgrade => compatibility::upgrade()?,
         Task::Demo { queue: true, .. } => queue::run()?,
         Task::Demo { sale, .. } => demo::run(&sale)?,
+        Task::WaitingRoom { args } => waiting_room::run(&args)?,
         Task::Bench { args } => {
             let bench = ["run", "--release", "--package", "ticketing-bench", "--"];
             cargo::run(cargo::command(bench).args(args))?;

@@ -14,7 +14,8 @@ const PACKAGE: &str = "bindings/python";
 /// What the SDK's tests need, including maturin.
 pub(crate) const TEST_REQUIREMENTS: &str = "bindings/python/requirements-dev.txt";
 
-const TEST_VENV: &str = "python";
+/// The environment of [`prepare`] and [`pytest`].
+pub(crate) const TEST_VENV: &str = "python";
 
 /// The tests that run type checkers and build tools.
 const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"];

@@ -29,6 +29,6 @@ suites! {
     status_page: "requires Node.js and Chromium",
     admin_api: "requires Python",
     fencing: "requires Python, Node.js and databases",
-    examples: "requires Python, Node.js and databases",
+    examples: "requires Python, Node.js, Chromium and databases",
     seat_sale: "requires Python and Node.js",
 }
