@@ -86,6 +86,8 @@ pub unsafe extern "C" fn ticketing_wait_lost(ticket: TicketHandle) -> c_int {
 
 /// Starts ticketing_wait_lost without blocking; done receives the outcome and no ticket. call may be
 /// NULL. Cancelling the wait does not affect the ticket.
+///
+/// TICKETING_CLOSED: the client is already closed, so done is not invoked. Stop the protected work.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_wait_lost_start(
     ticket: TicketHandle,

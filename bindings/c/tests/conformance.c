@@ -414,6 +414,9 @@ static void dispatch(call *of)
     } else if ((status = form == QUEUE ? submit(of) : start(of)) != TICKETING_OK) {
         if (is_call(of, "lost") && status == TICKETING_STALE_HANDLE) {
             reply_loss(of, NULL);
+        } else if (is_call(of, "lost") && form == CALLBACKS && status == TICKETING_CLOSED) {
+            /* A closed client has no thread to run a callback. */
+            reply_loss(of, loss_reason(of, ticketing_is_lost(r->ticket)));
         } else {
             reply_failure(of, status);
         }
