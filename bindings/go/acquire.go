@@ -26,7 +26,8 @@ func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireO
 }
 
 // AcquireAll is like [Broker.Acquire] for 1 to 32 distinct keys. It acquires all of them or none, in an order that
-// cannot deadlock, and ignores duplicates. The [Wait] applies to the whole call.
+// cannot deadlock, and ignores duplicates. The [Wait] applies to the whole call. The locks are exclusive, so [Shared]
+// and [Limit] are invalid.
 func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...AcquireOption) (*Tickets, error) {
 	return asTickets(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
 }
@@ -88,6 +89,9 @@ type acquisition struct {
 // newAcquisition applies the options, and stores those that the library reads in request.
 func (b *Broker) newAcquisition(parent context.Context, request *native.Request, options []AcquireOption) (*acquisition, error) {
 	a := &acquisition{broker: b, parent: parent, options: native.DefaultOptions}
+	if request.Op == native.OpCampaign {
+		a.options = native.DefaultCampaignOptions
+	}
 	for i, option := range options {
 		if option == nil {
 			return nil, invalid("option %d is nil", i)
@@ -97,6 +101,13 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	// The library would reject this only after the lock is acquired.
 	if a.keep < 0 {
 		return nil, invalid("invalid keep %v: must not be negative", a.keep)
+	}
+	if request.Op == native.OpCampaign {
+		// The library's campaign has no other options, so it cannot reject them.
+		accepted := native.Options{Wait: a.options.Wait, Lease: a.options.Lease, Limit: 1}
+		if a.options != accepted || a.keep != 0 {
+			return nil, invalid("invalid option: Campaign accepts only Wait, Lease and ReportReleaseErrors")
+		}
 	}
 	request.Options = a.options
 	return a, nil
@@ -118,7 +129,7 @@ func (a *acquisition) run(ctx context.Context, request *native.Request) (*holdin
 	return a.finish(ctx, c, request.Key)
 }
 
-// finish waits for the grant. key is empty unless the call is a single-key acquire.
+// finish waits for the grant. key is empty unless the call is for a single key.
 func (a *acquisition) finish(ctx context.Context, c call, key string) (*holding, error) {
 	result, err := c.wait(ctx)
 	if e, ok := err.(*Error); ok && e.Kind == ErrIndeterminate {

@@ -52,11 +52,20 @@ func Connect(addresses string, options ...Option) (*Broker, error) {
 	return b, nil
 }
 
+// isOpened reports whether b came from Connect.
+func (b *Broker) isOpened() bool { return b != nil && b.queue != nil }
+
+func errNotOpened() error { return invalid("the Broker is nil or zero: create it with Connect") }
+
 // Close fails the pending calls, releases the locks of all tickets, and waits up to 5 s for confirmation.
 //
 // It never releases the lock of a running block; see [Broker.Do] and [Ticket.Enter]. It cancels that context and
-// waits up to 5 s for the block to end; after that, the lease is left to expire. Close is idempotent and returns nil.
+// waits up to 5 s for the block to end; after that, the lease is left to expire. Close is idempotent, and fails
+// only for a nil or zero Broker.
 func (b *Broker) Close() error {
+	if !b.isOpened() {
+		return errNotOpened()
+	}
 	b.close.Do(func() {
 		b.handle.Free()
 		b.queue.Close()
@@ -92,7 +101,7 @@ type ConnectionStatus struct {
 // Connections returns the status of each connection, in address order. It returns nil after [Broker.Close].
 func (b *Broker) Connections() []ConnectionStatus {
 	var connections []ConnectionStatus
-	if json.Unmarshal(b.handle.Connections(), &connections) != nil {
+	if !b.isOpened() || json.Unmarshal(b.handle.Connections(), &connections) != nil {
 		return nil
 	}
 	return connections

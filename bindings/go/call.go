@@ -22,6 +22,9 @@ func (b *Broker) run(ctx context.Context, request *native.Request) (native.Resul
 }
 
 func (b *Broker) start(ctx context.Context, request *native.Request) (call, error) {
+	if !b.isOpened() {
+		return call{}, errNotOpened()
+	}
 	if ctx == nil {
 		return call{}, invalid("ctx is nil")
 	}

@@ -108,6 +108,52 @@ func ExampleBroker_AcquireAll() {
 	// fence account:7
 }
 
+func ExampleLimit() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	err := broker.Do(ctx, "builds", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		fmt.Println("building in slot", ticket.Slot())
+		return nil
+	}, ticketing.Limit(4), ticketing.Wait(time.Hour)) // or ticketing.Shared()
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: building in slot 0
+}
+
+func ExampleBroker_Campaign() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	err := broker.Campaign(ctx, "scheduler", "10.0.0.5:8080", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		// Work until ctx is done, and fence the writes with the ticket.
+		fmt.Println("leading", ticket.Key())
+		return ctx.Err()
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: leading scheduler
+}
+
+func ExampleBroker_Watch() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	for leader, err := range broker.Watch(ctx, "scheduler") {
+		if err != nil {
+			log.Fatal(err)
+		}
+		if leader == nil {
+			fmt.Println("no leader")
+			break
+		}
+		fmt.Println(leader.Value, leader.Token)
+	}
+	// Output: no leader
+}
+
 func ExampleBroker_Enqueue() {
 	ctx, broker := connect()
 	defer broker.Close()

@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,9 +18,26 @@ type Grant struct {
 	Owner     uint64        // the owner ID of the acquire
 	Domain    string        // the fencing domain as 32 hexadecimal digits; empty if the server reported none
 	Remaining time.Duration // a lower bound on the remaining lease time when the value was created
+	Share     Share         // zero for an exclusive lock
 }
 
-// MarshalJSON writes the token and the owner as decimal strings, and the remaining time in seconds.
+// Share is the fencing data of a lock that was acquired with [Shared] or a [Limit] above 1.
+type Share struct {
+	Generation uint64 `json:"generation,string"` // the token that started the current uninterrupted run of shares
+	Slot       int    `json:"slot"`              // a number below Limit that no concurrent holder has
+	Limit      int    `json:"limit"`             // the limit of the acquire; 65,535 for Shared
+
+	_ struct{} // Later versions may add fields.
+}
+
+// Generation is like [Ticket.Generation].
+func (g Grant) Generation() uint64 { return cmp.Or(g.Share.Generation, g.Token) }
+
+// Slot is like [Ticket.Slot].
+func (g Grant) Slot() int { return g.Share.Slot }
+
+// MarshalJSON writes the token and the owner as decimal strings, and the remaining time in seconds. A share adds
+// "generation", "slot" and "limit".
 func (g Grant) MarshalJSON() ([]byte, error) {
 	// The encoder would replace invalid bytes, which names another lock.
 	if !utf8.ValidString(g.Key) {
@@ -29,13 +47,18 @@ func (g Grant) MarshalJSON() ([]byte, error) {
 	if g.Domain != "" {
 		domain = &g.Domain
 	}
+	var share *Share
+	if g.Share != (Share{}) {
+		share = &g.Share
+	}
 	return json.Marshal(struct {
 		Key       string  `json:"key"`
 		Token     uint64  `json:"token,string"`
 		Owner     uint64  `json:"owner,string"`
 		Domain    *string `json:"domain"`
 		Remaining float64 `json:"remaining"`
-	}{g.Key, g.Token, g.Owner, domain, g.Remaining.Seconds()})
+		*Share
+	}{g.Key, g.Token, g.Owner, domain, g.Remaining.Seconds(), share})
 }
 
 // UnmarshalJSON requires only "key" and "token", and ignores unknown fields. It fails with [ErrInvalidInput].
@@ -47,7 +70,7 @@ func (g *Grant) UnmarshalJSON(data []byte) error {
 	if err != nil {
 		return invalid("%v", err)
 	}
-	*g = Grant(parsed)
+	*g = convertGrant(parsed)
 	return nil
 }
 
@@ -84,10 +107,15 @@ func KeyFor(name string) string {
 	return name
 }
 
+func convertGrant(g native.Grant) Grant {
+	share := Share{Generation: g.Share.Generation, Slot: g.Share.Slot, Limit: g.Share.Limit}
+	return Grant{g.Key, g.Token, g.Owner, g.Domain, g.Remaining, share}
+}
+
 func convertGrants(grants []native.Grant) []Grant {
 	converted := make([]Grant, len(grants))
 	for i, grant := range grants {
-		converted[i] = Grant(grant)
+		converted[i] = convertGrant(grant)
 	}
 	return converted
 }

@@ -40,6 +40,7 @@ func TestInvalidArguments(t *testing.T) {
 	t.Parallel()
 	ctx, broker := t.Context(), ticketingtest.Start(t).Connect(t)
 	ticket := must(broker.Acquire(ctx, "held", longLease))
+	lead := func(context.Context, *ticketing.Ticket) error { return nil }
 	var nilContext context.Context
 	for i, test := range []struct {
 		err   error
@@ -56,6 +57,13 @@ func TestInvalidArguments(t *testing.T) {
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Wait(-1))), "wait"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(math.MaxInt64))), "lease"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Keep(-1))), "keep"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(0))), "limit"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(1<<32+2))), "limit"},
+		{broker.Campaign(ctx, "key", "\xff", lead), "UTF-8"},
+		{broker.Campaign(ctx, "key", "value", lead, ticketing.Wait(-1)), "wait"},
+		{broker.Campaign(ctx, "key", "value", lead, ticketing.Shared()), "accepts only"},
+		{broker.Campaign(ctx, "key", "value", lead, ticketing.Keep(time.Hour)), "accepts only"},
+		{errorOf(broker.Adopt(ctx, ticketing.Grant{Key: "key", Token: 1, Share: ticketing.Share{Slot: 1}}, time.Minute)), "slot"},
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{}, time.Minute)), "key"},
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{Key: "\xff", Token: 1}, time.Minute)), "UTF-8"},
 		{errorOf(broker.AdoptAll(ctx, nil, time.Minute)), "grant"},
@@ -70,6 +78,21 @@ func TestInvalidArguments(t *testing.T) {
 	}
 	expect(t, ticket.Release(), nil)
 	expect(t, must(broker.TryAcquire(ctx, "key")).Release(), nil)
+}
+
+func TestNilAndZeroValuesReturnErrors(t *testing.T) {
+	for _, broker := range []*ticketing.Broker{nil, {}} {
+		expect(t, errorOf(broker.Acquire(t.Context(), "key")), ticketing.ErrInvalidInput, "Connect")
+		expect(t, broker.Close(), ticketing.ErrInvalidInput, "Connect")
+		if connections := broker.Connections(); connections != nil {
+			t.Errorf("got the connections %v", connections)
+		}
+	}
+	for _, waiter := range []*ticketing.Waiter{nil, {}} {
+		<-waiter.Done()
+		expect(t, errorOf(waiter.Wait()), ticketing.ErrInvalidInput, "Enqueue")
+		expect(t, errorOf(waiter.Position(t.Context())), ticketing.ErrInvalidInput, "Enqueue")
+	}
 }
 
 func TestInvalidGrantJSON(t *testing.T) {

@@ -93,7 +93,7 @@ func rejectNUL(name, value string) error {
 	return nil
 }
 
-// AcquireOption configures an acquire. A duration that is out of range is [ErrInvalidInput], and is never clamped.
+// AcquireOption configures an acquire. A value that is out of range is [ErrInvalidInput], and is never clamped.
 type AcquireOption func(*acquisition)
 
 // Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s.
@@ -105,6 +105,20 @@ func Wait(d time.Duration) AcquireOption {
 // Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s.
 func Lease(d time.Duration) AcquireOption {
 	return func(a *acquisition) { a.options.Lease = d.Seconds() }
+}
+
+// Shared acquires a read lock, which excludes only exclusive holders. A reader queues behind a waiting writer.
+// It cannot be combined with [Limit].
+//
+// Shared, a Limit above 1 and a [Wait] above 255 s fail with [ErrUnsupported] until the servers have been upgraded.
+func Shared() AcquireOption {
+	return func(a *acquisition) { a.options.Shared = true }
+}
+
+// Limit acquires a permit of a semaphore with at most n holders (1 to 65,535). If holders disagree, the smallest limit
+// applies. The default, 1, is an exclusive lock.
+func Limit(n int) AcquireOption {
+	return func(a *acquisition) { a.options.Limit = n }
 }
 
 // MinRemaining releases a grant that arrives with less than d of its lease left, and fails with
@@ -126,8 +140,8 @@ func Keep(upTo time.Duration) AcquireOption {
 	return func(a *acquisition) { a.keep = upTo }
 }
 
-// ReportReleaseErrors makes [Broker.Do] and [Broker.DoAll] return a failed release instead of logging it.
-// Such an error does not undo the work.
+// ReportReleaseErrors makes [Broker.Do], [Broker.DoAll] and [Broker.Campaign] return a failed release instead of
+// logging it. Such an error does not undo the work.
 func ReportReleaseErrors() AcquireOption {
 	return func(a *acquisition) { a.reportRelease = true }
 }

@@ -26,6 +26,12 @@ func (t *Ticket) Key() string { return t.locks[0].Key }
 // Token returns the fencing token. It is greater than that of every earlier grant in the [Ticket.Domain].
 func (t *Ticket) Token() uint64 { return t.locks[0].Token }
 
+// Generation returns the number to fence with: the [Share.Generation] of a share, and otherwise the token.
+func (t *Ticket) Generation() uint64 { return t.locks[0].Generation() }
+
+// Slot returns the [Share.Slot] of a share, and otherwise 0.
+func (t *Ticket) Slot() int { return t.locks[0].Slot() }
+
 // Owner returns the owner ID of the acquire, as sent to the server.
 func (t *Ticket) Owner() uint64 { return t.locks[0].Owner }
 
@@ -86,7 +92,7 @@ func newHolding(a *acquisition, result native.Result, key string) *holding {
 	h := &holding{acquisition: a, handle: result.Ticket}
 	if key != "" {
 		result.First.Key = key
-		h.locks = []Grant{Grant(result.First)}
+		h.locks = []Grant{convertGrant(result.First)}
 	} else {
 		h.locks = convertGrants(h.handle.Grants(result.LockCount, false))
 		for i := range h.locks {
@@ -136,9 +142,12 @@ func (h *holding) Remaining() time.Duration {
 
 // Context returns a context that is cancelled when the work under the lock must stop.
 //
-// A loss is reported before the lease expires, by 2 s or a fifth of the lease, whichever is shorter.
-// [context.Cause] then returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release or detach,
-// the cause is [context.Canceled]. Only inside [Broker.Do] is the context derived from that of the acquire.
+// A loss is reported before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. A forced release
+// ([LossRevoked]) has no advance notice.
+//
+// After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
+// or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
+// the caller's.
 func (h *holding) Context() context.Context {
 	// Monitoring costs a request, which most tickets never need.
 	h.watch.Do(func() {

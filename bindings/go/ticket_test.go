@@ -215,3 +215,22 @@ func TestGrantSurvivesJSON(t *testing.T) {
 	}
 	expect(t, adopted.Release(), nil)
 }
+
+func TestOnlySharedGrantsHaveAShare(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	exclusive := must(broker.Acquire(t.Context(), "key", longLease))
+	first := must(broker.Acquire(t.Context(), "permits", ticketing.Limit(3), longLease))
+	second := must(broker.Acquire(t.Context(), "permits", ticketing.Limit(3), longLease))
+	for ticket, want := range map[*ticketing.Ticket]ticketing.Share{
+		exclusive: {},
+		first:     {Generation: first.Token(), Limit: 3},
+		second:    {Generation: first.Token(), Slot: 1, Limit: 3},
+	} {
+		var received ticketing.Grant
+		expect(t, json.Unmarshal(must(json.Marshal(must(ticket.Detach()))), &received), nil)
+		if received.Share != want || ticket.Grant().Share != want {
+			t.Errorf("got %+v and %+v, want %+v", received.Share, ticket.Grant().Share, want)
+		}
+	}
+}

@@ -50,20 +50,51 @@ func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOpti
 }
 
 // Done returns a channel that is closed when [Waiter.Wait] no longer blocks.
-func (w *Waiter) Done() <-chan struct{} { return w.done }
+func (w *Waiter) Done() <-chan struct{} {
+	if w.check() != nil {
+		closed := make(chan struct{})
+		close(closed)
+		return closed
+	}
+	return w.done
+}
 
 // Wait returns the outcome of the acquire, as [Broker.Acquire] does. Every call returns the same values.
 func (w *Waiter) Wait() (*Ticket, error) {
+	if err := w.check(); err != nil {
+		return nil, err
+	}
 	<-w.done
 	return w.claim()
 }
 
 // Position queries the server for up to 5 s. It fails with [ErrUnsupported] if the server does not report positions.
 func (w *Waiter) Position(ctx context.Context) (Position, error) {
-	result, err := w.broker.run(ctx, &native.Request{Op: native.OpPlace, Call: w.call})
+	return w.query(ctx, &native.Request{Op: native.OpPlace})
+}
+
+// SetLimit changes the [Limit] of a waiting shared acquire to n (2 to 65,535), and returns its unchanged
+// [Waiter.Position]. An increase takes effect once the holders with a lower limit have left.
+func (w *Waiter) SetLimit(ctx context.Context, n int) (Position, error) {
+	return w.query(ctx, &native.Request{Op: native.OpSetLimit, Options: native.Options{Limit: n}})
+}
+
+func (w *Waiter) query(ctx context.Context, request *native.Request) (Position, error) {
+	if err := w.check(); err != nil {
+		return Position{}, err
+	}
+	request.Call = w.call
+	result, err := w.broker.run(ctx, request)
 	if errors.Is(err, ErrNotHeld) {
 		// The call has completed, which freed its handle.
 		return Position{}, nil
 	}
 	return Position{Place: result.Place, Waiters: result.Waiters}, err
+}
+
+func (w *Waiter) check() error {
+	if w == nil || w.done == nil {
+		return invalid("the Waiter is nil or zero: create it with Enqueue")
+	}
+	return nil
 }

@@ -9,17 +9,11 @@ import (
 
 // request is the input of the core's fence, which has no state of its own.
 type request struct {
-	Dialect     Dialect     `json:"dialect"`
-	Table       string      `json:"table,omitempty"`
-	Placeholder string      `json:"placeholder,omitempty"`
-	Locks       []lock      `json:"locks,omitzero"`
-	Responses   [][]*string `json:"responses,omitempty"` // to all earlier statements
-}
-
-type lock struct {
-	Key    string `json:"key"`
-	Token  uint64 `json:"token,string"`
-	Domain string `json:"domain,omitempty"`
+	Dialect     Dialect           `json:"dialect"`
+	Table       string            `json:"table,omitempty"`
+	Placeholder string            `json:"placeholder,omitempty"`
+	Locks       []ticketing.Grant `json:"locks,omitzero"`
+	Responses   [][]*string       `json:"responses,omitempty"` // to all earlier statements
 }
 
 // step is a statement to execute, or a verdict.

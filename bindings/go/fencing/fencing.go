@@ -41,7 +41,8 @@ func (f Fence) Schema() (string, error) {
 
 // Guard checks each grant against the highest token seen for its key, and stores its token. Call it first in the
 // transaction, then write and commit. The fence rows stay locked until then, so the check and the write are atomic.
-// Pass [ticketing.Ticket.Grant] or [ticketing.Tickets.Grants].
+// Pass [ticketing.Ticket.Grant] or [ticketing.Tickets.Grants]. A [ticketing.Share] is checked by its generation, and a
+// semaphore permit also by its slot, so that concurrent holders pass.
 //
 // Guard rolls back the transaction on any error, so a write that ignores the error fails too. The error is an [*Error]
 // if the fence rejects the write, matches [ticketing.ErrInvalidInput] for an invalid argument, and otherwise comes from
@@ -59,7 +60,7 @@ func (f Fence) Guard(ctx context.Context, tx *sql.Tx, grants ...ticketing.Grant)
 }
 
 func (f Fence) check(ctx context.Context, tx *sql.Tx, grants []ticketing.Grant) error {
-	r := request{Dialect: f.Dialect, Table: f.Table, Placeholder: "?", Locks: []lock{}}
+	r := request{Dialect: f.Dialect, Table: f.Table, Placeholder: "?", Locks: append([]ticketing.Grant{}, grants...)}
 	if f.Dialect == PostgreSQL {
 		r.Placeholder = "$1"
 	}
@@ -68,7 +69,6 @@ func (f Fence) check(ctx context.Context, tx *sql.Tx, grants []ticketing.Grant) 
 		if !utf8.ValidString(grant.Key) {
 			return invalid("invalid key %q: expected UTF-8", grant.Key)
 		}
-		r.Locks = append(r.Locks, lock{grant.Key, grant.Token, grant.Domain})
 	}
 	var driverErr error
 	for {

@@ -34,6 +34,39 @@ func schedule(broker *ticketing.Broker, report func(context.Context) error) (goc
 	return scheduler, err
 }
 
+func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string, report func(context.Context) error) error {
+	elector := ticketinggocron.NewElector(broker, "billing", host)
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+	if err != nil {
+		return err
+	}
+	defer scheduler.Shutdown()
+	_, err = scheduler.NewJob(gocron.DurationJob(time.Second), gocron.NewTask(func() error {
+		ticket, err := elector.Ticket()
+		if err != nil {
+			return err
+		}
+		return report(ticket.Context()) // cancelled when the leadership ends
+	}))
+	if err != nil {
+		return err
+	}
+	scheduler.Start()
+	return elector.Run(ctx)
+}
+
+func TestDocumentedElector(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	expect(t, scheduleOnLeader(ctx, ticketingtest.Start(t).Connect(t), "host", func(leadership context.Context) error {
+		if leadership.Err() == nil {
+			cancel()
+		}
+		return nil
+	}), context.Canceled)
+}
+
 func TestDocumentedExample(t *testing.T) {
 	ran := make(chan error, 2)
 	scheduler, err := schedule(ticketingtest.Start(t).Connect(t), func(ctx context.Context) error {

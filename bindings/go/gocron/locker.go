@@ -1,4 +1,5 @@
-// Package ticketinggocron makes a gocron job run on only one of the hosts that schedule it.
+// Package ticketinggocron makes a gocron job run on only one of the hosts that schedule it. A [Locker] chooses
+// the host for each run, and an [Elector] runs all jobs on an elected leader.
 package ticketinggocron
 
 import (

@@ -112,6 +112,24 @@ func TestMultiLockFencesEveryKey(t *testing.T) {
 	})
 }
 
+func TestSharesAreFencedByGenerationAndSlot(t *testing.T) {
+	permit := func(token uint64, slot int) ticketing.Grant {
+		g := grant("seat", token)
+		g.Share = ticketing.Share{Generation: 5, Slot: slot, Limit: 2}
+		return g
+	}
+	forEachDriver(t, func(t *testing.T, db *database) {
+		db.mustSell("second permit", permit(6, 1))
+		db.mustSell("first permit", permit(5, 0))
+		rejection(t, db.sell("earlier writer", grant("seat", 4)), fencing.ErrStaleToken)
+		db.mustSell("successor in slot 0", permit(7, 0))
+		rejection(t, db.sell("expired permit", permit(5, 0)), fencing.ErrStaleToken)
+		db.mustSell("later writer", grant("seat", 8))
+		rejection(t, db.sell("earlier generation", permit(6, 1)), fencing.ErrStaleToken)
+		db.expectBuyer("later writer")
+	})
+}
+
 func TestUnusableTableIsRejectedWithSchema(t *testing.T) {
 	forEachDriver(t, func(t *testing.T, db *database) {
 		db.fence.Table = "other_fence"

@@ -64,6 +64,29 @@ func detach(locks held) outcome {
 	return outcome{"kind": "done", "json": string(text)}
 }
 
+func position(p ticketing.Position, err error) outcome {
+	if err != nil {
+		return failure(err)
+	}
+	return outcome{"kind": "place", "place": p.Place, "waiters": p.Waiters}
+}
+
+func leader(l *ticketing.Leader, err error) outcome {
+	o := result("leader", err)
+	if l != nil {
+		o["token"], o["value"] = fmt.Sprint(l.Token), l.Value
+	}
+	return o
+}
+
+func status(s ticketing.KeyStatus, err error) outcome {
+	o := leader(s.Leader, err)
+	if err == nil {
+		o["kind"], o["holders"], o["waiters"] = "status", s.Holders, s.Waiters
+	}
+	return o
+}
+
 func connections(broker *ticketing.Broker) outcome {
 	list := []outcome{}
 	for _, c := range broker.Connections() {

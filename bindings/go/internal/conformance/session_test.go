@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"strconv"
 	"strings"
@@ -20,9 +21,10 @@ import (
 type call struct {
 	ID, Of                         int
 	Call, Broker, Name, Key, Grant string
-	Token, Secret                  string
+	Token, Secret, Value           string
 	Addresses, Keys                []string
-	Block                          bool
+	Block, Shared                  bool
+	Limit                          *int
 	Wait, Lease, Timeout           duration
 	MinRemaining                   duration `json:"min_remaining"`
 	HoldAtLeast                    duration `json:"hold_at_least"`
@@ -42,13 +44,13 @@ type call struct {
 
 type duration struct {
 	time.Duration
-	inexpressible bool
+	isSet, inexpressible bool
 }
 
 func (d *duration) UnmarshalText(text []byte) error {
 	seconds, err := strconv.ParseFloat(string(text), 64)
 	nanoseconds := math.Round(seconds * 1e9)
-	*d = duration{time.Duration(nanoseconds), !(math.Abs(nanoseconds) < math.MaxInt64)}
+	*d = duration{time.Duration(nanoseconds), true, !(math.Abs(nanoseconds) < math.MaxInt64)}
 	return err
 }
 
@@ -69,6 +71,26 @@ type state struct {
 	held   held
 	err    *ticketing.Error
 	exit   func() error
+	watch  *watch
+}
+
+// watch advances a Watch by one result for each `next` call. Its context is that of the current call.
+type watch struct {
+	context.Context
+	pull func() (*ticketing.Leader, error, bool)
+}
+
+func newWatch(broker *ticketing.Broker, name string) *watch {
+	w := new(watch)
+	// The sequence is never stopped, because a `next` may still be running when the session ends.
+	w.pull, _ = iter.Pull2(broker.Watch(w, name))
+	return w
+}
+
+func (w *watch) next(ctx context.Context) (*ticketing.Leader, error) {
+	w.Context = ctx
+	leader, err, _ := w.pull()
+	return leader, err
 }
 
 // session holds the objects of one case. Only the goroutine that reads the calls uses its maps.
@@ -130,6 +152,7 @@ func (s *session) start(c call, reply func(outcome)) {
 	if earlier := s.states[c.Of]; earlier != nil {
 		earlier.Lock()
 		of.cancel, of.waiter, of.held, of.err, of.exit = earlier.cancel, earlier.waiter, earlier.held, earlier.err, earlier.exit
+		of.watch = earlier.watch
 		earlier.Unlock()
 	}
 	go func() {
@@ -188,6 +211,17 @@ func (t task) run(of *state) outcome {
 		return result("ready", t.broker.WaitReady(t.ctx, t.Timeout.Duration))
 	case "acquire", "try_acquire", "acquire_all":
 		return t.store(t.acquire())
+	case "campaign":
+		return t.store(t.campaign())
+	case "status":
+		return status(t.broker.Status(t.ctx, t.Key))
+	case "leader":
+		return leader(t.broker.Leader(t.ctx, t.Key))
+	case "watch":
+		t.state.watch = newWatch(t.broker, t.Key)
+		return outcome{"kind": "done"}
+	case "next":
+		return leader(of.watch.next(t.ctx))
 	case "adopt":
 		return t.store(t.adopt())
 	case "verify":
@@ -196,11 +230,9 @@ func (t task) run(of *state) outcome {
 		of.cancel()
 		return outcome{"kind": "done"}
 	case "place":
-		position, err := of.waiter.Position(t.ctx)
-		if err != nil {
-			return failure(err)
-		}
-		return outcome{"kind": "place", "place": position.Place, "waiters": position.Waiters}
+		return position(of.waiter.Position(t.ctx))
+	case "set_limit":
+		return position(of.waiter.SetLimit(t.ctx, *t.Limit))
 	case "release":
 		return result("released", of.held.Release())
 	case "release_token":
@@ -247,6 +279,12 @@ func (t task) acquire() (held, error) {
 		ticketing.HoldAtLeast(t.HoldAtLeast.Duration),
 		ticketing.ReportReleaseErrors(),
 	}
+	if t.Limit != nil {
+		options = append(options, ticketing.Limit(*t.Limit))
+	}
+	if t.Shared {
+		options = append(options, ticketing.Shared())
+	}
 	switch {
 	case t.Block:
 		return t.enter(options)
@@ -265,6 +303,17 @@ func (t task) acquire() (held, error) {
 	return waiter.Wait()
 }
 
+func (t task) campaign() (held, error) {
+	options := []ticketing.AcquireOption{ticketing.ReportReleaseErrors()}
+	if t.Wait.isSet {
+		options = append(options, ticketing.Wait(t.Wait.Duration))
+	}
+	if t.Lease.isSet {
+		options = append(options, ticketing.Lease(t.Lease.Duration))
+	}
+	return t.enter(options)
+}
+
 // enter starts a block that runs until its exit or the end of the session.
 func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 	entered, ended := make(chan held), make(chan error, 1)
@@ -276,10 +325,14 @@ func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 	}
 	t.state.exit = func() error { stop(); return <-ended }
 	go func() {
-		if t.Call == "acquire_all" {
+		workWithOne := func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }
+		switch t.Call {
+		case "acquire_all":
 			ended <- t.broker.DoAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
-		} else {
-			ended <- t.broker.Do(t.ctx, t.Key, func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }, options...)
+		case "campaign":
+			ended <- t.broker.Campaign(t.ctx, t.Key, t.Value, workWithOne, options...)
+		default:
+			ended <- t.broker.Do(t.ctx, t.Key, workWithOne, options...)
 		}
 	}()
 	select {
@@ -319,6 +372,7 @@ func (t task) store(locks held, err error) outcome {
 	case *ticketing.Ticket:
 		o["kind"], o["domain"] = "ticket", nullable(locks.Domain())
 		o["token"], o["owner"] = fmt.Sprint(locks.Token()), fmt.Sprint(locks.Owner())
+		o["generation"], o["slot"] = fmt.Sprint(locks.Generation()), locks.Slot()
 	case *ticketing.Tickets:
 		var tokens [][2]string
 		for _, grant := range locks.Grants() {

@@ -33,17 +33,16 @@ func Open(config *Config) (Broker, *Failure) {
 		pointer, length := pinString(&pinner, s)
 		return (*C.uint8_t)(unsafe.Pointer(pointer)), length
 	}
-	flag := map[bool]C.int{true: 1}
 	addresses := text(config.Addresses)
 	options := C.ticketing_broker_options{
 		size:                               C.sizeof_ticketing_broker_options,
 		abi_version:                        C.TICKETING_ABI_VERSION,
 		addresses:                          pin(&pinner, &addresses),
 		address_count:                      1,
-		tls:                                flag[config.TLS],
-		dangerously_accept_any_certificate: flag[config.SkipVerify],
+		tls:                                flag(config.TLS),
+		dangerously_accept_any_certificate: flag(config.SkipVerify),
 		max_pending:                        C.size_t(config.MaxPending),
-		only_configured:                    flag[config.OnlyConfigured],
+		only_configured:                    flag(config.OnlyConfigured),
 	}
 	options.secret, options.secret_len = bytes(config.Secret)
 	if config.CAFile != "" {

@@ -7,10 +7,21 @@ package native
 #cgo LDFLAGS: -L${SRCDIR} -l:libticketing.a -lutil -lrt -lpthread -lm -ldl
 #cgo CFLAGS: -include require_library.h
 
+// These let a request and its event stay on the stack.
+#cgo noescape ticketing_execute
+#cgo nocallback ticketing_execute
+#cgo noescape ticketing_submit
+#cgo nocallback ticketing_submit
+
 #include <ticketing.h>
 
 static ticketing_acquire_options default_options(void) {
 	ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
+	return options;
+}
+
+static ticketing_campaign_options default_campaign_options(void) {
+	ticketing_campaign_options options = TICKETING_CAMPAIGN_OPTIONS_INIT;
 	return options;
 }
 */
@@ -19,6 +30,7 @@ import "C"
 import (
 	"encoding/hex"
 	"errors"
+	"math"
 	"runtime"
 	"time"
 	"unsafe"
@@ -50,13 +62,25 @@ const (
 	OpWaitReady    Op = C.TICKETING_OP_WAIT_READY
 	OpCheck        Op = C.TICKETING_OP_CHECK
 	OpEnter        Op = C.TICKETING_OP_ENTER
+	OpSetLimit     Op = C.TICKETING_OP_SET_LIMIT
+	OpCampaign     Op = C.TICKETING_OP_CAMPAIGN
+	OpStatus       Op = C.TICKETING_OP_STATUS
+	OpWatch        Op = C.TICKETING_OP_WATCH
 )
 
-// Options are the durations of an acquire, in seconds.
-type Options struct{ Wait, Lease, MinRemaining, HoldAtLeast float64 }
+// Options are those of an acquire, with durations in seconds. A campaign reads only Wait, which may be infinite, and
+// Lease. OpSetLimit reads only Limit.
+type Options struct {
+	Wait, Lease, MinRemaining, HoldAtLeast float64
+	Limit                                  int
+	Shared                                 bool
+}
 
-// DefaultOptions holds the library's defaults.
-var DefaultOptions = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease)}
+// The library's defaults.
+var (
+	DefaultOptions         = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease), Limit: 1}
+	DefaultCampaignOptions = Options{Wait: math.Inf(1), Lease: float64(C.default_campaign_options().lease), Limit: 1}
+)
 
 // Request mirrors ticketing_request.
 type Request struct {
@@ -68,6 +92,7 @@ type Request struct {
 	Key      string
 	Keys     []string
 	Options  Options
+	Value    string
 	JSON     string
 	Token    uint64
 	Duration time.Duration
@@ -77,9 +102,11 @@ type Request struct {
 type Result struct {
 	Failure        *Failure
 	Ticket         Ticket
-	First          Grant // without Key and Remaining
+	First          Grant // without Key and Remaining; for a status, only the leader's Token
 	LockCount      int
 	Place, Waiters int
+	Holders        int
+	Value          string // of the leader
 }
 
 // Grant mirrors ticketing_grant.
@@ -88,6 +115,13 @@ type Grant struct {
 	Token, Owner uint64
 	Domain       string
 	Remaining    time.Duration
+	Share        Share
+}
+
+// Share is zero for an exclusive lock.
+type Share struct {
+	Generation  uint64
+	Slot, Limit int
 }
 
 // Failure mirrors ticketing_error.
@@ -113,7 +147,8 @@ func (r *Request) Execute() Result {
 	defer leave(enter())
 	var pinner runtime.Pinner
 	defer pinner.Unpin()
-	event := execute(r.encode(&pinner))
+	request := r.encode(&pinner)
+	event := execute(&request)
 	return decode(&event)
 }
 
@@ -124,8 +159,8 @@ func execute(request *C.ticketing_request) C.ticketing_event {
 }
 
 // encode returns a request that is valid until pinner is unpinned.
-func (r *Request) encode(pinner *runtime.Pinner) *C.ticketing_request {
-	request := &C.ticketing_request{
+func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
+	request := C.ticketing_request{
 		size:      C.sizeof_ticketing_request,
 		operation: C.int(r.Op),
 		broker:    r.Broker.c(),
@@ -134,10 +169,19 @@ func (r *Request) encode(pinner *runtime.Pinner) *C.ticketing_request {
 		details:   C.ticketing_details{id: C.uint64_t(r.Details)},
 		token:     C.uint64_t(r.Token),
 		seconds:   C.double(r.Duration.Seconds()),
+		limit:     C.int64_t(r.Options.Limit),
 	}
 	switch r.Op {
-	case OpAcquire, OpReleaseToken:
+	case OpAcquire, OpReleaseToken, OpStatus, OpWatch:
 		request.key, request.key_len = pinString(pinner, r.Key)
+	case OpCampaign:
+		request.key, request.key_len = pinString(pinner, r.Key)
+		request.value, request.value_len = pinString(pinner, r.Value)
+		options := &C.ticketing_campaign_options{size: C.sizeof_ticketing_campaign_options, lease: C.double(r.Options.Lease)}
+		if !math.IsInf(r.Options.Wait, 1) {
+			options.wait, options.has_wait = C.double(r.Options.Wait), 1
+		}
+		request.campaign_options = pin(pinner, options)
 	case OpAdopt:
 		request.json, request.json_len = pinString(pinner, r.JSON)
 	case OpAcquireAll:
@@ -156,9 +200,19 @@ func (r *Request) encode(pinner *runtime.Pinner) *C.ticketing_request {
 			lease:         C.double(r.Options.Lease),
 			min_remaining: C.double(r.Options.MinRemaining),
 			hold_at_least: C.double(r.Options.HoldAtLeast),
+			limit:         request.limit,
+			has_limit:     1,
+			shared:        flag(r.Options.Shared),
 		})
 	}
 	return request
+}
+
+func flag(set bool) C.int {
+	if set {
+		return 1
+	}
+	return 0
 }
 
 func pin[T any](pinner *runtime.Pinner, pointer *T) *T {
@@ -178,13 +232,25 @@ func decode(event *C.ticketing_event) Result {
 	if event.details.id != 0 {
 		return Result{Failure: takeFailure(event.details)}
 	}
+	first := decodeGrant(event.token, event.owner, event.has_domain, &event.domain)
+	first.Share = decodeShare(event.generation, event.slot, event.share_limit)
 	return Result{
 		Ticket:    Ticket(event.ticket.id),
-		First:     decodeGrant(event.token, event.owner, event.has_domain, &event.domain),
+		First:     first,
 		LockCount: int(event.lock_count),
 		Place:     int(event.place),
 		Waiters:   int(event.waiters),
+		Holders:   int(event.holders),
+		// C.GoStringN would move the event to the heap.
+		Value: string(unsafe.Slice((*byte)(unsafe.Pointer(&event.value[0])), event.value_len)),
 	}
+}
+
+func decodeShare(generation C.uint64_t, slot, limit C.uint16_t) Share {
+	if limit == 0 {
+		return Share{}
+	}
+	return Share{uint64(generation), int(slot), int(limit)}
 }
 
 func decodeGrant(token, owner C.uint64_t, hasDomain C.int, domain *[16]C.uint8_t) Grant {
@@ -281,6 +347,7 @@ func ParseGrant(json []byte) (Grant, error) {
 func copyGrant(from *C.ticketing_grant) Grant {
 	const maxSeconds = 1e9 // fits in a time.Duration
 	grant := decodeGrant(from.token, from.owner, from.has_domain, &from.domain)
+	grant.Share = decodeShare(from.generation, from.slot, from.share_limit)
 	grant.Key = C.GoStringN(&from.key[0], C.int(from.key_len))
 	grant.Remaining = time.Duration(min(float64(from.remaining), maxSeconds) * float64(time.Second))
 	return grant

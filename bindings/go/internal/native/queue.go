@@ -85,7 +85,7 @@ func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
 		call    C.ticketing_call
 		details C.ticketing_details
 	}
-	if C.ticketing_submit(q.handle, request, &out.call, &out.details) != C.TICKETING_OK {
+	if C.ticketing_submit(q.handle, &request, &out.call, &out.details) != C.TICKETING_OK {
 		q.unregister(tag)
 		return 0, takeFailure(out.details)
 	}

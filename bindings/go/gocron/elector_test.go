@@ -1,0 +1,150 @@
+package ticketinggocron_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	ticketinggocron "github.com/ticketing-lock/ticketing/bindings/go/gocron"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+const election = "scheduler"
+
+// A candidate is a scheduler with its own client and one frequent job. It is also that scheduler's monitor.
+type candidate struct {
+	name        string
+	broker      *ticketing.Broker
+	elector     *ticketinggocron.Elector
+	resign      func()
+	stopped     chan error // receives the result of Run
+	runs, skips atomic.Int64
+}
+
+func (c *candidate) IncrementJob(_ uuid.UUID, _ string, _ []string, status gocron.JobStatus) {
+	if status == gocron.Skip {
+		c.skips.Add(1)
+	}
+}
+
+func (*candidate) RecordJobTiming(time.Time, time.Time, uuid.UUID, string, []string) {}
+
+// startCandidates returns candidates in queue order. The first is the leader.
+func startCandidates(t *testing.T, server *ticketingtest.Server, lease time.Duration, names ...string) []*candidate {
+	var candidates []*candidate
+	for i, name := range names {
+		c := &candidate{name: name, broker: server.Connect(t), stopped: make(chan error, 1)}
+		c.elector = ticketinggocron.NewElector(c.broker, election, name, ticketing.Lease(lease))
+		scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(c.elector), gocron.WithMonitor(c))
+		must(t, err)
+		_, err = scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), gocron.NewTask(func() { c.runs.Add(1) }))
+		must(t, err)
+		scheduler.Start()
+		t.Cleanup(func() { _ = scheduler.Shutdown() })
+		ctx, cancel := context.WithCancel(t.Context())
+		c.resign = cancel
+		go func() { c.stopped <- c.elector.Run(ctx) }()
+		waitForQueue(t, c.broker, i)
+		candidates = append(candidates, c)
+	}
+	return candidates
+}
+
+func waitForQueue(t *testing.T, broker *ticketing.Broker, length int) {
+	t.Helper()
+	eventually(t, "the candidates are queued behind a leader", func() bool {
+		status, err := broker.Status(t.Context(), election)
+		return err == nil && status.Leader != nil && status.Waiters == length
+	})
+}
+
+func eventually(t *testing.T, description string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", description)
+		}
+	}
+}
+
+func waitForFiveMore(t *testing.T, description string, counter *atomic.Int64) {
+	t.Helper()
+	start := counter.Load()
+	eventually(t, description, func() bool { return counter.Load() >= start+5 })
+}
+
+// expectLeader checks that the job runs on the leader, and is skipped on the followers.
+func expectLeader(t *testing.T, leader *candidate, followers ...*candidate) {
+	t.Helper()
+	waitForFiveMore(t, leader.name+" runs the job", &leader.runs)
+	for _, follower := range followers {
+		waitForFiveMore(t, follower.name+" skips the job", &follower.skips)
+		expect(t, follower.elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+	}
+	observed, err := leader.broker.Leader(t.Context(), election)
+	if err != nil || observed == nil || observed.Value != leader.name {
+		t.Fatalf("got leader %v and error %v, want %s", observed, err, leader.name)
+	}
+}
+
+func expectNoRuns(t *testing.T, candidates ...*candidate) {
+	t.Helper()
+	for _, c := range candidates {
+		if runs := c.runs.Load(); runs != 0 {
+			t.Fatalf("%s ran the job %d times without being the leader", c.name, runs)
+		}
+	}
+}
+
+func TestOnlyTheLeaderRunsJobsAndSuccessorsTakeOverInOrder(t *testing.T) {
+	t.Parallel()
+	// The lease outlasts the test, so only a resignation can elect a successor.
+	candidates := startCandidates(t, ticketingtest.Start(t), 250*time.Second, "first", "second", "third")
+	first, second, third := candidates[0], candidates[1], candidates[2]
+	expectLeader(t, first, second, third)
+	expectNoRuns(t, second, third)
+
+	first.resign()
+	expect(t, receive(t, first.stopped), context.Canceled)
+	expectLeader(t, second, first, third)
+	expectNoRuns(t, third)
+
+	must(t, second.broker.Close())
+	expect(t, receive(t, second.stopped), ticketing.ErrClosed)
+	expectLeader(t, third, first, second)
+}
+
+func TestDeposedLeaderStopsRunningJobsAndCampaignsAgain(t *testing.T) {
+	t.Parallel()
+	candidates := startCandidates(t, ticketingtest.Start(t), 10*time.Second, "first", "second")
+	first, second := candidates[0], candidates[1]
+	expectLeader(t, first, second)
+	ticket, err := first.elector.Ticket()
+	must(t, err)
+
+	must(t, second.broker.Release(election, ticket.Token()))
+	receive(t, ticket.Context().Done())
+	expect(t, context.Cause(ticket.Context()), ticketing.ErrLost)
+	expect(t, first.elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+	expectLeader(t, second, first)
+
+	waitForQueue(t, second.broker, 1)
+	second.resign()
+	expectLeader(t, first, second)
+}
+
+func TestRunReturnsPermanentErrors(t *testing.T) {
+	broker := ticketingtest.Start(t).Connect(t)
+	for _, elector := range []*ticketinggocron.Elector{
+		ticketinggocron.NewElector(nil, election, "host"),
+		ticketinggocron.NewElector(broker, election, ""),
+	} {
+		expect(t, elector.Run(t.Context()), ticketing.ErrInvalidInput)
+		expect(t, elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+	}
+}
