@@ -9,8 +9,8 @@ from buyers import Buyer
 from sale import Sale
 from shop import SEATS
 
-#: How many simulated buyers, and how many visitors, the page lists.
-SAMPLES = 4
+#: How many of the latest visitors the page lists.
+LISTED_VISITORS = 4
 
 
 def overview(sale: Sale) -> dict[str, object]:
@@ -20,7 +20,6 @@ def overview(sale: Sale) -> dict[str, object]:
         return round(time - sale.started, 2)
 
     owners, buyers, size = sale.owners(), sale.buyers(), len(sale.crowd)
-    samples = [sale.crowd[size * number // SAMPLES - 1] for number in range(1, SAMPLES + 1)]
     return {
         "phase": sale.phase,
         "opensIn": max(0, round(sale.opens - monotonic())),
@@ -34,7 +33,7 @@ def overview(sale: Sale) -> dict[str, object]:
             if buyer.slot is not None
         ],
         "seats": "".join("1" if seat in owners else "0" for seat in range(SEATS)),
-        "samples": [(buyer.name, _status(buyer)) for buyer in (*samples, *sale.visitors[-SAMPLES:])],
+        "samples": [(buyer.name, _status(buyer)) for buyer in (*sale.samples, *sale.visitors[-LISTED_VISITORS:])],
         "roles": sale.roles,
         "crash": sale.killed and {"node": sale.killed, "time": elapsed(sale.crash)},
         "events": [(elapsed(time), event) for time, event in sale.events],

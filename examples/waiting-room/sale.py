@@ -36,6 +36,10 @@ class Sale:
         self.crowd = [SimulatedBuyer(number, f"Buyer {number:,}", self.server_for(number)) for number in range(1, buyers + 1)]
         for buyer in random.sample(self.crowd, min(buyers, CROWD_SEATS)):
             buyer.wants_seat = True
+        #: The simulated buyers that the page lists. Their positions are as fresh as a visitor's.
+        self.samples = [self.crowd[buyers * fifth // 5 - 1] for fifth in range(1, 5)]
+        for buyer in self.samples:
+            buyer.poll_secs = Buyer.poll_secs
         #: The buyers who joined in a browser.
         self.visitors: list[Buyer] = []
         #: "arriving", "countdown", "selling", "closing" or "over".
@@ -75,7 +79,7 @@ class Sale:
         await first_of(self._sell(), self._monitor())
         visits = [visit for buyer in self.buyers() for visit in buyer.visits]
         updates = [visit.updates for visit in visits if visit.updates]
-        self._log(f"The sale is over. {len(updates):,} waiters saw {sum(updates):,} position updates.")
+        self._log(f"The sale has closed. {len(updates):,} waiters saw {sum(updates):,} position updates.")
         self.history.append((monotonic(), self.waiting()))
         self.checks = audit(visits, self.owners(), self.limit, self.crash)
         self.phase = "over"

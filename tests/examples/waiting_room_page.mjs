@@ -93,7 +93,7 @@ async function takePart(browser) {
   await shows(phone, '#headline', 'Seat T20');
   await shows(phone, '#detail', MARKUP);
 
-  await shows(desktop, '#phase', 'The sale is over');
+  await shows(desktop, '#phase', 'The sale has closed');
   assert.equal(await desktop.locator('#checks .passed').count(), 4);
   assert.equal(await desktop.locator('#seats .sold').count(), 701);
   await checkLayout(desktop, 'desktop-audit');

@@ -7,7 +7,7 @@ const PHASES = {
   countdown: (sale) => `Doors open in ${sale.opensIn} s`,
   selling: () => 'On sale now',
   closing: () => 'Last buyers',
-  over: () => 'The sale is over',
+  over: () => 'The sale has closed',
 };
 
 function drawQueue({ waiting, done, crowd, history, crash, samples }) {
