@@ -68,7 +68,7 @@ impl<K: Copy + Ord, V> SmallMap<K, V> {
                 entries.insert(entries.partition_point(|it| it.0 < key), (key, value));
             }
             Self::Few(entries) => {
-                *self = Self::Many(Box::new(entries.drain(..).chain([(key, value)]).collect()))
+                *self = Self::Many(Box::new(entries.drain(..).chain([(key, value)]).collect()));
             }
             Self::Many(tree) => drop(tree.insert(key, value)),
         }
