@@ -27,7 +27,7 @@ impl TicketBroker {
         Ok(Self(Client::open(settings.into())?))
     }
 
-    /// Starts acquiring the lock for a key. Acquires of the same key are queued in call order.
+    /// Starts acquiring the exclusive lock for a key. Acquires of the same key are queued in call order.
     ///
     /// Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
     /// single immediate attempt) to 86400, default 30. `lease` is the time after which the server releases
@@ -39,15 +39,9 @@ impl TicketBroker {
     /// released earlier. If the process exits first, the lock is held until its lease expires, so set
     /// `lease` close to it.
     ///
-    /// The lock is exclusive by default. `limit` (1 to 65535) makes it a semaphore with at most that many
-    /// holders, and `shared` a read lock, which excludes only exclusive holders. Set at most one of the two.
-    ///
-    /// The lock is not reentrant: its holder queues like any other caller. An invalid duration or limit fails
+    /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
     /// immediately; all other errors are reported by the returned acquire.
-    #[uniffi::method(default(
-        wait = None, lease = None, min_remaining = None, hold_at_least = None, limit = None, shared = false
-    ))]
-    #[allow(clippy::too_many_arguments, reason = "callers pass them by name")]
+    #[uniffi::method(default(wait = None, lease = None, min_remaining = None, hold_at_least = None))]
     pub fn acquire(
         &self,
         key: String,
@@ -55,11 +49,9 @@ impl TicketBroker {
         lease: Option<f64>,
         min_remaining: Option<f64>,
         hold_at_least: Option<f64>,
-        limit: Option<i32>,
-        shared: bool,
     ) -> Result<Acquire, TicketError> {
-        let limit = limit.map(i64::from);
-        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, limit, shared };
+        let options =
+            AcquireOptions { wait, lease, min_remaining, hold_at_least, limit: None, shared: false };
         Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
     }
 
@@ -89,16 +81,47 @@ impl TicketBroker {
 
     /// Makes a single immediate attempt without queuing. The acquire fails with `Timeout` if the lock is
     /// held. The options are the same as for `acquire`.
-    #[uniffi::method(default(lease = None, hold_at_least = None, limit = None, shared = false))]
+    #[uniffi::method(default(lease = None, hold_at_least = None))]
     pub fn try_acquire(
         &self,
         key: String,
         lease: Option<f64>,
         hold_at_least: Option<f64>,
-        limit: Option<i32>,
-        shared: bool,
     ) -> Result<Acquire, TicketError> {
-        self.acquire(key, Some(0.0), lease, None, hold_at_least, limit, shared)
+        self.acquire(key, Some(0.0), lease, None, hold_at_least)
+    }
+
+    /// Starts acquiring a lock that other holders can have at the same time. Without `limit`, it is a read
+    /// lock, which excludes only exclusive holders. With `limit` (1 to 65535), it is a permit of a semaphore
+    /// with at most that many holders. Otherwise like `acquire`, and in the same queue.
+    ///
+    /// The acquire fails with `Unsupported` if the servers do not support shared locks.
+    // Not arguments of `acquire`: a Swift protocol has no defaults, so its callers would stop compiling.
+    #[uniffi::method(default(limit = None, wait = None, lease = None, min_remaining = None, hold_at_least = None))]
+    pub fn acquire_shared(
+        &self,
+        key: String,
+        limit: Option<i32>,
+        wait: Option<f64>,
+        lease: Option<f64>,
+        min_remaining: Option<f64>,
+        hold_at_least: Option<f64>,
+    ) -> Result<Acquire, TicketError> {
+        let (shared, limit) = (limit.is_none(), limit.map(i64::from));
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, limit, shared };
+        Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
+    }
+
+    /// Like `try_acquire`, for `acquire_shared`.
+    #[uniffi::method(default(limit = None, lease = None, hold_at_least = None))]
+    pub fn try_acquire_shared(
+        &self,
+        key: String,
+        limit: Option<i32>,
+        lease: Option<f64>,
+        hold_at_least: Option<f64>,
+    ) -> Result<Acquire, TicketError> {
+        self.acquire_shared(key, limit, Some(0.0), lease, None, hold_at_least)
     }
 
     /// Starts taking over a detached lock, from any process or language. The server confirms the grant by

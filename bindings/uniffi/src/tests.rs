@@ -37,7 +37,7 @@ fn connect() -> (Server, TicketBroker) {
 }
 
 fn acquire(broker: &TicketBroker) -> Acquire {
-    broker.acquire("k".to_owned(), Some(60.0), Some(60.0), None, None, None, false).unwrap()
+    broker.acquire("k".to_owned(), Some(60.0), Some(60.0), None, None).unwrap()
 }
 
 fn joined(broker: &TicketBroker) -> Acquire {
@@ -68,9 +68,7 @@ fn ticket_can_be_taken_once_after_join() {
 fn ticket_taken_too_late_is_released() {
     let (_server, broker) = connect();
     for (lease, min_remaining) in [(1.0, None), (60.0, Some(59.0))] {
-        let late = broker
-            .acquire("k".to_owned(), Some(60.0), Some(lease), min_remaining, None, None, false)
-            .unwrap();
+        let late = broker.acquire("k".to_owned(), Some(60.0), Some(lease), min_remaining, None).unwrap();
         block_on(late.join()).unwrap();
         std::thread::sleep(std::time::Duration::from_secs(1));
         for _ in 0..2 {
@@ -215,13 +213,13 @@ fn grants_are_adopted_from_json() {
 #[test]
 fn minimum_hold_outlasts_the_release() {
     let (_server, broker) = connect();
-    let first = broker.try_acquire("k".to_owned(), None, Some(200.0), None, false).unwrap();
+    let first = broker.try_acquire("k".to_owned(), None, Some(200.0)).unwrap();
     block_on(first.join()).unwrap();
     // A rejected verify does not consume the result.
     assert!(matches!(block_on(first.verify(1.0)), Err(TicketError::InvalidInput { .. })));
     block_on(first.ticket().unwrap().release()).unwrap();
 
-    let second = broker.try_acquire("k".to_owned(), None, None, None, false).unwrap();
+    let second = broker.try_acquire("k".to_owned(), None, None).unwrap();
     block_on(second.join()).unwrap();
     let error = second.ticket().unwrap_err();
     assert!(matches!(error, TicketError::Timeout { .. }) && error.is_transient());
@@ -236,8 +234,8 @@ fn granted(acquire: Result<Acquire, TicketError>) -> Ticket {
 #[test]
 fn share_survives_detach_json_and_adoption() {
     let (_server, broker) = connect();
-    let reader = granted(broker.try_acquire("k".to_owned(), None, None, None, true));
-    let permit = granted(broker.try_acquire("k".to_owned(), None, None, Some(2), false));
+    let reader = granted(broker.try_acquire_shared("k".to_owned(), None, None, None));
+    let permit = granted(broker.try_acquire_shared("k".to_owned(), Some(2), None, None));
     let json = permit.detach().unwrap().to_json().unwrap();
     let grant = grant_from_json(json).unwrap();
     assert_eq!((grant.generation(), grant.slot(), grant.share.unwrap().limit), (reader.token(), 1, 2));
@@ -248,8 +246,8 @@ fn share_survives_detach_json_and_adoption() {
 #[test]
 fn set_limit_admits_a_waiter() {
     let (_server, broker) = connect();
-    let _readers = [(); 2].map(|()| granted(broker.try_acquire("k".to_owned(), None, None, None, true)));
-    let waiting = broker.acquire("k".to_owned(), Some(60.0), None, None, None, Some(2), false).unwrap();
+    let _readers = [(); 2].map(|()| granted(broker.try_acquire_shared("k".to_owned(), None, None, None)));
+    let waiting = broker.acquire_shared("k".to_owned(), Some(2), Some(60.0), None, None, None).unwrap();
     while block_on(waiting.place()).unwrap().place != 1 {}
     block_on(waiting.set_limit(3)).unwrap();
     assert_eq!(granted(Ok(waiting)).slot(), 2);
