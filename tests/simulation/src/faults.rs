@@ -173,7 +173,7 @@ impl World {
         let (nodes, clients) = (self.nodes(), self.clients());
         match step {
             Step::Acquire(client, acquire) => {
-                self.with_client(client, |ctx, client| client.start_scripted(ctx, acquire))
+                self.with_client(client, |ctx, client| client.start_scripted(ctx, acquire));
             }
             Step::Depose => elect::elect(&mut self.ctx, &mut self.nodes),
             Step::IsolateWithLeader(client, lasts) => {

@@ -28,10 +28,11 @@
 //! # Cluster-hours
 //!
 //! A cluster-hour is one hour of virtual time for a cluster of 3 or 5 nodes with 2 to 6 clients. A
-//! run has 20 to 100 minutes of faults, followed by 20 quiet minutes in which everything must
-//! settle. Averaged over 1,000 hours, an hour has 1,540 acquires (540 granted and used, 590 timed
-//! out, 54 busy, 54 indeterminate), 2,490 log entries, 310 hand-offs, 146 expired leases, 243
-//! faults of 18 kinds, 101 epochs, 11 voter replacements and 9 snapshots.
+//! run has 20 to 100 minutes of faults, followed by 20 to 25 quiet minutes in which everything must
+//! settle. Averaged over 150 hours, an hour has 1,330 acquires (540 granted and used, 490 timed
+//! out, 41 busy, 40 indeterminate), 2,480 log entries, 236 hand-offs, 138 expired leases, 47
+//! concurrent shares, 27 declared values, 164 faults of 18 kinds, 90 epochs, 9 voter replacements
+//! and 8 snapshots.
 //!
 //! An hour takes half a CPU-second in a debug build. `cargo xtask test --all` simulates 1,000 hours
 //! on all cores.

@@ -107,7 +107,7 @@ impl OpenRequests {
     fn sent(&mut self, ctx: &mut Context, frame: RequestFrame<'_>) {
         match frame {
             RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. })) => {
-                self.acquires(ctx, owner, frame)
+                self.acquires(ctx, owner, frame);
             }
             RequestFrame::Acquire { owner, lease, key, .. } => {
                 // A campaign does not reveal its owners to the caller.
@@ -118,10 +118,10 @@ impl OpenRequests {
                 self.acquires(ctx, owner, frame);
             }
             RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token, .. })) => {
-                ctx.ledger.release_sent(token)
+                ctx.ledger.release_sent(token);
             }
             RequestFrame::Message(ClientMessage::Frame(ClientFrame::Verify { owner, .. })) => {
-                ctx.extensions.verifies(owner)
+                ctx.extensions.verifies(owner);
             }
             RequestFrame::Message(ClientMessage::Attach { owner, lease, .. }) => {
                 self.attached.push(owner);
@@ -147,7 +147,7 @@ impl OpenRequests {
     fn received(&mut self, ctx: &mut Context, frame: ResponseFrame<'_>) {
         match frame {
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::Granted { token, owner, .. })) => {
-                self.granted(ctx, owner, token, 0)
+                self.granted(ctx, owner, token, 0);
             }
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::GrantedUntil {
                 token,
@@ -156,7 +156,7 @@ impl OpenRequests {
                 ..
             }))
             | ResponseFrame::ShareGranted { token, owner, ends_ms, .. } => {
-                self.granted(ctx, owner, token, ends_ms)
+                self.granted(ctx, owner, token, ends_ms);
             }
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::TimedOut { owner, .. })) => {
                 ctx.ledger.timed_out(owner);
@@ -182,7 +182,7 @@ impl OpenRequests {
             ResponseFrame::Message(_) => {}
             // No operator forces a release.
             ResponseFrame::Revoked { .. } | _ => {
-                ctx.ledger.fail("Framing", format!("connection {}: unexpected {frame:?}", self.conn))
+                ctx.ledger.fail("Framing", format!("connection {}: unexpected {frame:?}", self.conn));
             }
         }
     }

@@ -302,7 +302,7 @@ impl Worker {
         let (key, token) = choice.await;
         if self.broker.release(&key, token).await.is_ok() {
             self.with(|ctx, _| {
-                ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"))
+                ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"));
             })
             .await;
         }

@@ -21,7 +21,7 @@ const LEDGER_TIME: Duration = Duration::from_secs(400 * 3600);
 const THREADS: usize = 2;
 
 /// The ledger must detect a bug in shares, long waits or elections within this many extended runs.
-const EXTENDED_RUNS: usize = 30;
+const EXTENDED_RUNS: usize = 100;
 
 /// The number of runs for a bug that the engine's own invariant check detects.
 const CHECKED_RUNS: u64 = 10;

@@ -101,7 +101,7 @@ impl Worker {
                 ctx.record.ends(ctx.now, op, Outcome::Observed { token, value });
             }
             Err(error) if error.kind() == ErrorKind::NotConnected && !fair => {
-                ctx.record.ends(ctx.now, op, Outcome::Indeterminate)
+                ctx.record.ends(ctx.now, op, Outcome::Indeterminate);
             }
             Err(error) => ctx.ledger.fail("Answer", format!("an observation failed: {error}")),
         })
