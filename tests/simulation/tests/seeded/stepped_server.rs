@@ -50,13 +50,13 @@ impl SteppedServer {
         self.arrives_and(connection, acquire, Input::Committed);
     }
 
-    fn arrives_and(&mut self, connection: u64, acquire: u64, fate: fn(Seq) -> Input<'static>) {
+    fn arrives_and(&mut self, connection: u64, acquire: u64, settle: fn(Seq) -> Input<'static>) {
         let Op { key, call, .. } = self.op(acquire).clone();
         let Call::Acquire { wait_secs, lease_secs, .. } = call else { panic!("{acquire} is no acquire") };
         let (key, received, wait_secs) = (key.as_bytes(), self.now, u8::try_from(wait_secs).unwrap());
         let request =
             Request::Acquire { wait_secs, lease_secs, owner: acquire, key, received, keeps_place: false };
-        self.handle_and(Input::Request(ConnId(connection), request), acquire, fate);
+        self.handle_and(Input::Request(ConnId(connection), request), acquire, settle);
     }
 
     pub(crate) fn acquire(&mut self, connection: u64, key: &str, times: (u8, u8)) -> u64 {
@@ -112,10 +112,10 @@ impl SteppedServer {
         self.log.truncate(committed);
     }
 
-    fn observe_and(&mut self, key: &str, fate: fn(Seq) -> Input<'static>) {
+    fn observe_and(&mut self, key: &str, settle: fn(Seq) -> Input<'static>) {
         let id = self.begins(key.to_owned(), Call::Observe);
         let request = Request::Observe { wait_secs: 0, id, seen: 0, key: key.as_bytes(), received: self.now };
-        self.handle_and(Input::Request(CONNECTION, request), id, fate);
+        self.handle_and(Input::Request(CONNECTION, request), id, settle);
     }
 
     /// Extends the wait of an acquire with a limit to 255 s from now.
@@ -241,15 +241,15 @@ impl SteppedServer {
         self.handle_and(input, asked, Input::Committed);
     }
 
-    /// Handles an input and appends its effects to the log. `fate` is the outcome that the engine receives.
-    fn handle_and(&mut self, input: Input<'_>, asked: u64, fate: fn(Seq) -> Input<'static>) {
+    /// Handles an input and appends its effects to the log. `settle` is the outcome that the engine receives.
+    fn handle_and(&mut self, input: Input<'_>, asked: u64, settle: fn(Seq) -> Input<'static>) {
         self.now += SECOND / 100;
         self.engine.handle(self.now, input);
         while let Some(batch) = self.engine.seal() {
             let mut record = Vec::new();
             record::encode(batch.effects(), &mut record);
             self.log.push((self.now, record));
-            self.engine.handle(self.now, fate(batch.seq()));
+            self.engine.handle(self.now, settle(batch.seq()));
         }
         let mut responses = Vec::new();
         self.engine.drain(|_, answer| {
