@@ -13,7 +13,7 @@ use ticketing_protocol::{ClientFrame, ClientMessage, Key, RequestFrame};
 pub(crate) struct Requests {
     received: Nanos,
     items: Vec<Item>,
-    /// The value of each request, if it has one, and then its key.
+    /// The payload of each request, if it has one, and then its key.
     texts: Vec<u8>,
 }
 
@@ -23,6 +23,8 @@ struct Item {
     key_bytes: u8,
 }
 
+/// Larger fields are stored as a payload, so that they do not enlarge every request: the value of a
+/// declaration, and the token that an observer has seen.
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Acquire { wait_secs: u8, lease_secs: u8, owner: u64 },
@@ -35,8 +37,10 @@ enum Op {
     AcquireWithLimit { wait_secs: u8, lease_secs: u8, limit: u16, owner: u64 },
     Extend { wait_secs: u8, limit: u16, owner: u64 },
     Declare { token: u64, value_bytes: u8 },
-    Observe { wait_secs: u8, id: u64, seen: u64 },
+    Observe { wait_secs: u8, id: u64 },
 }
+
+const _: () = assert!(size_of::<Item>() <= 24);
 
 impl Op {
     const fn of(message: ClientMessage<'_>) -> (Self, Key<'_>) {
@@ -78,7 +82,10 @@ impl Requests {
                 self.texts.extend_from_slice(value.as_bytes());
                 (Op::Declare { token, value_bytes: length(value.as_bytes()) }, key)
             }
-            RequestFrame::Observe { wait, id, seen, key } => (Op::Observe { wait_secs: wait, id, seen }, key),
+            RequestFrame::Observe { wait, id, seen, key } => {
+                self.texts.extend_from_slice(&seen.to_ne_bytes());
+                (Op::Observe { wait_secs: wait, id }, key)
+            }
             // The decoder rejects the ops of extensions that this server does not offer.
             _ => return,
         };
@@ -118,13 +125,17 @@ impl Requests {
         outstanding
     }
 
-    /// Each request with its key and its value, which is empty except in a declaration.
+    /// Each request with its key and its payload.
     fn with_texts(&self) -> impl Iterator<Item = (&Op, &[u8], &[u8])> {
         let mut texts = self.texts.as_slice();
         let mut take = move |bytes: u8| texts.split_off(..usize::from(bytes)).unwrap_or_default();
         self.items.iter().map(move |item| {
-            let value = if let Op::Declare { value_bytes, .. } = item.op { take(value_bytes) } else { &[] };
-            (&item.op, take(item.key_bytes), value)
+            let payload = match item.op {
+                Op::Declare { value_bytes, .. } => take(value_bytes),
+                Op::Observe { .. } => take(8),
+                _ => &[],
+            };
+            (&item.op, take(item.key_bytes), payload)
         })
     }
 
@@ -135,7 +146,7 @@ impl Requests {
     /// Iterates in arrival order. `keeps_place` is whether the client can reattach on another connection.
     pub(crate) fn iter(&self, keeps_place: bool) -> impl Iterator<Item = Request<'_>> {
         let received = self.received;
-        self.with_texts().map(move |(op, key, value)| match *op {
+        self.with_texts().map(move |(op, key, payload)| match *op {
             Op::Acquire { wait_secs, lease_secs, owner } => {
                 Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place }
             }
@@ -151,8 +162,11 @@ impl Requests {
             Op::Extend { wait_secs, limit, owner } => {
                 Request::Extend { wait_secs, limit, owner, key, received }
             }
-            Op::Declare { token, .. } => Request::Declare { token, key, value },
-            Op::Observe { wait_secs, id, seen } => Request::Observe { wait_secs, id, seen, key, received },
+            Op::Declare { token, .. } => Request::Declare { token, key, value: payload },
+            Op::Observe { wait_secs, id } => {
+                let seen = u64::from_ne_bytes(payload.try_into().unwrap_or_default());
+                Request::Observe { wait_secs, id, seen, key, received }
+            }
         })
     }
 }
