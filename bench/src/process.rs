@@ -74,13 +74,9 @@ pub(crate) fn end_with_parent() {
 /// Runs a program to completion and parses its output as JSON.
 pub(crate) fn json<T: DeserializeOwned>(program: &Path, args: &[&str]) -> Result<T> {
     let shown = || format!("{} {}", program.display(), args.join(" "));
-    let output = Command::new(program)
-        .args(args)
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .output()
-        .with_context(shown)?;
-    ensure!(output.status.success(), "{} failed: {}", shown(), output.status);
+    let output = Command::new(program).args(args).stdin(Stdio::null()).output().with_context(shown)?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{} failed: {}\n{errors}", shown(), output.status);
     serde_json::from_slice(&output.stdout).with_context(|| {
         format!("{} printed invalid JSON results: {}", shown(), String::from_utf8_lossy(&output.stdout))
     })
