@@ -354,6 +354,9 @@ Examples:
 /// The token does not change, and a lease is never shortened. Prints the grant as
 /// `ticketing acquire` does. Exits with 108 if the lock is no longer held with this
 /// token, and with 103 if the server's --max-hold does not allow the full lease.
+///
+/// Renew a shared lock by its grant. With a key and --token, the printed grant lacks
+/// the generation and slot, and must not be used for fencing.
 #[derive(Args, Debug)]
 #[command(
     override_usage = "ticketing renew [OPTIONS] <KEY> --token <N>\n       ticketing renew [OPTIONS] [GRANT]"
@@ -420,7 +423,8 @@ pub(crate) struct Release {
     #[arg(long, value_name = "N", group = "which")]
     pub(crate) token: Option<u64>,
 
-    /// Release the lock regardless of its holder, through the admin API. A --reason is required.
+    /// Release the lock regardless of its holder, through the admin API. A --reason is required,
+    /// and --token if the lock has several holders.
     #[arg(long, requires = "reason", group = "which")]
     pub(crate) force: bool,
 

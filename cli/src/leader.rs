@@ -43,7 +43,11 @@ async fn show(broker: &TicketBroker, name: &str, format: Format) -> Result<u8, F
 async fn watch(broker: &TicketBroker, name: &str, format: Format) -> Result<u8, Failure> {
     let mut watch = broker.watch(name);
     loop {
-        let leader = watch.next().await?;
+        let leader = watch.next().await.inspect_err(|error| {
+            if error.is_busy() && format == Format::Human {
+                output::note("the server may have reached its --max-observers");
+            }
+        })?;
         let line = match format {
             Format::Human => to_text(leader.as_ref()),
             Format::Json => to_json(name, leader.as_ref()).to_string(),

@@ -52,6 +52,7 @@ struct Waiter {
     client: Option<String>,
     client_name: Option<String>,
     wait_left_seconds: f64,
+    limit: Option<u16>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -127,7 +128,7 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
         table.add_row(["value", &escaped(value)]);
     }
     if let (Some(count), Some(limit @ 2..)) = (lock.holder_count, lock.limit) {
-        table.add_row(["holders", &format!("{count} (limit {limit})")]);
+        table.add_row(["holders", &format!("{count} ({})", mode(limit))]);
         for Holder { token, client: address, client_name, slot } in lock.holders.iter().take(MAX_SHOWN) {
             let by = client(address.as_deref(), client_name.as_deref());
             table.add_row([format!("  slot {}", slot.unwrap_or_default()), format!("{by}, token {token}")]);
@@ -137,7 +138,9 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
     for (waiter, number) in lock.queue.iter().take(MAX_SHOWN).zip(1..) {
         let left = duration(Duration::try_from_secs_f64(waiter.wait_left_seconds).unwrap_or_default());
         let by = client(waiter.client.as_deref(), waiter.client_name.as_deref());
-        table.add_row([format!("  {number}."), format!("{by}, times out in {left}")]);
+        let mode = waiter.limit.filter(|&limit| limit > 1).map(|limit| format!(", {}", mode(limit)));
+        let wait = format!("{by}{}, times out in {left} unless extended", mode.unwrap_or_default());
+        table.add_row([format!("  {number}."), wait]);
     }
     print_result(&table.trim_fmt()).map(|()| 0)
 }
@@ -146,7 +149,7 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
 pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
     let token = match args.token {
         Some(token) => token.to_string(),
-        None => read::<Lock>(&args.admin.request("GET", &path_of(&args.key))?)?.token,
+        None => read::<Lock>(&args.admin.request("GET", &path_of(&args.key))?)?.only_token()?,
     };
     let reason = escape(args.reason.as_deref().unwrap_or_default());
     let path = format!("{}?token={token}&reason={reason}", path_of(&args.key));
@@ -188,7 +191,22 @@ fn path_of(key: &str) -> String {
     format!("/locks/{}", escape(key))
 }
 
+/// Describes a limit above 1.
+fn mode(limit: u16) -> String {
+    if limit == u16::MAX { "shared".to_owned() } else { format!("limit {limit}") }
+}
+
 impl Lock {
+    /// Fails if the lock has several holders, because the operator must choose one.
+    fn only_token(self) -> Result<String, Failure> {
+        let Some(count @ 2..) = self.holder_count else { return Ok(self.token) };
+        let message = format!(
+            "lock {:?} has {count} holders: list them with `ticketing show`, and select one with --token",
+            self.key
+        );
+        Err(Failure::new(Exit::Usage, message))
+    }
+
     fn holder(&self) -> String {
         let oldest = client(self.client.as_deref(), self.client_name.as_deref());
         match self.holder_count {

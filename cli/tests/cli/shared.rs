@@ -1,6 +1,6 @@
 //! Shared locks, semaphores and forced releases.
 
-use ticketing_test_support::Server;
+use ticketing_test_support::{Server, TIMEOUT, wait_until};
 
 use crate::common::{CommandRunExt as _, bare, first_line, ticketing};
 
@@ -18,9 +18,30 @@ fn permits_have_a_generation_and_a_slot() {
     acquire("3").expect(102);
     let renewed = ticketing(&server).run_with(["renew", &second, "--lease", "2m"]).expect(0).json();
     assert_eq!((renewed["generation"].as_str(), renewed["slot"].as_u64()), (Some(&*generation), Some(1)));
-    let shown =
-        bare().env("TICKETING_ADMIN", server.admin_addr().to_string()).run_with(["show", "k", "--human"]);
-    assert!(shown.stdout.contains("2 (limit 2)") && shown.stdout.contains("slot 1"), "{shown:?}");
+}
+
+#[test]
+fn operator_sees_the_modes_and_must_choose_a_holder_to_release() {
+    let server = Server::builder().admin().start();
+    let operator =
+        |line: &str| bare().env("TICKETING_ADMIN", server.admin_addr().to_string()).run_with(line.split(' '));
+    let [_, second] =
+        [(); 2].map(|()| ticketing(&server).run_with(["acquire", "k", "--limit", "2"]).expect(0));
+    let reader = ticketing(&server).args(["acquire", "k", "--shared", "--wait", "250"]).start();
+    wait_until("the reader is queued", TIMEOUT, || server.metric("ticketing_waiters") == Some(1.0));
+
+    let ambiguous = operator("release k --force --reason test").expect(64);
+    assert!(ambiguous.stderr.contains("2 holders") && ambiguous.stderr.contains("--token"), "{ambiguous:?}");
+    let shown = operator("show k --human").expect(0).stdout;
+    for expected in ["2 (limit 2)", "slot 1", ", shared, times out in"] {
+        assert!(shown.contains(expected), "{shown}");
+    }
+    operator(&format!(
+        "release k --force --reason test --token {}",
+        second.json()["token"].as_str().unwrap()
+    ))
+    .expect(0);
+    assert_eq!(reader.finish().expect(0).json()["slot"], 1);
 }
 
 #[test]
