@@ -152,14 +152,11 @@ pub(crate) enum Cause {
          disabled (--max-hold 0)"
     )]
     RenewalUnsupported,
-    #[error(
-        "server does not support shared locks or waits above 255 s (protocol extension 4): it runs an older \
-         version"
-    )]
+    #[error("server does not support shared locks or waits above 255 s (protocol extension 4): upgrade it")]
     SharesUnsupported,
     #[error(
-        "server does not support elections or status queries (protocol extension 5): it runs an older version \
-         or has renewal disabled (--max-hold 0)"
+        "server does not support elections or status queries (protocol extension 5): upgrade it, or \
+         enable renewal (--max-hold)"
     )]
     ElectionsUnsupported,
     #[error(

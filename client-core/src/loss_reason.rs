@@ -43,7 +43,9 @@ impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::TimeLimit => "the keep time limit was reached",
-            Self::RenewalRejected => "the server rejected the renewal (check its --max-hold)",
+            Self::RenewalRejected => {
+                "the server rejected the renewal (check its --max-hold, or --max-leader-hold for a leader)"
+            }
             Self::RenewalUnconfirmed => "no renewal was confirmed in time",
             Self::NotHeld => "the server reported that the lock is no longer held",
             Self::Closed => "the client was closed",

@@ -105,8 +105,8 @@ impl Reason {
         fmt::from_fn(move |f| match self {
             Self::StaleToken { seen } => write!(
                 f,
-                "lock {key:?}: stale fencing token {token}: the fence has seen {seen}. The lease expired \
-                 and another client acquired the lock; nothing was written"
+                "lock {key:?}: stale fencing token {token}: the fence has seen {seen}. The grant has ended \
+                 and a later holder has passed the fence; nothing was written"
             ),
             Self::ForeignDomain { domain, seen_domain } => write!(
                 f,
