@@ -104,7 +104,7 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	}
 	if request.Op == native.OpCampaign {
 		// The library's campaign has no other options, so it cannot reject them.
-		accepted := native.Options{Wait: a.options.Wait, Lease: a.options.Lease, Limit: 1}
+		accepted := native.Options{Wait: a.options.Wait, Lease: a.options.Lease}
 		if a.options != accepted || a.keep != 0 {
 			return nil, invalid("invalid option: Campaign accepts only Wait, Lease and ReportReleaseErrors")
 		}

@@ -118,7 +118,7 @@ func Shared() AcquireOption {
 // Limit acquires a permit of a semaphore with at most n holders (1 to 65,535). If holders disagree, the smallest limit
 // applies. The default, 1, is an exclusive lock.
 func Limit(n int) AcquireOption {
-	return func(a *acquisition) { a.options.Limit = n }
+	return func(a *acquisition) { a.options.Limit, a.options.HasLimit = n, true }
 }
 
 // MinRemaining releases a grant that arrives with less than d of its lease left, and fails with

@@ -80,12 +80,11 @@ pub struct AcquireOptions {
     /// first, the lock is held until its lease expires. Default: 0.
     pub hold_at_least: f64,
     /// Maximum number of holders, including this one: 1 for an exclusive lock, up to 65,535 for a
-    /// semaphore. If holders disagree, the smallest limit applies. Default: 1.
+    /// semaphore. If holders disagree, the smallest limit applies. Default: 0, for not set.
     pub limit: i64,
-    /// Nonzero, as the initializer sets it, makes a limit of 0 invalid. In a zero-filled struct, a
-    /// limit of 0 means the default.
+    /// Nonzero makes a limit of 0 invalid instead of not set. Use it for a computed limit.
     pub has_limit: c_int,
-    /// Nonzero for a read lock, which excludes only exclusive holders. Leave limit at its default.
+    /// Nonzero for a read lock, which excludes only exclusive holders. Not together with a limit.
     pub shared: c_int,
 }
 
@@ -124,9 +123,7 @@ impl AcquireOptions {
             Structs::new(from, "options")?.read(0)?;
         let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
         args.shared = shared != 0;
-        if has_limit != 0 || limit != 0 {
-            args.limit = limit;
-        }
+        args.limit = (has_limit != 0 || limit != 0).then_some(limit);
         Ok(args)
     }
 }

@@ -22,7 +22,7 @@ static void *busy(void *unused)
 
 static int child(ticketing_ticket held, ticketing_call call, int count, char **addresses)
 {
-    ticketing_acquire_options once = { sizeof once, 0, 10, 0, 0 };
+    ticketing_acquire_options once = { .size = sizeof once, .lease = 10 };
     ticketing_broker own;
     ticketing_ticket ticket;
     ticketing_grant grant = TICKETING_GRANT_INIT;

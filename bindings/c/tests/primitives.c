@@ -29,7 +29,7 @@ static void only_an_explicit_limit_of_zero_is_invalid(void)
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     ticketing_ticket ticket;
-    options.limit = 0;
+    options.has_limit = 1;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "zero", 4, &options, &ticket));
     options.has_limit = 0;
     OK(ticketing_acquire(broker, "zero", 4, &options, &ticket));

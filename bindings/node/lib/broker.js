@@ -561,7 +561,7 @@ function acquireParams(keys, wait, lease) {
     lease: input.seconds('lease', leaseSecs),
     minRemaining: input.seconds('minRemaining', minRemaining),
     holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
-    limit: limit === undefined ? 1 : input.integer('limit', limit),
+    limit: limit === undefined ? NaN : input.integer('limit', limit),
     shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
     throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
     signal: input.signal(signal),

@@ -48,13 +48,13 @@ pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue:
     }
 }
 
-/// Decodes the arguments of an acquire. `shared` is 0 or 1.
+/// Decodes the arguments of an acquire. `limit` is NaN if it is not set, and `shared` is 0 or 1.
 #[allow(clippy::cast_possible_truncation, reason = "JavaScript has checked that the limit is an integer")]
 pub(crate) fn acquire_args(
     [wait, lease, min_remaining, hold_at_least, limit, shared]: [f64; 6],
 ) -> AcquireArgs {
     let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
-    (args.limit, args.shared) = (limit as i64, shared > 0.0);
+    (args.limit, args.shared) = ((!limit.is_nan()).then_some(limit as i64), shared > 0.0);
     args
 }
 

@@ -105,9 +105,7 @@ pub(crate) fn acquire_args(options: Options<'_, '_>) -> PyResult<AcquireArgs> {
         min_hold.map_or(Ok(0.0), |secs| secs.read("hold_at_least"))?,
     );
     args.shared = shared;
-    if let Some(Limit(limit)) = limit {
-        args.limit = limit;
-    }
+    args.limit = limit.map(|Limit(limit)| limit);
     Ok(args)
 }
 

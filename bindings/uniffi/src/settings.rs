@@ -101,7 +101,7 @@ impl From<AcquireOptions> for AcquireArgs {
             options.min_remaining.unwrap_or(default.min_remaining),
             options.hold_at_least.unwrap_or(default.hold_at_least),
         );
-        (args.limit, args.shared) = (options.limit.unwrap_or(default.limit), options.shared);
+        (args.limit, args.shared) = (options.limit, options.shared);
         args
     }
 }

@@ -78,8 +78,9 @@ pub struct AcquireArgs {
     pub min_remaining: f64,
     /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
     pub hold_at_least: f64,
-    /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). Default: 1.
-    pub limit: i64,
+    /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). `None` means 1, unless
+    /// the lock is `shared`.
+    pub limit: Option<i64>,
     /// Whether the lock is [shared](crate::Acquire::shared). It cannot be combined with a `limit`.
     pub shared: bool,
 }
@@ -95,15 +96,15 @@ impl AcquireArgs {
     /// Creates the arguments of an exclusive acquire. They are validated by the request.
     #[must_use]
     pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
-        Self { wait, lease, min_remaining, hold_at_least, limit: 1, shared: false }
+        Self { wait, lease, min_remaining, hold_at_least, limit: None, shared: false }
     }
 
     /// Returns the maximum number of holders.
     pub(super) fn check_limit(self) -> Result<u16, ErrorInfo> {
         match (self.shared, self.limit) {
-            (true, 1) => Ok(UNLIMITED_HOLDERS),
-            (true, _) => Err(ErrorInfo::invalid("both shared and limit are set: set only one")),
-            (false, limit) => Ok(check_limit(limit, 1).map_err(TicketError::from)?),
+            (true, None) => Ok(UNLIMITED_HOLDERS),
+            (true, Some(_)) => Err(ErrorInfo::invalid("both shared and limit are set: set only one")),
+            (false, limit) => Ok(check_limit(limit.unwrap_or(1), 1).map_err(TicketError::from)?),
         }
     }
 

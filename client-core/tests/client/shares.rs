@@ -121,14 +121,14 @@ fn the_bridge_exposes_shares_and_elections() {
         (args.limit, args.shared) = (limit, shared);
         args
     };
-    let _readers = [(); 2].map(|()| handle(client.acquire("k".into(), args(1, true)).run()));
-    let call = client.acquire("k".into(), args(2, false)).submit();
+    let _readers = [(); 2].map(|()| handle(client.acquire("k".into(), args(None, true)).run()));
+    let call = client.acquire("k".into(), args(Some(2), false)).submit();
     wait_for_waiters(&broker, "k", 1);
     for request in [
-        client.acquire("k".into(), args(0, false)),
-        client.acquire("k".into(), args(65_536, false)),
-        client.acquire("k".into(), args(2, true)),
-        client.acquire_all(vec!["k".into()], args(1, true)),
+        client.acquire("k".into(), args(Some(0), false)),
+        client.acquire("k".into(), args(Some(65_536), false)),
+        client.acquire("k".into(), args(Some(2), true)),
+        client.acquire_all(vec!["k".into()], args(None, true)),
         call.set_limit(1),
     ] {
         assert_eq!(request.run().unwrap_err().code(), ErrorCode::Kind(ErrorKind::InvalidInput));

@@ -73,13 +73,13 @@ const (
 type Options struct {
 	Wait, Lease, MinRemaining, HoldAtLeast float64
 	Limit                                  int
-	Shared                                 bool
+	HasLimit, Shared                       bool
 }
 
 // The library's defaults.
 var (
-	DefaultOptions         = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease), Limit: 1}
-	DefaultCampaignOptions = Options{Wait: math.Inf(1), Lease: float64(C.default_campaign_options().lease), Limit: 1}
+	DefaultOptions         = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease)}
+	DefaultCampaignOptions = Options{Wait: math.Inf(1), Lease: float64(C.default_campaign_options().lease)}
 )
 
 // Request mirrors ticketing_request.
@@ -201,7 +201,7 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 			min_remaining: C.double(r.Options.MinRemaining),
 			hold_at_least: C.double(r.Options.HoldAtLeast),
 			limit:         request.limit,
-			has_limit:     1,
+			has_limit:     flag(r.Options.HasLimit),
 			shared:        flag(r.Options.Shared),
 		})
 	}

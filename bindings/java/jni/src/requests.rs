@@ -45,12 +45,12 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
 
 impl Decode for AcquireArgs {
     fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
-        let Self { wait, lease, min_remaining, hold_at_least, limit, shared, .. } = Self::default();
+        let Self { wait, lease, min_remaining, hold_at_least, shared, .. } = Self::default();
         let mut or = |default| args.get::<Option<f64>>(name).map(|secs| secs.unwrap_or(default));
         let mut options = Self::new(or(wait)?, or(lease)?, or(min_remaining)?, or(hold_at_least)?);
         // Auto-renewal starts after the grant, but an invalid time limit must fail before anything is sent.
         seconds("keep", or(0.0)?)?;
-        options.limit = args.get::<Option<_>>("limit")?.unwrap_or(limit);
+        options.limit = args.get("limit")?;
         options.shared = args.get::<Option<_>>("shared")?.unwrap_or(shared);
         Ok(options)
     }
