@@ -14,7 +14,7 @@ pub(crate) fn frame_of<'a>(
     leader: &'a str,
 ) -> Result<ResponseFrame<'a>, Ending> {
     // Every key and value entered the engine through `Key` and `Value`. If one were invalid anyway, a
-    // close without a reason would tell the client that the outcome is unknown.
+    // close without a reason would leave the outcome unknown to the client.
     let parse_key = |key| Key::from_bytes(key).map_err(|_| Ending::Quiet);
     let grant = |token, owner, ends_ms, share: Option<Share>, key| match share {
         Some(Share { generation, slot, limit }) if extensions.has(Extensions::SHARES) => {

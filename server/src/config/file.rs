@@ -19,6 +19,20 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size limit of the config file.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
+impl Options {
+    /// Reads a config file, which may be a pipe. Times out after five seconds.
+    ///
+    /// `max-leader-hold` and `max-observers` have no field, so they are rejected as unknown keys. Set them in
+    /// [`Limits::engine`](super::Limits::engine), or use [`invocation`](super::invocation()).
+    ///
+    /// # Errors
+    /// [`ConfigError::File`] with the path and, for a parse error, the line.
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let text = read_text(path)?;
+        toml::from_str(&text).map_err(|error| invalid(path, describe_error(&error, &text)))
+    }
+}
+
 /// Reads all settings of a config file.
 pub(super) fn read(path: &Path) -> Result<(Options, ExtendedOptions), ConfigError> {
     let text = read_text(path)?;
@@ -43,7 +57,7 @@ pub(super) fn parse(text: &str) -> Result<(Options, ExtendedOptions), toml::de::
 }
 
 /// Reads a file, which may be a pipe, in any supported encoding.
-pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
+fn read_text(path: &Path) -> Result<String, ConfigError> {
     let (sender, receiver) = std::sync::mpsc::channel();
     let file = path.to_owned();
     // A pipe without a writer blocks only this thread.
@@ -67,12 +81,12 @@ pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
     text.map_err(|problem| invalid(path, problem))
 }
 
-pub(super) fn invalid(path: &Path, problem: String) -> ConfigError {
+fn invalid(path: &Path, problem: String) -> ConfigError {
     ConfigError::File { path: path.to_owned(), problem }
 }
 
 /// Describes a config file error without mentioning Rust types.
-pub(super) fn describe_error(error: &toml::de::Error, file: &str) -> String {
+fn describe_error(error: &toml::de::Error, file: &str) -> String {
     let mut text = error.to_string();
     if let Some(problem) = error.span().and_then(|span| describe_syntax_error(file, span.start)) {
         return text.replacen(error.message(), &problem, 1);

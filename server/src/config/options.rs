@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
-use super::error::ConfigError;
 use super::extended::ExtendedOptions;
-use super::file;
 
 pub(super) const NO_IP_ADDRESS: &str =
     "expected an IP address and a port, such as 127.0.0.1:5225 or [::1]:5225; host names are not resolved";
@@ -255,18 +253,6 @@ impl Options {
             max_unread_output: Some(1024 * 1024),
             ..Self::default()
         }
-    }
-
-    /// Reads a config file, which may be a pipe. Times out after five seconds.
-    ///
-    /// `max-leader-hold` and `max-observers` have no field, so they are rejected as unknown keys. Set them in
-    /// [`Limits::engine`](super::Limits::engine), or use [`invocation`](super::invocation()).
-    ///
-    /// # Errors
-    /// [`ConfigError::File`] with the path and, for a parse error, the line.
-    pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let text = file::read_text(path)?;
-        toml::from_str(&text).map_err(|error| file::invalid(path, file::describe_error(&error, &text)))
     }
 
     /// Fills the unset settings from `lower`.

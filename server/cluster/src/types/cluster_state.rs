@@ -7,7 +7,6 @@ use ticketing_engine::Epoch;
 use ticketing_peer::ClusterId;
 
 use crate::types::degradation::Degradation;
-use crate::types::feature_levels::FeatureLevels;
 
 /// A Raft node ID. IDs are never reused: a member that loses its state rejoins under a new one.
 pub type NodeId = u64;
@@ -90,11 +89,5 @@ impl ClusterState {
     #[must_use]
     pub const fn reads_places(&self) -> bool {
         self.records >= 2
-    }
-
-    /// Whether the log may contain shares, queue entries with a limit, and declared values.
-    #[must_use]
-    pub const fn allows_shares(&self) -> bool {
-        self.records >= FeatureLevels::SHARES
     }
 }

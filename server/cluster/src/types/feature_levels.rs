@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::cluster_state::NodeId;
+use crate::types::cluster_state::{ClusterState, NodeId};
 
 /// The highest feature level that each member has reported.
 ///
@@ -48,5 +48,13 @@ impl FeatureLevels {
     #[must_use]
     pub const fn writable(readable: u8, is_upgraded: bool) -> u8 {
         if is_upgraded && readable >= Self::RENEWALS { Self::RENEWALS } else { Self::FIRST }
+    }
+}
+
+impl ClusterState {
+    /// Whether the log may contain shares, queue entries with a limit, and declared values.
+    #[must_use]
+    pub const fn allows_shares(&self) -> bool {
+        self.records >= FeatureLevels::SHARES
     }
 }

@@ -1,15 +1,7 @@
 //! The declared leaders in the committed log, compared with what clients observe.
 
-use super::Ledger;
+use super::{Ledger, Term};
 use crate::time::Time;
-
-/// A key's leader from the time when a node first applied the change. Token 0 means no leader.
-#[derive(Debug)]
-pub(super) struct Term {
-    since: Time,
-    token: u64,
-    value: Box<[u8]>,
-}
 
 impl Ledger {
     /// A declaration has committed.

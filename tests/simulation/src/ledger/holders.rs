@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ticketing_engine::{Effect, Share, Table};
 
-use super::Broken;
+use super::broken::Broken;
 
 #[derive(Debug, Default)]
 pub(crate) struct Holders {

@@ -4,6 +4,7 @@
 //! ([`clients`]), of the holders of each key ([`holders`]), of declared values ([`elections`]), and
 //! of the leader's queues ([`queues`]). A disagreement between them is a violation.
 
+mod broken;
 mod clients;
 mod elections;
 pub(crate) mod holders;
@@ -19,7 +20,7 @@ use ticketing_engine::{Epoch, Share};
 
 use crate::cluster::log::Entry;
 use crate::time::{MILLISECOND, SECOND, Time};
-use elections::Term;
+pub use broken::Broken;
 use holders::Holders;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
@@ -28,15 +29,6 @@ pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 
 /// The default grace period of queue entries after their connection closes.
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
-
-/// A violation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// The rule.
-    pub rule: &'static str,
-    /// The observation.
-    pub text: String,
-}
 
 /// Event counts, to check that a run exercised enough to be meaningful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -158,6 +150,14 @@ struct Grant {
     is_claim: bool,
     /// The client that may act on it, and until when.
     holder: Option<((u8, u32), Time)>,
+}
+
+/// A key's leader from the time when a node first applied the change. Token 0 means no leader.
+#[derive(Debug)]
+struct Term {
+    since: Time,
+    token: u64,
+    value: Box<[u8]>,
 }
 
 /// How a grant has ended.
