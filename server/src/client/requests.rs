@@ -130,10 +130,12 @@ impl Requests {
         let mut texts = self.texts.as_slice();
         let mut take = move |bytes: u8| texts.split_off(..usize::from(bytes)).unwrap_or_default();
         self.items.iter().map(move |item| {
-            let payload = match item.op {
-                Op::Declare { value_bytes, .. } => take(value_bytes),
-                Op::Observe { .. } => take(8),
-                _ => &[],
+            let payload = if let Op::Declare { value_bytes, .. } = item.op {
+                take(value_bytes)
+            } else if let Op::Observe { .. } = item.op {
+                take(8)
+            } else {
+                &[]
             };
             (&item.op, take(item.key_bytes), payload)
         })
