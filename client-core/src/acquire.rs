@@ -118,6 +118,7 @@ impl Acquire {
         Self::with_params(broker_ref, key, AcquireParams::check(options))
     }
 
+    #[inline]
     pub(crate) fn with_params(
         broker_ref: Arc<BrokerRef>,
         key: &str,

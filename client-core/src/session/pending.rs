@@ -1,6 +1,7 @@
 //! Pending requests, indexed by the fields of a response: the key, and the owner or token.
 
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use slab::Slab;
 use ticketing_timers::TimerId;
 
@@ -117,12 +118,12 @@ impl<R> PendingRequests<R> {
     /// Whether a response to `request` would be ambiguous. Attach and verify get the same responses as
     /// the acquire with their owner.
     pub(super) fn conflicts(&self, request: &Request) -> bool {
-        let Some(&head) = self.heads.get(&request.correlation_key()) else { return false };
+        let head = || self.heads.get(&request.correlation_key()).copied();
         match request.kind {
-            Kind::Acquire { .. } | Kind::Attach { .. } => true,
-            Kind::Verify { .. } => {
+            Kind::Acquire { .. } | Kind::Attach { .. } => head().is_some(),
+            Kind::Verify { .. } => head().is_some_and(|head| {
                 self.chain(head).any(|index| self.slots.get(index).is_some_and(Slot::is_acquire))
-            }
+            }),
             Kind::Extend { .. }
             | Kind::Place { .. }
             | Kind::Renew { .. }
@@ -151,15 +152,11 @@ impl<R> PendingRequests<R> {
             next: None,
         };
         let index = self.slots.insert(slot);
-        match self.heads.get(&correlation_key).copied() {
-            None => {
-                self.heads.insert(correlation_key, index);
-            }
-            Some(head) => {
-                let last = self.chain(head).last().unwrap_or(head);
-                if let Some(slot) = self.slots.get_mut(last) {
-                    slot.next = Some(index);
-                }
+        let head = *self.heads.entry(correlation_key).or_insert(index);
+        if head != index {
+            let last = self.chain(head).last().unwrap_or(head);
+            if let Some(slot) = self.slots.get_mut(last) {
+                slot.next = Some(index);
             }
         }
         (index, serial)
@@ -224,20 +221,21 @@ impl<R> PendingRequests<R> {
 
     /// Removes a request and unlinks it from its chain.
     pub(super) fn remove(&mut self, index: usize) -> Option<Slot<R>> {
-        let slot = self.slots.try_remove(index)?;
-        let correlation_key = slot.request.correlation_key();
-        let head = self.heads.get(&correlation_key).copied()?;
+        let Slot { ref request, next, .. } = *self.slots.get(index)?;
+        let Entry::Occupied(mut entry) = self.heads.entry(request.correlation_key()) else { return None };
+        let head = *entry.get();
         if head != index {
             let before = self.chain(head).find(|&other| self.next(other) == Some(index));
             if let Some(before) = before.and_then(|before| self.slots.get_mut(before)) {
-                before.next = slot.next;
+                before.next = next;
             }
-        } else if let Some(next) = slot.next {
-            self.heads.insert(correlation_key, next);
+        } else if let Some(next) = next {
+            entry.insert(next);
         } else {
-            self.heads.remove(&correlation_key);
+            entry.remove();
         }
-        Some(slot)
+        // A slot is large, so it is moved only here.
+        self.slots.try_remove(index)
     }
 
     fn next(&self, index: usize) -> Option<usize> {

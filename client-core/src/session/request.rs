@@ -186,6 +186,7 @@ impl Request {
     }
 
     /// Builds the frame to send at `now`. Never `None` for a validated request.
+    #[inline]
     pub(crate) fn frame<'a>(&'a self, key: Key<'a>, now: u64) -> Option<RequestFrame<'a>> {
         Some(match self.kind {
             Kind::Acquire { owner, lease_secs: lease, limit, .. } => {

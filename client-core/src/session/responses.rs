@@ -226,13 +226,14 @@ impl<R: Reply> SessionState<R> {
         accepts: impl Fn(Kind) -> bool,
         outcome: impl FnOnce(&Request, Sent) -> Outcome,
     ) -> Result<(), ConnectionError> {
-        let slot = self.requests.find_sent(correlation_key, key, accepts).and_then(|index| self.take(index));
-        let Some((mut slot, sent)) = slot.and_then(|slot| slot.sent().map(|sent| (slot, sent))) else {
-            return Err(ConnectionError::Unsolicited(frame_name));
-        };
-        let outcome = outcome(&slot.request, sent);
-        slot.notify(outcome);
-        Ok(())
+        if let Some(index) = self.requests.find_sent(correlation_key, key, accepts)
+            && let Some(slot) = &mut self.take(index)
+            && let Some(sent) = slot.sent()
+        {
+            slot.notify(outcome(&slot.request, sent));
+            return Ok(());
+        }
+        Err(ConnectionError::Unsolicited(frame_name))
     }
 
     /// Reroutes the verifies and the requests with a token that this server will not answer. All are safe to

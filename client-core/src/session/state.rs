@@ -240,12 +240,12 @@ impl<R: Reply> SessionState<R> {
 
     /// Removes a request and cancels its timer.
     pub(super) fn take(&mut self, index: usize) -> Option<Slot<R>> {
-        let slot = self.requests.remove(index)?;
+        let slot = self.requests.get(index)?;
         if let Some(timer) = slot.timer {
             self.timers.cancel(timer);
         }
         self.outstanding -= usize::from(slot.sent().is_some_and(|sent| sent.outstanding));
-        Some(slot)
+        self.requests.remove(index)
     }
 
     /// Sets or replaces the timer of a request.
