@@ -14,6 +14,9 @@ use crate::stage::{Stage, bench};
 /// A workload with long queues.
 const QUEUES: [&str; 5] = ["contended", "--tasks", "1000", "--keys", "10"];
 
+/// The servers are restarted after this many rounds, so that no single memory layout decides the result.
+const ROUNDS_PER_START: u32 = 10;
+
 const THROUGHPUT: Target = Target::AtLeast(97.0);
 
 /// Resident memory grows in whole pages and allocator chunks, so equal layouts differ slightly.
@@ -41,18 +44,25 @@ pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
         servers.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
         Ok(servers)
     };
-    let standalone = start()?;
-    let single = share(stage, clis, &standalone.each_ref().map(|it| it.addr().to_string()), &["contended"])?;
-    drop(standalone);
+    let (mut single, mut contended, mut queues) = (Vec::new(), Vec::new(), Vec::new());
+    for first in (0..stage.plan.rounds).step_by(ROUNDS_PER_START as usize) {
+        let rounds = first..stage.plan.rounds.min(first + ROUNDS_PER_START);
+        let shares = |servers: &[String; 2], workload: &[&str]| -> Result<Vec<f64>> {
+            rounds.clone().map(|round| share(stage, round, clis, servers, workload)).collect()
+        };
+        let standalone = start()?;
+        single.extend(shares(&standalone.each_ref().map(|it| it.addr().to_string()), &["contended"])?);
+        drop(standalone);
 
-    let clusters = programs.map(|program| Cluster::start_of(program, 3, false));
-    for node in clusters.iter().flat_map(|cluster| cluster.nodes.iter().flatten()) {
-        stage.share_cores(node.pid())?;
+        let clusters = programs.map(|program| Cluster::start_of(program, 3, false));
+        for node in clusters.iter().flat_map(|cluster| cluster.nodes.iter().flatten()) {
+            stage.share_cores(node.pid())?;
+        }
+        let nodes = clusters.each_ref().map(Cluster::clients);
+        contended.extend(shares(&nodes, &["contended"])?);
+        queues.extend(shares(&nodes, &QUEUES)?);
     }
-    let nodes = clusters.each_ref().map(Cluster::clients);
-    let contended = share(stage, clis, &nodes, &["contended"])?;
-    let queues = share(stage, clis, &nodes, &QUEUES)?;
-    drop(clusters);
+    let [single, contended, queues] = [single, contended, queues].map(median);
 
     stage.step("versions: memory");
     let memory = |per_item: fn(&Stage, &Server) -> Result<f64>| -> Result<f64> {
@@ -68,19 +78,21 @@ pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
     ])
 }
 
-/// The median throughput of the first client and server, as a percentage of the second pair's.
-fn share(stage: &Stage, clis: [&Path; 2], servers: &[String; 2], workload: &[&str]) -> Result<f64> {
-    let mut shares = Vec::new();
-    for round in 0..stage.plan.rounds {
-        stage.step("versions: throughput");
-        let mut rates = [0.0; 2];
-        // The order alternates, so that neither side always follows the other.
-        for side in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
-            rates[side] = bench(clis[side], &servers[side], workload, stage.plan.cycles)?.cycles_per_sec;
-        }
-        shares.push(100.0 * rates[0] / rates[1]);
+/// The throughput of the first client and server in one round, as a percentage of the second pair's.
+fn share(
+    stage: &Stage,
+    round: u32,
+    clis: [&Path; 2],
+    servers: &[String; 2],
+    workload: &[&str],
+) -> Result<f64> {
+    stage.step("versions: throughput");
+    let mut rates = [0.0; 2];
+    // The order alternates, so that neither side always follows the other.
+    for side in if round.is_multiple_of(2) { [0, 1] } else { [1, 0] } {
+        rates[side] = bench(clis[side], &servers[side], workload, stage.plan.cycles)?.cycles_per_sec;
     }
-    Ok(median(shares))
+    Ok(100.0 * rates[0] / rates[1])
 }
 
 /// The server's memory per held lock, in bytes.
