@@ -192,7 +192,7 @@ impl<'h> Facts<'h> {
                 key.unobserved.push(Unobserved { op, until: returned });
             }
             key.grants.push(grant);
-        } else if matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::GivenBack)) {
+        } else if matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::Abandoned)) {
             let refused = |op: &&&Op| op.outcome() == Some(Outcome::NotAcquired);
             let until = verifies.iter().filter(refused).filter_map(|op| op.returned).map(|it| it.at).min();
             key.unobserved.push(Unobserved { op, until: until.unwrap_or(Nanos::MAX) });

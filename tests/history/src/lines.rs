@@ -125,7 +125,7 @@ mod tests {
         History {
             ops: vec![
                 op(1, acquire, Some(granted)),
-                op(2, Call::acquire(1, 2), Some(Outcome::GivenBack)),
+                op(2, Call::acquire(1, 2), Some(Outcome::Abandoned)),
                 op(3, Call::Release { token: 5 }, Some(Outcome::NotHeld { retried: true })),
                 op(4, Call::Verify { of: 1 }, Some(Outcome::NotAcquired)),
                 op(5, Call::Release { token: 5 }, None),

@@ -152,7 +152,8 @@ pub enum Outcome {
     Busy,
     /// An acquire was abandoned, because its caller left or too little of the lease remained. The
     /// client releases any grant that arrives.
-    GivenBack,
+    #[serde(rename = "given_back")]
+    Abandoned,
     /// A release was confirmed.
     Released,
     /// The lock is not held under the token of a release.

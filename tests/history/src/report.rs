@@ -252,7 +252,7 @@ impl<'h> Findings<'h> {
                     Outcome::Unsupported => "unsupported".to_owned(),
                     Outcome::TimedOut => "timed out".to_owned(),
                     Outcome::Busy => "busy".to_owned(),
-                    Outcome::GivenBack => "abandoned".to_owned(),
+                    Outcome::Abandoned => "abandoned".to_owned(),
                     Outcome::Released => "released".to_owned(),
                     Outcome::NotHeld { retried: false } => "not held".to_owned(),
                     Outcome::NotHeld { retried: true } => {

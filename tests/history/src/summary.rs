@@ -49,7 +49,7 @@ impl History {
                 Some(Outcome::Observed { .. }) => &mut summary.observed,
                 Some(Outcome::TimedOut) => &mut summary.timed_out,
                 Some(Outcome::Busy | Outcome::Unsupported) => &mut summary.busy,
-                Some(Outcome::GivenBack) => &mut summary.given_back,
+                Some(Outcome::Abandoned) => &mut summary.given_back,
                 Some(Outcome::Released) => &mut summary.released,
                 Some(Outcome::NotHeld { .. }) => &mut summary.not_held,
                 Some(Outcome::NotAcquired) => &mut summary.not_acquired,

@@ -122,7 +122,7 @@ impl Worker {
         let at = now();
         match result {
             Err(_cancelled) => {
-                self.record.end_at(op, at, Outcome::GivenBack);
+                self.record.end_at(op, at, Outcome::Abandoned);
                 None
             }
             Ok(Ok(ticket)) => {
@@ -225,7 +225,7 @@ fn not_granted(kind: ErrorKind) -> Outcome {
         ErrorKind::Timeout => Outcome::TimedOut,
         ErrorKind::Busy => Outcome::Busy,
         ErrorKind::Indeterminate => Outcome::Indeterminate,
-        ErrorKind::InsufficientLease => Outcome::GivenBack,
+        ErrorKind::InsufficientLease => Outcome::Abandoned,
         ErrorKind::NotConnected | ErrorKind::ClientCapacity | ErrorKind::Closed => Outcome::NotSent,
         ErrorKind::Auth | ErrorKind::Tls | ErrorKind::WrongDomain | ErrorKind::InvalidInput => {
             Outcome::NotSent

@@ -43,7 +43,7 @@ const fn fits(call: &Call, outcome: Outcome) -> bool {
     match outcome {
         Outcome::Granted { .. } => matches!(call, Call::Acquire { limit: 1, .. } | Call::Verify { .. }),
         Outcome::Shared { .. } => matches!(call, Call::Acquire { limit: 2.., .. } | Call::Verify { .. }),
-        Outcome::TimedOut | Outcome::Busy | Outcome::Unsupported | Outcome::GivenBack => {
+        Outcome::TimedOut | Outcome::Busy | Outcome::Unsupported | Outcome::Abandoned => {
             matches!(call, Call::Acquire { .. })
         }
         Outcome::Observed { .. } => matches!(call, Call::Observe),

@@ -63,7 +63,7 @@ fn check_waits(
         let waited = match returned.outcome {
             Outcome::TimedOut => true,
             Outcome::Granted { .. } | Outcome::Shared { .. } => *wait_secs > 0,
-            Outcome::Busy | Outcome::GivenBack | Outcome::NotSent | Outcome::Indeterminate => false,
+            Outcome::Busy | Outcome::Abandoned | Outcome::NotSent | Outcome::Indeterminate => false,
             Outcome::Released | Outcome::NotHeld { .. } | Outcome::NotAcquired => false,
             Outcome::Unsupported | Outcome::Observed { .. } => false,
         };

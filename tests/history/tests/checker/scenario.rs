@@ -116,7 +116,7 @@ impl Scenario {
     /// Whether this acquire may have been granted without the client's knowledge.
     pub(crate) fn may_be_silent(op: &Op) -> bool {
         matches!(op.call, Call::Acquire { .. })
-            && matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::GivenBack))
+            && matches!(op.outcome(), None | Some(Outcome::Indeterminate | Outcome::Abandoned))
     }
 
     pub(crate) fn set_outcome(&mut self, index: usize, outcome: Outcome) {

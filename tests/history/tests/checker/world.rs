@@ -340,14 +340,14 @@ impl World {
         }
         let (client, key) = (state.client, self.key(op));
         match (outcome, self.history.ops[op].outcome()) {
-            (Outcome::Granted { token, .. }, Some(Outcome::GivenBack)) => {
+            (Outcome::Granted { token, .. }, Some(Outcome::Abandoned)) => {
                 self.send(connection, op, Request::ReleaseAbandoned(token));
             }
             (_, Some(_)) => {}
             (Outcome::Granted { token, .. }, None) if self.chance(20) => {
                 if matches!(self.history.ops[op].call, Call::Acquire { .. }) {
                     self.send(connection, op, Request::ReleaseAbandoned(token));
-                    self.end(op, Outcome::GivenBack);
+                    self.end(op, Outcome::Abandoned);
                 } else {
                     self.end(op, Outcome::Indeterminate);
                 }
@@ -438,7 +438,7 @@ impl World {
                     }
                     1 => self.send(there, op, Request::Position),
                     _ => {
-                        self.end(op, Outcome::GivenBack);
+                        self.end(op, Outcome::Abandoned);
                         self.send(there, op, Request::Cancel);
                     }
                 },

@@ -145,7 +145,7 @@ impl Worker {
             outcome = &mut acquire => outcome,
             () = cancel_after(params.cancel_after) => {
                 let leaks = self.with(|ctx, _| {
-                    ctx.record.ends(ctx.now, op, Outcome::GivenBack);
+                    ctx.record.ends(ctx.now, op, Outcome::Abandoned);
                     ctx.plan.is(Mutant::KeepsLateGrant)
                 });
                 if leaks.await {
@@ -178,7 +178,7 @@ impl Worker {
                 ErrorKind::Busy => (Outcome::Busy, "is busy"),
                 ErrorKind::NotConnected => (Outcome::NotSent, "is not connected"),
                 ErrorKind::Indeterminate => (Outcome::Indeterminate, "indeterminate"),
-                ErrorKind::InsufficientLease => (Outcome::GivenBack, "was granted too late"),
+                ErrorKind::InsufficientLease => (Outcome::Abandoned, "was granted too late"),
                 ErrorKind::NotHeld
                 | ErrorKind::ReleaseUnconfirmed
                 | ErrorKind::Auth

@@ -127,7 +127,7 @@ impl Recorder {
                 Some(Ok(leadership)) => leadership,
                 // A server that is not the leader responds with `busy`, which only the caller may retry.
                 Some(Err(error)) if error.kind() == ErrorKind::Busy => {
-                    self.end(op, now(), Outcome::GivenBack);
+                    self.end(op, now(), Outcome::Abandoned);
                     sleep(RETRY_DELAY).await;
                     continue;
                 }

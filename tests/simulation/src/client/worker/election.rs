@@ -35,7 +35,7 @@ impl Worker {
                 let is_valid =
                     error.is_timeout() || may_fail && (error.is_transient() || error.is_not_held());
                 self.with(|ctx, _| {
-                    ctx.record.ends(ctx.now, op, Outcome::GivenBack);
+                    ctx.record.ends(ctx.now, op, Outcome::Abandoned);
                     if !is_valid {
                         ctx.ledger.fail("Answer", format!("the campaign for {value} failed: {error}"));
                     }
