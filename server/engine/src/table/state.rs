@@ -316,7 +316,9 @@ impl Table {
         if self.shares.first_token(key).is_some() || !(1..=usize::from(u8::MAX)).contains(&value.len()) {
             return Err(Rule::InvalidValue { token });
         }
-        self.check_current(hash, key, token)?;
+        if self.locks.find(hash, |lock| lock.is(key, token)).is_none() {
+            return Err(self.not_current(key, token));
+        }
         if self.values.find(hash, |it| *it.key == *key).is_some() {
             return Err(Rule::DuplicateValue { token });
         }
@@ -336,31 +338,32 @@ impl Table {
 
     fn end(&mut self, key: &[u8], token: u64) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(key);
-        if let Err(not_exclusive) = self.check_current(hash, key, token) {
-            let removed = self.shares.remove(key, token).ok_or(not_exclusive)?;
-            self.digests = self.digests.wrapping_sub(digest::of_share(removed));
-            return Ok(());
-        }
-        self.remove_value(hash, key);
-        if let Some(lock) = self.locks.remove(hash, |lock| *lock.key == *key) {
-            self.digests = self.digests.wrapping_sub(lock.digest());
-        }
+        let digest = if let Some(lock) = self.locks.remove(hash, |lock| lock.is(key, token)) {
+            self.remove_value(hash, key);
+            lock.digest()
+        } else if let Some(share) = self.shares.remove(key, token) {
+            digest::of_share(share)
+        } else {
+            return Err(self.not_current(key, token));
+        };
+        self.digests = self.digests.wrapping_sub(digest);
         Ok(())
     }
 
     fn hand_off(&mut self, ended: u64, held: LockRef<'_>) -> Result<(), Rule> {
-        let hash = self.locks.seed().of_key(held.key);
-        self.check_current(hash, held.key, ended)?;
-        self.check_grant(held)?;
-        self.remove_value(hash, held.key);
-        if let Some(lock) = self.locks.find_mut(hash, |lock| *lock.key == *held.key) {
-            self.digests = self.digests.wrapping_sub(lock.digest());
-            let LockRef { owner, token, lease_secs, since, held_secs, .. } = held;
-            let since = if fault!(HandOffKeepsTheAge) { lock.since } else { since };
-            *lock = Lock { key: std::mem::take(&mut lock.key), owner, token, lease_secs, since, held_secs };
-            self.digests = self.digests.wrapping_add(lock.digest());
-            self.last_token = token;
-        }
+        let LockRef { key, owner, token, lease_secs, since, held_secs } = held;
+        let hash = self.locks.seed().of_key(key);
+        let checked = self.check_grant(held);
+        let Some(lock) = self.locks.find_mut(hash, |lock| lock.is(key, ended)) else {
+            return Err(self.not_current(key, ended));
+        };
+        checked?;
+        self.digests = self.digests.wrapping_sub(lock.digest());
+        let since = if fault!(HandOffKeepsTheAge) { lock.since } else { since };
+        *lock = Lock { key: std::mem::take(&mut lock.key), owner, token, lease_secs, since, held_secs };
+        self.digests = self.digests.wrapping_add(lock.digest());
+        self.last_token = token;
+        self.remove_value(hash, key);
         Ok(())
     }
 
@@ -371,17 +374,16 @@ impl Table {
         (since, lease_secs, held_secs): (Nanos, u8, u32),
     ) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(key);
-        if let Err(not_exclusive) = self.check_current(hash, key, token) {
-            let renewed = self.shares.renew(key, token, (since, lease_secs, held_secs));
-            let [before, after] = renewed.ok_or(not_exclusive)?.map(digest::of_share);
-            self.digests = self.digests.wrapping_sub(before).wrapping_add(after);
-            return Ok(());
-        }
-        if let Some(lock) = self.locks.find_mut(hash, |lock| *lock.key == *key) {
-            self.digests = self.digests.wrapping_sub(lock.digest());
+        let [before, after] = if let Some(lock) = self.locks.find_mut(hash, |lock| lock.is(key, token)) {
+            let before = lock.digest();
             (lock.since, lock.lease_secs, lock.held_secs) = (since, lease_secs, held_secs);
-            self.digests = self.digests.wrapping_add(lock.digest());
-        }
+            [before, lock.digest()]
+        } else if let Some(renewed) = self.shares.renew(key, token, (since, lease_secs, held_secs)) {
+            renewed.map(digest::of_share)
+        } else {
+            return Err(self.not_current(key, token));
+        };
+        self.digests = self.digests.wrapping_sub(before).wrapping_add(after);
         Ok(())
     }
 
@@ -426,13 +428,8 @@ impl Table {
         if self.has_tombstone(owner, key) { Err(Rule::OwnerHasTombstone { owner, token }) } else { Ok(()) }
     }
 
-    /// Checks that the key is held exclusively with this token.
-    fn check_current(&self, hash: u64, key: &[u8], token: u64) -> Result<(), Rule> {
-        let current = self.locks.find(hash, |lock| *lock.key == *key).map(|lock| lock.token);
-        if current == Some(token) {
-            return Ok(());
-        }
-        Err(Rule::NotCurrent { token, current: current.or_else(|| self.shares.first_token(key)) })
+    fn not_current(&self, key: &[u8], token: u64) -> Rule {
+        Rule::NotCurrent { token, current: self.current_token(key) }
     }
 
     /// Returns the smallest token with which the key is held.
@@ -476,6 +473,10 @@ impl fmt::Debug for Table {
 }
 
 impl Lock {
+    fn is(&self, key: &[u8], token: u64) -> bool {
+        self.token == token && *self.key == *key
+    }
+
     fn view(&self) -> LockRef<'_> {
         let Self { ref key, owner, token, since, held_secs, lease_secs } = *self;
         LockRef { key, owner, token, lease_secs, since, held_secs }
