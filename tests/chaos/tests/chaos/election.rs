@@ -1,4 +1,4 @@
-//! Three candidates hold an election while servers crash or pause and the network is partitioned.
+//! Three candidates hold an election through crashes, pauses and network partitions.
 
 mod participants;
 
@@ -25,6 +25,8 @@ enum Fault {
     IsolateServer,
     /// Pauses all nodes until the candidate has lost its leadership.
     PauseCluster,
+    /// Pauses the candidate until it has a successor.
+    PauseCandidate,
     IsolateCandidate,
     /// The candidate's renewals arrive, but their responses do not.
     DropResponses,
@@ -32,18 +34,19 @@ enum Fault {
     IsolateBoth,
 }
 
-/// Half of these replace the elected candidate.
+/// Six of these replace the elected candidate.
 const FAULTS: [Fault; 10] = {
     use Fault::{
-        CrashServer, DropResponses, IsolateBoth, IsolateCandidate, IsolateServer, PauseCluster, PauseServer,
+        CrashServer, DropResponses, IsolateBoth, IsolateCandidate, IsolateServer, PauseCandidate,
+        PauseCluster, PauseServer,
     };
     [
-        CrashServer,
         CrashServer,
         CrashServer,
         PauseServer,
         IsolateServer,
         PauseCluster,
+        PauseCandidate,
         IsolateCandidate,
         DropResponses,
         IsolateBoth,
@@ -79,7 +82,7 @@ fn three_candidates_hold_an_election_through_fifty_faults() {
     assert!(state.tokens.is_sorted_by(|earlier, later| earlier < later), "{:?}", state.tokens);
     let summary = history.summary();
     assert!(
-        state.losses >= faults.len() / 10 * 5 && summary.observed > faults.len(),
+        state.losses >= faults.len() / 10 * 6 && summary.observed > faults.len(),
         "{} losses, {summary:?}",
         state.losses
     );
@@ -126,6 +129,10 @@ fn inject(fault: Fault, cluster: &mut Cluster, participants: &Participants) {
             NODES.iter().for_each(|&host| cluster.node(host).pause());
             wait_for_loss();
             NODES.iter().for_each(|&host| cluster.node(host).resume());
+        }
+        Fault::PauseCandidate => {
+            participants.pause(token);
+            wait_until("the candidate to resume", 2 * TIMEOUT, || participants.state().ended >= token);
         }
         Fault::IsolateCandidate => cut_until_replaced(Partition::isolate(candidate, &all)),
         Fault::DropResponses => {

@@ -5,11 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ticketing::{CampaignOptions, ErrorKind, Leader, TicketBroker};
+use ticketing::{CampaignOptions, ErrorKind, Leader, Leadership, TicketBroker};
 use ticketing_chaos::{Cluster, Host, now};
 use ticketing_history::{Call, Event, History, Nanos, Note, Op, Outcome, Returned};
+use ticketing_test_support::wait_until;
 use tokio::sync::watch;
 use tokio::time::sleep;
+
+use crate::TIMEOUT;
 
 const NAME: &str = "scheduler";
 
@@ -26,6 +29,8 @@ pub(super) struct State {
     pub(super) leader: Option<(Host, u64)>,
     /// The token of each term, in the order of the campaigns' returns.
     pub(super) tokens: Vec<u64>,
+    /// The token of the latest term whose candidate knows that it has ended.
+    pub(super) ended: u64,
     /// The number of terms that ended with a loss notice.
     pub(super) losses: usize,
     /// The latest result of each watch: a token, or 0.
@@ -39,17 +44,19 @@ struct Recorder(Arc<Mutex<State>>);
 pub(super) struct Participants {
     recorder: Recorder,
     stop: watch::Sender<bool>,
+    /// The token of the leader that must pause.
+    pause: watch::Sender<u64>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Participants {
     /// Starts a client on each host. Each is a candidate, and also watches and polls the leader.
     pub(super) fn start(cluster: &Cluster, hosts: &[Host]) -> Self {
-        let (recorder, stop) = (Recorder::default(), watch::Sender::new(false));
+        let (recorder, stop, pause) = (Recorder::default(), watch::Sender::new(false), watch::Sender::new(0));
         recorder.state().watched = vec![0; hosts.len()];
         let start = |(index, &host): (usize, &Host)| {
             let (location, addresses) = (cluster.network().location(host), cluster.addresses());
-            let (recorder, mut stop) = (recorder.clone(), stop.subscribe());
+            let (recorder, mut stop, pause) = (recorder.clone(), stop.subscribe(), pause.subscribe());
             std::thread::spawn(move || {
                 location.enter();
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -58,18 +65,23 @@ impl Participants {
                     let observes = async {
                         tokio::join!(recorder.watch(&broker, host, index), recorder.poll(&broker, host))
                     };
-                    let candidate = recorder.campaign(&broker, host, stop.clone());
+                    let candidate = recorder.campaign(&broker, host, stop.clone(), pause);
                     tokio::join!(candidate, until_stopped(&mut stop, observes));
                     broker.close().await;
                 });
             })
         };
         let threads = hosts.iter().enumerate().map(start).collect();
-        Self { recorder, stop, threads }
+        Self { recorder, stop, pause, threads }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.recorder.state()
+    }
+
+    /// Blocks the thread that runs this leader and its client until a successor is elected.
+    pub(super) fn pause(&self, token: u64) {
+        self.pause.send_replace(token);
     }
 
     /// Adds a remark to the violation reports.
@@ -115,9 +127,15 @@ impl Recorder {
         self.state().history.ops[op].returned = Some(Returned { at, outcome });
     }
 
-    /// Campaigns in a loop. A term lasts in the history until the candidate receives the loss notice, so
-    /// the checker reports a successor that is elected before that.
-    async fn campaign(&self, broker: &TicketBroker, host: Host, mut stop: watch::Receiver<bool>) {
+    /// Campaigns in a loop. A term lasts in the history until the candidate receives the loss notice or
+    /// pauses, so the checker reports a successor that is elected before that.
+    async fn campaign(
+        &self,
+        broker: &TicketBroker,
+        host: Host,
+        mut stop: watch::Receiver<bool>,
+        mut pause: watch::Receiver<u64>,
+    ) {
         let options = CampaignOptions::default().with_lease(Duration::from_secs(LEASE_SECS.into()));
         loop {
             let op = self.invoke(host, |id| Call::campaign(u32::MAX, LEASE_SECS, id));
@@ -138,10 +156,11 @@ impl Recorder {
             self.state().leader = Some((host, token));
             self.state().tokens.push(token);
 
-            let is_lost = until_stopped(&mut stop, leadership.lost()).await.is_some();
-            self.end(op, elected, Outcome::grant(token, now(), None));
+            let lost_at = until_stopped(&mut stop, self.lead(&leadership, &mut pause)).await;
+            self.end(op, elected, Outcome::grant(token, lost_at.unwrap_or_else(now), None));
             self.state().leader.take_if(|(_, leader)| *leader == token);
-            if is_lost {
+            self.state().ended = token;
+            if lost_at.is_some() {
                 self.state().losses += 1;
                 // It reports the loss again if the lease has expired.
                 let _ = leadership.resign().await;
@@ -155,6 +174,21 @@ impl Recorder {
                 .map_or(Outcome::Indeterminate, |()| Outcome::Released);
             return self.end(op, now(), outcome);
         }
+    }
+
+    /// Returns the time of the loss notice, or the start of a pause that outlasted the term.
+    async fn lead(&self, leadership: &Leadership, pause: &mut watch::Receiver<u64>) -> Nanos {
+        let token = leadership.token();
+        tokio::select! {
+            _ = leadership.lost() => return now(),
+            _ = pause.wait_for(|&paused| paused == token) => {}
+        }
+        let paused_at = now();
+        wait_until("a successor to the paused leader", TIMEOUT, || self.state().tokens.last() > Some(&token));
+        // The client's tasks have not run since the pause.
+        assert!(leadership.monitor().is_lost(), "a resumed leader considers itself elected");
+        leadership.lost().await;
+        paused_at
     }
 
     async fn watch(&self, broker: &TicketBroker, host: Host, index: usize) {
