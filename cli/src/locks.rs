@@ -101,7 +101,10 @@ pub(crate) fn table(locks: &[Lock]) -> Table {
         table.add_row([
             escaped(&lock.key),
             duration(Duration::from_secs(lock.held_seconds)),
-            lock.holder(),
+            match lock.limit {
+                Some(limit @ 2..) => format!("{} ({})", lock.holder(), mode(limit)),
+                _ => lock.holder(),
+            },
             lock.left(),
             lock.waiters.to_string(),
             lock.token.clone(),

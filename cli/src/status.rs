@@ -6,6 +6,7 @@ use std::time::Duration;
 use comfy_table::{Table, presets};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use ticketing_admin_client::health_text;
 
 use crate::admin::Response;
 use crate::args::Status;
@@ -74,6 +75,8 @@ struct Cluster {
     voters: Vec<Member>,
     #[serde(default)]
     learners: Vec<Member>,
+    #[serde(default)]
+    upgrade_unfinished: bool,
 }
 
 /// A member as another node sees it. Only the leader knows replication progress.
@@ -179,6 +182,12 @@ fn render_text(responses: &[Response<Value>]) -> String {
             page += "\nOnly the leader reports replication progress: add its address to --admin.";
         }
     }
+    if cluster.is_some_and(|(cluster, _)| cluster.upgrade_unfinished) {
+        warnings.push(
+            "upgrade unfinished: run `ticketing-server finish-upgrade` to enable this release's features"
+                .to_owned(),
+        );
+    }
     if !warnings.is_empty() {
         page += &format!("\n\nwarnings:\n  {}", warnings.join("\n  "));
     }
@@ -235,7 +244,7 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
         table.add_row([
             member.slot.clone(),
             if leader == Some(member.node) { "leader" } else { kind }.to_owned(),
-            health.map_or("-", Health::text).to_owned(),
+            health.map_or("-", |it| health_text(&it.health)).to_owned(),
             last_contact.unwrap_or_else(|| "-".to_owned()),
             behind.map_or_else(
                 || "-".to_owned(),
@@ -248,14 +257,21 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
     table
 }
 
-impl Health {
-    fn text(&self) -> &str {
-        match &*self.health {
-            "leads" | "well" => "healthy",
-            "behind" => "catching up",
-            "slow" => "slow",
-            "silent" => "unreachable",
-            _ => "-",
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unfinished_upgrade_is_reported() {
+        for is_unfinished in [false, true] {
+            let status = json!({
+                "version": "0.2.0", "uptime_seconds": 1,
+                "connections": { "open": 0 }, "locks": { "held": 0 }, "waiters": { "waiting": 0 },
+                "cluster": { "slot": "a", "role": "leader", "upgrade_unfinished": is_unfinished },
+            });
+            let page = render_text(&[("127.0.0.1:9225".parse().unwrap(), Ok(status))]);
+            assert!(page.contains("leader"), "{page}");
+            assert_eq!(page.contains("finish-upgrade"), is_unfinished, "{page}");
         }
     }
 }

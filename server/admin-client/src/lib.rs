@@ -63,6 +63,18 @@ pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
+/// Returns the display text of a member's `health` in the admin API, or `-` if it is unknown.
+#[must_use]
+pub fn health_text(health: &str) -> &'static str {
+    match health {
+        "leads" | "well" => "healthy",
+        "behind" => "catching up",
+        "slow" => "slow",
+        "silent" => "unreachable",
+        _ => "-",
+    }
+}
+
 /// The admin secret. `Debug` hides it.
 #[derive(Clone)]
 pub struct AdminSecret {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde_json::Value;
+use ticketing_admin_client::health_text;
 
 /// Renders the JSON of `/status` as text.
 pub(crate) fn of(status: &Value) -> String {
@@ -68,7 +69,7 @@ pub(crate) fn of(status: &Value) -> String {
             millis(&member["heard_ms_ago"]),
             text(&member["matched"]),
             millis(&health["worst"]["silence_ms"]),
-            text(&health["health"]),
+            health_text(health["health"].as_str().unwrap_or_default()),
         );
     }
     page
@@ -95,12 +96,14 @@ mod tests {
         let page = of(&json!({
             "obstacle": "no leader is known",
             "warnings": ["Member n1 is slow to respond"],
-            "members": [{ "node": 1, "health": "slow", "worst": { "silence_ms": 345, "behind": 0 } }],
+            "members": [{ "node": 1, "health": "slow", "worst": { "silence_ms": 345, "behind": 0 } },
+                { "node": 9, "health": "well" }],
             "cluster": { "leader": member(2), "voters": [member(1), member(2)], "learners": [member(9)] },
         }));
         assert!(page.contains("no: no leader is known"), "{page}");
         let row = |name: &str| page.lines().find(|line| line.starts_with(name)).unwrap().to_owned();
         assert!(row("n1").ends_with(" 345 ms  slow") && row("n2").ends_with("-  -"), "{page}");
+        assert!(row("n9").ends_with("  healthy"), "{page}");
         assert!(page.contains("warning    Member n1 is slow to respond"), "{page}");
         assert!(row("n1").contains("voter") && row("n2").contains("leader") && row("n9").contains("learner"));
     }
