@@ -7,13 +7,10 @@ use ticketing::{CampaignOptions, Leadership, TicketBroker, TicketError};
 
 use crate::args::{Connection, Elect};
 use crate::command_lease::CommandLease;
-use crate::failure::{Failure, chain};
+use crate::failure::Failure;
 use crate::lease_plan::LeasePlan;
-use crate::output::{self, Format};
+use crate::output::Format;
 use crate::{grant, lock};
-
-/// An unlimited campaign warns if no server is usable after this long.
-const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Elect, connection: &Connection, format: Format) -> i32 {
@@ -26,11 +23,8 @@ pub(crate) fn run(args: &Elect, connection: &Connection, format: Format) -> i32 
 async fn campaign(broker: &TicketBroker, args: &Elect) -> Result<CommandLease, Failure> {
     let message = async || format!("waiting to be elected as the leader of {:?}", args.name);
     let campaign = grant::with_progress(retry_while_busy(broker, args), message);
-    let leadership = tokio::select! {
-        biased;
-        leadership = campaign => leadership?,
-        never = warn_if_unreachable(broker), if args.wait.is_none() => match never {},
-    };
+    let wait = args.wait.unwrap_or(Duration::MAX);
+    let leadership = grant::with_connect_warning(broker, wait, campaign).await?;
     Ok(CommandLease::of_leader(leadership, LeasePlan::for_leader(args)))
 }
 
@@ -49,12 +43,4 @@ async fn retry_while_busy(broker: &TicketBroker, args: &Elect) -> Result<Leaders
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(grant::MAX_BACKOFF);
     }
-}
-
-/// Without this, a mistyped address would look like an endless wait for another leader.
-async fn warn_if_unreachable(broker: &TicketBroker) -> std::convert::Infallible {
-    if let Err(error) = broker.wait_ready(CONNECT_WARNING_DELAY).await {
-        output::note(&format!("warning: {}; still trying", chain(&error)));
-    }
-    std::future::pending().await
 }

@@ -9,12 +9,17 @@ use indicatif::{ProgressBar, ProgressFinish};
 use ticketing::{Acquire, AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
 
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::{Failure, chain};
 use crate::held_locks::{HeldLocks, format_keys};
+use crate::output;
 
 /// Shorter waits show no progress.
 const SHOW_AFTER: Duration = Duration::from_millis(500);
 const SHOW_EVERY: Duration = Duration::from_secs(1);
+
+/// A wait above `LONG_WAIT` warns if no server is usable after this long. A shorter one fails soon enough.
+const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
+const LONG_WAIT: Duration = Duration::from_secs(255);
 
 /// Minimum time to wait for a new leader, even with `--wait 0`. Most failovers are faster.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
@@ -33,7 +38,8 @@ pub(crate) async fn wait_for(
     options: AcquireOptions,
     limit: u16,
 ) -> Result<Ticket, Failure> {
-    queue(async |options| acquire(broker.acquire_with(key, options).limit(limit), key).await, options).await
+    let attempt = async |options| acquire(broker.acquire_with(key, options).limit(limit), key).await;
+    with_connect_warning(broker, options.wait, queue(attempt, options)).await
 }
 
 /// Like [`wait_for`], for one or more locks. A repeated key is acquired once, and `limit` applies only to a
@@ -54,7 +60,26 @@ pub(crate) async fn wait_for_all(
         let acquire = broker.acquire_all_with(keys, options);
         with_progress(acquire, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
-    queue(attempt, options).await
+    with_connect_warning(broker, options.wait, queue(attempt, options)).await
+}
+
+/// Runs a request that waits up to `wait`. Without the warning, a mistyped address would look like a long queue.
+pub(crate) async fn with_connect_warning<T>(
+    broker: &TicketBroker,
+    wait: Duration,
+    request: impl Future<Output = T>,
+) -> T {
+    let warn = async {
+        if let Err(error) = broker.wait_ready(CONNECT_WARNING_DELAY).await {
+            output::note(&format!("warning: {}; still trying", chain(&error)));
+        }
+        future::pending::<Infallible>().await
+    };
+    tokio::select! {
+        biased;
+        result = request => result,
+        never = warn, if wait > LONG_WAIT => match never {},
+    }
 }
 
 /// Retries until the lock is granted or the wait times out.

@@ -170,6 +170,27 @@ fn missing_command_is_reported_before_waiting() {
 }
 
 #[test]
+fn a_long_wait_warns_if_no_server_is_reachable() {
+    let dir = tempfile::tempdir().unwrap();
+    let commands = [
+        "acquire k --wait 1h",
+        "lock k --wait 1h -- true",
+        "lock k l --wait 1h -- true",
+        "elect k --value v --wait 1h -- true",
+        "elect k --value v -- true",
+    ];
+    let waiting = commands.map(|line| {
+        let stderr = dir.path().join(line);
+        (at(unused_addr()).args(line.split(' ')).stderr(fs::File::create(&stderr).unwrap()).start(), stderr)
+    });
+    for (mut running, stderr) in waiting {
+        let warning = first_line(&stderr);
+        assert!(warning.contains("cannot connect") && warning.ends_with("still trying"), "{warning}");
+        assert!(running.is_running());
+    }
+}
+
+#[test]
 fn exec_failure_releases_the_lock() {
     let server = Server::start(&[]);
     let dir = tempfile::tempdir().unwrap();
