@@ -12,7 +12,7 @@ use ticketing::ErrorKind;
 #[value(rename_all = "snake_case")]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// invalid command line or value; no request was sent
+    /// invalid command line or value; no lock was changed
     Usage = 64,
     /// local system error (file, pipe or process)
     System = 71,

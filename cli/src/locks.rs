@@ -45,6 +45,7 @@ struct Holder {
     client: Option<String>,
     client_name: Option<String>,
     slot: Option<u16>,
+    generation: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -132,7 +133,10 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
     }
     if let (Some(count), Some(limit @ 2..)) = (lock.holder_count, lock.limit) {
         table.add_row(["holders", &format!("{count} ({})", mode(limit))]);
-        for Holder { token, client: address, client_name, slot } in lock.holders.iter().take(MAX_SHOWN) {
+        if let Some(holder) = lock.holders.first() {
+            table.add_row(["generation", &holder.generation]);
+        }
+        for Holder { token, client: address, client_name, slot, .. } in lock.holders.iter().take(MAX_SHOWN) {
             let by = client(address.as_deref(), client_name.as_deref());
             table.add_row([format!("  slot {}", slot.unwrap_or_default()), format!("{by}, token {token}")]);
         }

@@ -1,6 +1,7 @@
 //! `ticketing status`: reports server readiness and cluster member health.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use comfy_table::{Table, presets};
@@ -182,12 +183,7 @@ fn render_text(responses: &[Response<Value>]) -> String {
             page += "\nOnly the leader reports replication progress: add its address to --admin.";
         }
     }
-    if cluster.is_some_and(|(cluster, _)| cluster.upgrade_unfinished) {
-        warnings.push(
-            "upgrade unfinished: run `ticketing-server finish-upgrade` to enable this release's features"
-                .to_owned(),
-        );
-    }
+    warnings.extend(cluster.and_then(|(cluster, _)| cluster.upgrade_warning()));
     if !warnings.is_empty() {
         page += &format!("\n\nwarnings:\n  {}", warnings.join("\n  "));
     }
@@ -201,10 +197,26 @@ impl Server {
             (Some(why), _) => format!("no: {why}"),
             // A standalone server with a data directory reports itself as a one-node cluster.
             (None, Some(Cluster { serving: false, leader: Some(leader), .. })) => {
-                format!("no: leader is {}", leader.slot)
+                format!("no (leader: {})", leader.slot)
             }
             (None, _) => "yes".to_owned(),
         }
+    }
+}
+
+impl Cluster {
+    /// The next step of an unfinished upgrade.
+    fn upgrade_warning(&self) -> Option<String> {
+        let releases: BTreeSet<&str> =
+            self.voters.iter().filter_map(|member| member.release.as_deref()).collect();
+        let step = if releases.len() > 1 {
+            "the members run different versions: upgrade or roll back all of them"
+        } else if self.upgrade_unfinished {
+            "run `ticketing-server finish-upgrade` to enable this release's features"
+        } else {
+            return None;
+        };
+        Some(format!("upgrade unfinished: {step}"))
     }
 }
 
@@ -263,15 +275,23 @@ mod tests {
 
     #[test]
     fn an_unfinished_upgrade_is_reported() {
-        for is_unfinished in [false, true] {
+        for (other_release, is_unfinished, expected) in [
+            ("0.2.0", false, None),
+            ("0.2.0", true, Some("run `ticketing-server finish-upgrade`")),
+            ("0.1.0", false, Some("the members run different versions")),
+        ] {
+            let voters = ["0.2.0", other_release]
+                .map(|release| json!({ "node": 1, "slot": "a", "client": "a:1", "release": release }));
             let status = json!({
                 "version": "0.2.0", "uptime_seconds": 1,
                 "connections": { "open": 0 }, "locks": { "held": 0 }, "waiters": { "waiting": 0 },
-                "cluster": { "slot": "a", "role": "leader", "upgrade_unfinished": is_unfinished },
+                "cluster": { "slot": "a", "role": "leader", "voters": voters, "upgrade_unfinished": is_unfinished },
             });
             let page = render_text(&[("127.0.0.1:9225".parse().unwrap(), Ok(status))]);
-            assert!(page.contains("leader"), "{page}");
-            assert_eq!(page.contains("finish-upgrade"), is_unfinished, "{page}");
+            match expected {
+                Some(step) => assert!(page.contains(&format!("upgrade unfinished: {step}")), "{page}"),
+                None => assert!(!page.contains("warnings"), "{page}"),
+            }
         }
     }
 }

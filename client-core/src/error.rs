@@ -152,7 +152,10 @@ pub(crate) enum Cause {
          disabled (--max-hold 0)"
     )]
     RenewalUnsupported,
-    #[error("server does not support shared locks or waits above 255 s (protocol extension 4): upgrade it")]
+    #[error(
+        "server does not support shared locks, semaphores or waits above 255 s (protocol extension 4): \
+         upgrade it"
+    )]
     SharesUnsupported,
     #[error(
         "server does not support elections or status queries (protocol extension 5): upgrade it, or \
@@ -160,8 +163,8 @@ pub(crate) enum Cause {
     )]
     ElectionsUnsupported,
     #[error(
-        "shared locks, waits above 255 s and elections require feature level 4: upgrade every node, then run \
-         `ticketing-server finish-upgrade`"
+        "shared locks, semaphores, waits above 255 s and elections require feature level 4: upgrade every \
+         node, then run `ticketing-server finish-upgrade`"
     )]
     UpgradeUnfinished,
 }

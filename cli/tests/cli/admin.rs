@@ -105,7 +105,7 @@ fn operator_lists_members_and_transfers_leadership() {
     assert_eq!((count_role("leader"), count_role("voter")), (1, 2), "{shown}");
     let name = ["a", "b", "c"][leader];
     assert_eq!(
-        shown.matches(&format!("no: leader is {name}")).count(),
+        shown.matches(&format!("no (leader: {name})")).count(),
         2,
         "only the leader grants locks:\n{shown}"
     );

@@ -35,7 +35,7 @@ fn operator_sees_the_modes_and_must_choose_a_holder_to_release() {
     let listed = operator("ls --human").expect(0).stdout;
     assert!(listed.contains("and 1 more (limit 2)"), "{listed}");
     let shown = operator("show k --human").expect(0).stdout;
-    for expected in ["2 (limit 2)", "slot 1", ", shared, times out in"] {
+    for expected in ["2 (limit 2)", "generation", "slot 1", ", shared, times out in"] {
         assert!(shown.contains(expected), "{shown}");
     }
     operator(&format!(

@@ -190,6 +190,7 @@ impl Inner {
             return Err("a quorum has not confirmed the new feature level: run the command again".to_owned());
         }
         self.update_state(|state| (state.readable, state.records) = (FeatureLevels::MAX, FeatureLevels::MAX));
+        info!(level = FeatureLevels::MAX, "feature level raised: rollback is no longer possible");
         Ok(())
     }
 }

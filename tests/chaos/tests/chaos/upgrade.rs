@@ -191,6 +191,7 @@ fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_d
     assert!(!is_finished && output.contains("c, which is unreachable"), "{output}");
     cluster.node(Host(2)).start();
     wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
+    cluster.server(cluster.wait_leader()).wait_log("feature level raised");
     assert_features_work(&cluster, "finished");
 
     // The leader has certainly written the level.
