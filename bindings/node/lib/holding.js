@@ -212,7 +212,7 @@ class Holding {
    * @param {boolean} throws
    * @param {string} [context] The prefix of the warning message.
    */
-  async #exitBlock(throws, context = 'release failed after the critical section completed') {
+  async #exitBlock(throws, context = 'release failed at the end of a block') {
     if (this.#consumed) return;
     this.#consumed = true;
     try {

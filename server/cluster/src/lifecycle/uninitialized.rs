@@ -52,8 +52,8 @@ fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
         .find(|previous_cluster| *previous_cluster != 0);
     match previous_cluster {
         Some(previous_cluster) => cluster_lost_message(previous_cluster),
-        None => "no node belongs to a cluster: run `ticketing-server init` to create one (any previous \
-                 cluster is permanently lost)"
+        None => "no node belongs to a cluster: run `ticketing-server init` to create one (if these nodes \
+                 formed a cluster before, it is permanently lost)"
             .to_owned(),
     }
 }
