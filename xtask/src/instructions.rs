@@ -64,7 +64,9 @@ fn expected() -> PathBuf {
 
 /// Returns the compiler version and one line per part.
 fn count() -> Result<String> {
-    cargo::run(&mut cargo::command(["build", "--quiet", "--profile", "instructions", "--package", PACKAGE]))?;
+    let mut build = cargo::command(["build", "--quiet", "--profile", "instructions", "--package", PACKAGE]);
+    // The variable overrides the profile, and an incremental build inlines less.
+    cargo::run(build.env("CARGO_INCREMENTAL", "0"))?;
     let program = paths::target("instructions")?.join(PACKAGE);
     let mut text = String::from_utf8(cargo::output(Command::new("rustc").arg("--version"))?)?;
     for (part, times) in PARTS {
