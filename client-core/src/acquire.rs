@@ -16,12 +16,12 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use crate::broker::{BrokerRef, NoSession, Phase, Route};
-use crate::clock::SECOND;
+use crate::clock::{SECOND, nanos};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
 use crate::error::{Cause, IndeterminateAcquire, TicketError};
 use crate::input::{AcquireParams, Invalid, check_key, check_limit};
-use crate::options::AcquireOptions;
+use crate::options::{AcquireOptions, AcquirePolicy};
 use crate::placement::{Placement, SentTo};
 use crate::quota::{Permit, QuotaClass};
 use crate::session::{Kind, Request, UnansweredReason};
@@ -38,6 +38,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How early a server may end a long wait that still counts as a timeout: more than the clock drift over the
 /// wait of one frame.
 const TIMEOUT_TOLERANCE: u64 = 2 * SECOND;
+
+/// The minimum time that resolution has for a verify, which must outlast a failover.
+const MIN_RESOLUTION_TIME: Duration = Duration::from_secs(5);
 
 /// A pending acquire: a future that resolves to a [`Ticket`].
 ///
@@ -85,6 +88,8 @@ pub struct Acquire {
     permit: Option<Permit>,
     handle: Option<Arc<SessionHandle>>,
     step: Step,
+    /// A timer that starts on its first poll.
+    deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<SentTo>>,
     span: Span,
@@ -97,8 +102,7 @@ enum Step {
     Choose,
     Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
     Sent(oneshot::Receiver<Response>),
-    /// The wait has elapsed and the leader does not know the acquire, so a verify settles it. The cause is
-    /// returned if that fails.
+    /// The outcome is unknown, so a verify settles it. The cause is returned if that fails.
     Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
     Done,
 }
@@ -141,6 +145,7 @@ impl Acquire {
             permit: None,
             handle: None,
             step,
+            deadline: None,
             sent_to: OnceLock::new(),
             span: Span::none(),
         }
@@ -196,7 +201,54 @@ impl Acquire {
         self.limit(UNLIMITED_HOLDERS)
     }
 
+    /// Resolves an [`Indeterminate`](crate::ErrorKind::Indeterminate) outcome instead of returning it.
+    ///
+    /// The client [verifies](TicketError::verify) the acquire, and returns a confirmed grant. Once the server has
+    /// confirmed that it will never be granted, a new acquire with a new owner joins the back of the queue for
+    /// the rest of the wait. No acquire is sent twice, and a `Busy` response is still returned. The outcome stays
+    /// `Indeterminate` if no leader responds within the rest of the wait, or 5 s if that is longer.
+    ///
+    /// The acquire fails with `InvalidInput` if it has already started.
+    pub fn resolve(self) -> Self {
+        self.configure("resolve", |this| this.params.resolve = true)
+    }
+
+    /// Cancels the acquire `after` its first poll, even if the server is unresponsive. Unlike the wait, which
+    /// still applies, this is not rounded up to a second.
+    ///
+    /// The acquire then fails with `Timeout`, or `NotConnected` if it found no connection, and a late grant is
+    /// released. With a deadline of 0, nothing is sent. It fails with `InvalidInput` if it has already started.
+    pub fn deadline(self, after: Duration) -> Self {
+        self.configure("deadline", |this| {
+            let shared = Arc::clone(&this.broker_ref.0);
+            this.deadline = Some(Box::pin(async move { shared.elapsed(after).await }));
+        })
+    }
+
+    /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
+    #[inline]
+    pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline }: AcquirePolicy) -> Self {
+        self.params.resolve = resolve;
+        match deadline {
+            Some(after) => self.deadline(after),
+            None => self,
+        }
+    }
+
+    fn configure(mut self, option: &'static str, set: impl FnOnce(&mut Self)) -> Self {
+        if !matches!(self.step, Step::Begin | Step::Invalid(_)) {
+            return Self::with_params(
+                Arc::clone(&self.broker_ref),
+                &self.key,
+                Err(Invalid::LateOption(option)),
+            );
+        }
+        set(&mut self);
+        self
+    }
+
     /// Returns the unique owner ID of this acquire. It also appears in tickets, errors and tracing events.
+    /// [Resolution](Self::resolve) can change it.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.owner
@@ -206,9 +258,10 @@ impl Acquire {
     /// limit.
     #[must_use]
     pub fn placement(&self) -> Placement {
-        let sent_to =
-            Arc::clone(self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit)));
-        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.owner, sent_to)
+        let sent_to = Arc::clone(
+            self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit, self.owner)),
+        );
+        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), sent_to)
     }
 
     fn begin(&mut self) -> Result<(), Cause> {
@@ -251,7 +304,7 @@ impl Acquire {
 
     fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
         Cause::require(&handle, self.params.extensions)?;
-        // The fallback is not expected to run: every path to this point restores the permit.
+        // A new acquire after resolution takes the place of its predecessor, so no limit applies.
         let permit = self
             .permit
             .take()
@@ -262,7 +315,7 @@ impl Acquire {
         let mut target = self.sent_to.get().map(|sent_to| sent_to.lock());
         if let Some(target) = &mut target {
             self.params.limit = target.limit;
-            target.session = Some(Arc::clone(&handle));
+            (target.session, target.owner) = (Some(Arc::clone(&handle)), self.owner);
         }
         let sent = handle.send(Command::Submit(self.request(), caller));
         drop(target);
@@ -402,21 +455,46 @@ impl Acquire {
         let Some(lost) = self.lost.take() else { return Some(self.runtime_shutdown()) };
         if is_unknown && lost.is_unknown {
             let cause = self.indeterminate(lost.unanswered);
-            let Cause::Indeterminate { unresolved, .. } = &cause else { return Some(cause) };
-            if !self.wait_elapsed() {
+            if self.params.resolve || !self.wait_elapsed() {
                 return Some(cause);
             }
             // The wait may have timed out while there was no leader.
-            let unresolved = unresolved.clone();
-            let verdict =
-                Box::pin(async move { unresolved.query(Duration::from_nanos(MIN_SESSION_WAIT)).await });
-            self.step = Step::Verify(verdict, Some(cause));
-            return None;
+            return self.verify(cause, Duration::from_nanos(MIN_SESSION_WAIT)).err();
         }
         self.lost = Some(Reattach { is_unknown, ..lost });
         self.permit = Some(self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
         self.wait(RETRY_DELAY);
         None
+    }
+
+    /// Starts to verify an indeterminate outcome. Returns any other cause.
+    fn verify(&mut self, cause: Cause, timeout: Duration) -> Result<(), Cause> {
+        let Cause::Indeterminate { unresolved, .. } = &cause else { return Err(cause) };
+        let unresolved = unresolved.clone();
+        // The verify takes its own permit.
+        self.permit = None;
+        self.step = Step::Verify(Box::pin(async move { unresolved.query(timeout).await }), Some(cause));
+        Ok(())
+    }
+
+    /// Takes the next step of [resolution](Self::resolve), or returns the final error.
+    fn recover(&mut self, cause: Cause) -> Result<(), Cause> {
+        let shared = &self.broker_ref.0;
+        let is_try_lock = self.params.wait_secs == 0;
+        let wait =
+            if is_try_lock { nanos(MIN_RESOLUTION_TIME) } else { u64::from(self.params.wait_secs) * SECOND };
+        let until = self.started_at.saturating_add(wait);
+        // A server has confirmed that this owner will never be granted the lock.
+        if matches!(cause, Cause::PositionLost) && shared.now() < until {
+            self.owner = shared.next_owner();
+            tracing::debug!(new_owner = self.owner, "acquire was not granted; starting a new one");
+            (self.until, self.lost, self.handle, self.step) = (until, None, None, Step::Choose);
+            Ok(())
+        } else if matches!(self.step, Step::Verify(..)) {
+            Err(cause)
+        } else {
+            self.verify(cause, shared.left(until).max(MIN_RESOLUTION_TIME))
+        }
     }
 
     /// Whether the full wait has elapsed. Always `false` for a try-lock, whose `Timeout` means that the key
@@ -467,6 +545,45 @@ impl Acquire {
         self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default() })
     }
 
+    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
+        if self.deadline.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            let is_unsent = self.lost.is_none() && matches!(self.step, Step::Wait(_));
+            self.cancel();
+            let why = self.broker_ref.0.directory.route().error.clone();
+            return Poll::Ready(Err(if is_unsent { Cause::NotConnected(why) } else { Cause::Deadline }));
+        }
+        loop {
+            match ready!(self.poll_steps(cx)) {
+                Err(cause) if self.params.resolve => self.recover(cause)?,
+                outcome => return Poll::Ready(outcome),
+            }
+        }
+    }
+
+    /// Withdraws the request, and releases any grant.
+    fn cancel(&mut self) {
+        // While reattaching, no session tracks the original request.
+        let mut is_orphan =
+            matches!(self.step, Step::Verify(..)) || self.lost.is_some() && !matches!(self.step, Step::Done);
+        if let Step::Sent(response) = &mut self.step {
+            // Closing the channel prevents further responses. One that already arrived is dropped here,
+            // which releases its grant.
+            response.close();
+            match (response.try_recv(), &self.handle) {
+                (Ok(Response::Granted { .. } | Response::TimedOut | Response::Busy), _) => is_orphan = false,
+                (Ok(response), _) => is_orphan |= response.is_unresolved(),
+                // If the session is closed, there is nothing to cancel.
+                (Err(_), Some(handle)) => {
+                    _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
+                }
+                (Err(_), None) => {}
+            }
+        }
+        if is_orphan {
+            self.broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
+        }
+    }
+
     fn poll_steps(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
         loop {
             match &mut self.step {
@@ -494,7 +611,13 @@ impl Acquire {
                     let verdict = ready!(verdict.as_mut().poll(cx));
                     return Poll::Ready(match (verdict, fallback.take()) {
                         (Ok(Verdict::Held(ticket)), _) => Ok(ticket),
-                        (Ok(Verdict::NotAcquired), _) => Err(Cause::Timeout),
+                        (Ok(Verdict::NotAcquired), _) if self.wait_elapsed() => Err(Cause::Timeout),
+                        (Ok(Verdict::NotAcquired), _) => Err(Cause::PositionLost),
+                        (Err(cause @ (Cause::InsufficientLease { .. } | Cause::RevokedOnArrival)), _)
+                            if self.params.resolve =>
+                        {
+                            Err(cause)
+                        }
                         (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
                     });
                 }
@@ -517,35 +640,16 @@ impl Future for Acquire {
         }
         let span = this.span.clone();
         let _inside = span.enter();
-        let outcome = ready!(this.poll_steps(cx));
+        let outcome = ready!(this.poll_outcome(cx));
         this.step = Step::Done;
-        this.permit = None;
+        (this.permit, this.deadline) = (None, None);
         Poll::Ready(outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner)))
     }
 }
 
 impl Drop for Acquire {
     fn drop(&mut self) {
-        // While reattaching, no session tracks the original request.
-        let mut is_orphan =
-            matches!(self.step, Step::Verify(..)) || self.lost.is_some() && !matches!(self.step, Step::Done);
-        if let Step::Sent(response) = &mut self.step {
-            // Closing the channel prevents further responses. One that already arrived is dropped here,
-            // which releases its grant.
-            response.close();
-            match (response.try_recv(), &self.handle) {
-                (Ok(Response::Granted { .. } | Response::TimedOut | Response::Busy), _) => is_orphan = false,
-                (Ok(response), _) => is_orphan |= response.is_unresolved(),
-                // If the session is closed, there is nothing to cancel.
-                (Err(_), Some(handle)) => {
-                    _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
-                }
-                (Err(_), None) => {}
-            }
-        }
-        if is_orphan {
-            self.broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
-        }
+        self.cancel();
     }
 }
 

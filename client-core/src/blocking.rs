@@ -17,8 +17,13 @@
 //! # Ok::<(), ticketing::TicketError>(())
 //! ```
 
+mod elector;
+mod monitor;
+
 use std::time::Duration;
 
+pub use self::elector::{Elector, Term};
+pub use self::monitor::Kept;
 use crate::embed::{Embedded, block_on};
 use crate::{
     AcquireOptions, CampaignOptions, ConnectionStatus, Domain, ExtendedGrant, Grant, KeyStatus, Leader,
@@ -48,9 +53,10 @@ pub struct Ticket(crate::Ticket);
 #[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets(crate::Tickets);
 
-/// A handle that reports the loss of a lock. See [`Ticket::keep`] and [`Ticket::enter`].
-#[derive(Clone, Debug)]
-pub struct Kept(crate::Kept);
+/// A multi-lock acquire that has not started. See [`TicketBroker::request_all`].
+#[derive(Debug)]
+#[must_use = "an acquire does nothing before wait()"]
+pub struct AcquireAll(crate::AcquireAll);
 
 /// An acquire that has not started. See [`TicketBroker::request`].
 #[derive(Debug)]
@@ -234,6 +240,15 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_all_with(keys, options)).map(Tickets)
     }
 
+    /// Prepares a multi-lock acquire that can have a deadline or resolution.
+    pub fn request_all<K: AsRef<str>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: AcquireOptions,
+    ) -> AcquireAll {
+        AcquireAll(self.0.broker().acquire_all_with(keys, options))
+    }
+
     /// Takes over a detached lock, and renews it for `lease` from now.
     ///
     /// # Errors
@@ -285,6 +300,14 @@ impl TicketBroker {
         options: CampaignOptions,
     ) -> Result<Leadership, TicketError> {
         block_on(self.0.broker().campaign_with(name, value, options)).map(Leadership)
+    }
+
+    /// Creates an [`Elector`], which campaigns repeatedly once it is started.
+    ///
+    /// # Errors
+    /// See [`TicketBroker::elector`](crate::TicketBroker::elector).
+    pub fn elector(&self, name: &str, value: &str, options: CampaignOptions) -> Result<Elector, TicketError> {
+        self.0.broker().elector(name, value, options).map(Elector)
     }
 
     /// Returns the leader of the election `name`, if there is one.
@@ -351,6 +374,16 @@ impl Acquire {
         Self(self.0.shared())
     }
 
+    /// Resolves an indeterminate outcome. See [`Acquire::resolve`](crate::Acquire::resolve).
+    pub fn resolve(self) -> Self {
+        Self(self.0.resolve())
+    }
+
+    /// Cancels the acquire `after` its start. See [`Acquire::deadline`](crate::Acquire::deadline).
+    pub fn deadline(self, after: Duration) -> Self {
+        Self(self.0.deadline(after))
+    }
+
     /// Returns a handle that another thread can use while this one waits.
     #[must_use]
     pub fn placement(&self) -> Placement {
@@ -363,6 +396,26 @@ impl Acquire {
     /// See the async [`acquire`](crate::TicketBroker::acquire).
     pub fn wait(self) -> Result<Ticket, TicketError> {
         block_on(self.0).map(Ticket)
+    }
+}
+
+impl AcquireAll {
+    /// Resolves an indeterminate outcome. See [`Acquire::resolve`](crate::Acquire::resolve).
+    pub fn resolve(self) -> Self {
+        Self(self.0.resolve())
+    }
+
+    /// Cancels the acquire `after` its start. See [`Acquire::deadline`](crate::Acquire::deadline).
+    pub fn deadline(self, after: Duration) -> Self {
+        Self(self.0.deadline(after))
+    }
+
+    /// Sends the requests and waits for the locks.
+    ///
+    /// # Errors
+    /// See the async [`acquire_all`](crate::TicketBroker::acquire_all).
+    pub fn wait(self) -> Result<Tickets, TicketError> {
+        block_on(self.0).map(Tickets)
     }
 }
 
@@ -647,31 +700,5 @@ impl Tickets {
     #[must_use]
     pub fn detach_extended(self) -> Vec<ExtendedGrant> {
         self.0.detach_extended()
-    }
-}
-
-impl Kept {
-    /// Blocks until the lock is lost (`true`) or released (`false`). See [`Kept::lost`](crate::Kept::lost).
-    #[must_use]
-    pub fn lost(&self) -> bool {
-        block_on(self.0.lost())
-    }
-
-    /// Returns `true` if the lock is lost.
-    #[must_use]
-    pub fn is_lost(&self) -> bool {
-        self.0.is_lost()
-    }
-
-    /// Returns why the lock is lost, or `None` if it is still held or was released.
-    #[must_use]
-    pub fn loss_reason(&self) -> Option<crate::LossReason> {
-        self.0.loss_reason()
-    }
-
-    /// See [`Kept::warning`](crate::Kept::warning).
-    #[must_use]
-    pub fn warning(&self) -> Option<&str> {
-        self.0.warning()
     }
 }

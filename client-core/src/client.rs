@@ -8,8 +8,10 @@ use tracing::Instrument as _;
 use crate::acquire::Acquire;
 use crate::adopt::adopt;
 use crate::broker::{BrokerRef, ConnectionStatus, Phase, Shared};
+use crate::candidate::Candidate;
 use crate::clock::nanos;
 use crate::election::{Leadership, campaign};
+use crate::elector::Elector;
 use crate::error::{Cause, TicketError};
 use crate::grant::ExtendedGrant;
 use crate::held_locks::Lock;
@@ -61,7 +63,7 @@ impl TicketBroker {
     /// # Errors
     /// - `Timeout`, `Busy`, `NotConnected`: the lock was not acquired.
     /// - `Indeterminate`: the request was sent and its outcome is unknown. It is never retried automatically;
-    ///   resolve it with [`TicketError::verify`].
+    ///   see [`Acquire::resolve`] and [`TicketError::verify`].
     /// - `InsufficientLease`: the grant arrived too late to be usable, and was released.
     /// - `InvalidInput`, `ClientCapacity`, `Closed`: nothing was sent.
     /// - `Unsupported`: the wait exceeds 255 s or the lock is shared, and the servers are not yet upgraded.
@@ -259,6 +261,15 @@ impl TicketBroker {
         Leadership::enter(campaign(&self.0, name, value, options).await?)
     }
 
+    /// Creates an [`Elector`], which campaigns repeatedly once it is started. The arguments are those of
+    /// [`campaign_with`](TicketBroker::campaign_with).
+    ///
+    /// # Errors
+    /// `InvalidInput`, also if `options` has a wait or a deadline.
+    pub fn elector(&self, name: &str, value: &str, options: CampaignOptions) -> Result<Elector, TicketError> {
+        Candidate::new(Arc::clone(&self.0), name, value, options).map(Elector::new)
+    }
+
     /// Returns the leader of the election `name`, if there is one.
     ///
     /// # Errors
@@ -315,8 +326,9 @@ impl TicketBroker {
     /// Those tickets report zero [remaining](Ticket::remaining) time, and releasing them returns
     /// `Closed`. To let a lock outlive the client, [detach](Ticket::detach) it first.
     ///
-    /// A [running section](Ticket::enter) is notified instead, and has 5 s to end. Otherwise its lease is
-    /// left to expire, as is that of a lock within its [minimum hold](Ticket::hold_at_least).
+    /// A [running section](Ticket::enter) is notified instead, and has 5 s to end while its auto-renewal
+    /// continues. Otherwise its lease is left to expire, as is that of a lock within its
+    /// [minimum hold](Ticket::hold_at_least). To give an elector's function longer, [stop](Elector::stop) it first.
     ///
     /// The rest takes at most 5 s, or 2 s if no server responds. A lock whose release is unconfirmed by then
     /// is left to expire. Shutdown continues if the future is dropped, and `close` is idempotent.

@@ -1,28 +1,33 @@
 //! Leader election: an exclusive lock that is auto-renewed, and a value that its holder declares.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing_protocol::Extensions;
 
 use crate::acquire::Acquire;
-use crate::broker::BrokerRef;
+use crate::broker::{BrokerRef, Shared};
 use crate::clock::nanos;
 use crate::connection::Response;
+use crate::connection_error::chain;
 use crate::error::{Cause, TicketError};
 use crate::held_locks::Lock;
-use crate::input::{AcquireParams, check_value, whole_secs};
+use crate::input::{AcquireParams, Invalid, check_value, whole_secs};
 use crate::lease::{Lease, loss_notice};
 use crate::loss_reason::LossReason;
 use crate::monitor::Kept;
-use crate::options::{AcquireOptions, CampaignOptions};
+use crate::options::{AcquireOptions, AcquirePolicy, CampaignOptions};
 use crate::quota::{QuotaClass, RELEASE_TIMEOUT};
 use crate::retry::{NoResponse, Retry};
 use crate::ticket::Ticket;
 
 /// Delay before a candidate queues again. It doubles each time.
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_millis(1600);
+pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(100);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(1600);
+
+/// How long a candidate has no server before it logs a warning. A failover is shorter.
+const OUTAGE_WARNING_DELAY: Duration = Duration::from_secs(3);
 
 /// The leadership of an election. Created by [`TicketBroker::campaign`](crate::TicketBroker::campaign).
 ///
@@ -37,7 +42,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn enter((ticket, kept): (Ticket, Kept)) -> Result<Self, TicketError> {
+    pub(crate) fn enter(ticket: Ticket) -> Result<Self, TicketError> {
+        let kept = ticket.start_leading()?;
         ticket.start_section().map(|()| Self { ticket, kept })
     }
 
@@ -79,26 +85,72 @@ impl Leadership {
     }
 }
 
-/// Returns the lock and its auto-renewal once the value is committed.
+/// Validates the arguments of a campaign.
+pub(crate) fn check_campaign(
+    name: &str,
+    value: &str,
+    options: CampaignOptions,
+) -> Result<AcquireParams, Invalid> {
+    check_value(name, value)?;
+    let (wait, lease) = (options.wait.unwrap_or_default(), options.lease);
+    let params = AcquireParams::check(&AcquireOptions { wait, lease, min_remaining: None })?;
+    // With less, the leadership would be lost from the start.
+    let min_remaining = nanos(loss_notice(params.lease_secs));
+    Ok(AcquireParams { extensions: Extensions::ELECTIONS, min_remaining, ..params })
+}
+
+/// Returns the lock once the value is committed. It is not renewed before [`Ticket::start_leading`].
 pub(crate) async fn campaign(
     broker_ref: &Arc<BrokerRef>,
     name: &str,
     value: &str,
-    CampaignOptions { wait, lease }: CampaignOptions,
-) -> Result<(Ticket, Kept), TicketError> {
-    check_value(name, value)?;
-    let params =
-        AcquireParams::check(&AcquireOptions { wait: wait.unwrap_or_default(), lease, min_remaining: None })?;
-    // With less, the leadership would be lost from the start.
-    let min_remaining = nanos(loss_notice(params.lease_secs));
+    options: CampaignOptions,
+) -> Result<Ticket, TicketError> {
+    tokio::select! {
+        biased;
+        result = queue_until_elected(broker_ref, name, value, options) => result,
+        never = log_outages(&broker_ref.0, name) => match never {},
+    }
+}
+
+/// A candidate without a server would otherwise look like a healthy standby.
+async fn log_outages(shared: &Shared, name: &str) -> Infallible {
+    let wait_for = async |is_connected: bool| {
+        // The sender lives as long as `shared`.
+        let _ = shared.directory.watch().wait_for(|route| route.pick(0).is_some() == is_connected).await;
+    };
+    loop {
+        wait_for(false).await;
+        if shared.within(Some(OUTAGE_WARNING_DELAY), wait_for(true)).await.is_none() {
+            let error = shared.directory.route().error.as_deref().map(|error| chain(error));
+            tracing::warn!(name, error, "election has no reachable server; still trying");
+            wait_for(true).await;
+            tracing::info!(name, "election has a server again");
+        }
+    }
+}
+
+async fn queue_until_elected(
+    broker_ref: &Arc<BrokerRef>,
+    name: &str,
+    value: &str,
+    options: CampaignOptions,
+) -> Result<Ticket, TicketError> {
+    let params = check_campaign(name, value, options)?;
     let shared = &broker_ref.0;
-    let until = wait.map_or(u64::MAX, |wait| shared.now().saturating_add(nanos(wait)));
+    let from_now = |duration| shared.now().saturating_add(nanos(duration));
+    let (until, cancel_at) = (options.wait.map_or(u64::MAX, from_now), options.deadline.map(from_now));
+    let deadline = || cancel_at.map(|at| shared.left(at));
     let mut backoff = MIN_BACKOFF;
     loop {
         let wait_secs = whole_secs(shared.left(until)).unwrap_or(u32::MAX);
-        let params = AcquireParams { wait_secs, extensions: Extensions::ELECTIONS, min_remaining, ..params };
-        let result = match Acquire::with_params(Arc::clone(broker_ref), name, Ok(params)).await {
-            Ok(ticket) => start_leading(ticket, value).await,
+        let acquire =
+            Acquire::with_params(Arc::clone(broker_ref), name, Ok(AcquireParams { wait_secs, ..params }));
+        let result = match acquire.with_policy(AcquirePolicy { resolve: false, deadline: deadline() }).await {
+            Ok(ticket) => {
+                let published = shared.within(deadline(), publish(ticket, value)).await;
+                published.unwrap_or_else(|| Err(Cause::Deadline.for_key(&name.into())))
+            }
             Err(error) => Err(error),
         };
         let mut error = match result {
@@ -111,7 +163,7 @@ pub(crate) async fn campaign(
         }
         // `B` is the server's backpressure, so only the caller may retry it.
         let is_interrupted = (error.is_transient() || error.is_not_held()) && !error.is_busy_response();
-        if !is_interrupted || shared.left(until) <= backoff {
+        if !is_interrupted || shared.left(until.min(cancel_at.unwrap_or(until))) <= backoff {
             return Err(error);
         }
         tracing::debug!(%error, "campaign interrupted; queueing again");
@@ -120,15 +172,14 @@ pub(crate) async fn campaign(
     }
 }
 
-/// Starts auto-renewal and declares the value. Releases the lock if that fails.
-async fn start_leading(ticket: Ticket, value: &str) -> Result<(Ticket, Kept), TicketError> {
-    let kept = ticket.keep_indefinitely()?;
+/// Declares the value. Releases the lock if that fails, or leaves too little of the lease.
+async fn publish(ticket: Ticket, value: &str) -> Result<Ticket, TicketError> {
     let lease = ticket.lease();
-    let cause = match (declare(&lease, value).await, kept.loss_reason()) {
-        (Ok(()), None) => return Ok((ticket, kept)),
-        (_, Some(LossReason::Closed)) => Cause::Closed,
-        (Ok(()), Some(reason)) => Cause::Lost(reason),
-        (Err(cause), _) => cause,
+    let cause = match declare(&lease, value).await {
+        Ok(()) if ticket.check_lease().is_ok() => return Ok(ticket),
+        _ if lease.shared.is_closing() => Cause::Closed,
+        Ok(()) => Cause::NotHeld,
+        Err(cause) => cause,
     };
     // If this fails too, the lease expires.
     let _ = ticket.release().await;

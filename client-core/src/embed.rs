@@ -96,6 +96,17 @@ pub struct Submission {
 /// The startup result that the thread reports.
 type Started = Result<TicketBroker, TicketError>;
 
+impl Builder {
+    /// Like [`build`](Self::build), but runs the client's tasks on a dedicated thread, so that renewal continues
+    /// while the caller's runtime is blocked.
+    ///
+    /// # Errors
+    /// See [`Embedded::start`].
+    pub fn build_dedicated(self) -> Result<TicketBroker, TicketError> {
+        Embedded::start(self).map(|embedded| embedded.broker)
+    }
+}
+
 impl Embedded {
     /// Starts the client thread. Returns immediately and connects in the background.
     ///

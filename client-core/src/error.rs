@@ -77,6 +77,8 @@ impl IndeterminateAcquire {
 pub(crate) enum Cause {
     #[error("timed out waiting for the lock")]
     Timeout,
+    #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
+    Deadline,
     // The protocol's `B` frame carries no reason.
     #[error("the server rejected the request as busy; retry later")]
     Busy,
@@ -183,7 +185,7 @@ impl Cause {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Timeout => ErrorKind::Timeout,
+            Self::Timeout | Self::Deadline => ErrorKind::Timeout,
             Self::Busy | Self::PositionLost | Self::WaitNotExtended | Self::NotRenewed => ErrorKind::Busy,
             Self::NotConnected(_) | Self::RenewalUnconfirmed(_) | Self::DeclarationUnconfirmed(_) => {
                 ErrorKind::NotConnected

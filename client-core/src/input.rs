@@ -30,6 +30,16 @@ pub(crate) enum Invalid {
     Limit { limit: i64, min: u16 },
     #[error("cannot set the limit of an acquire that has started; use its placement")]
     AlreadyStarted,
+    #[error("cannot set {0} on an acquire that has started")]
+    LateOption(&'static str),
+    #[error("an elector campaigns until it is stopped: omit wait and deadline")]
+    ElectorWait,
+    #[error("the elector was already started")]
+    ElectorStarted,
+    #[error("the elector was stopped and cannot be started; create a new one")]
+    ElectorStopped,
+    #[error("an async elector must be started inside a tokio runtime")]
+    ElectorRuntime,
     #[error("cannot change the limit of an exclusive acquire")]
     NotShared,
     #[error("invalid value: {0}")]
@@ -96,12 +106,20 @@ pub(crate) struct AcquireParams {
     pub(crate) extensions: Extensions,
     /// In nanoseconds.
     pub(crate) min_remaining: u64,
+    /// See [`Acquire::resolve`](crate::Acquire::resolve).
+    pub(crate) resolve: bool,
 }
 
 impl AcquireParams {
     /// Placeholder for an acquire that failed validation.
-    pub(crate) const NONE: Self =
-        Self { wait_secs: 0, lease_secs: 0, limit: 1, extensions: Extensions::NONE, min_remaining: 0 };
+    pub(crate) const NONE: Self = Self {
+        wait_secs: 0,
+        lease_secs: 0,
+        limit: 1,
+        extensions: Extensions::NONE,
+        min_remaining: 0,
+        resolve: false,
+    };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
         let AcquireOptions { wait, lease, min_remaining } = *options;

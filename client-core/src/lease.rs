@@ -39,14 +39,14 @@ impl LeaseState {
     pub(crate) async fn near_expiry(&self, shared: &Shared, notice: Duration) {
         loop {
             // Created before the check, so that it cannot miss the end.
-            let ended = self.ended();
+            let changed = self.changed();
             let left = shared.left(self.expiry()).saturating_sub(notice);
             if left.is_zero() {
                 return;
             }
             tokio::select! {
                 biased;
-                () = ended => {}
+                () = changed => {}
                 () = shared.pause(left.min(CLOCK_CHECK_INTERVAL)) => tokio::task::yield_now().await,
             }
         }

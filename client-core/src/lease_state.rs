@@ -1,6 +1,6 @@
 //! The client's view of one lease.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -14,7 +14,9 @@ pub(crate) struct LeaseState {
     /// The holder's estimate of the expiry, in nanoseconds on the client's clock. Renewals only extend it.
     /// 0 means not held and is final, so a delayed response cannot revive the lock.
     expiry: AtomicU64,
-    ended: Notify,
+    is_entered: AtomicBool,
+    is_stop_requested: AtomicBool,
+    changed: Notify,
     reasons: Mutex<Reasons>,
 }
 
@@ -29,7 +31,27 @@ struct Reasons {
 impl LeaseState {
     pub(crate) fn new(expiry: u64) -> Arc<Self> {
         let reasons = Mutex::new(Reasons { obstacle: LossReason::LeaseExpiring, declared: None });
-        Arc::new(Self { expiry: AtomicU64::new(expiry), ended: Notify::new(), reasons })
+        let (is_entered, is_stop_requested, changed) = Default::default();
+        Arc::new(Self { expiry: AtomicU64::new(expiry), is_entered, is_stop_requested, changed, reasons })
+    }
+
+    /// Records the start of the critical section.
+    pub(crate) fn enter(&self) {
+        self.is_entered.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_entered(&self) -> bool {
+        self.is_entered.load(Ordering::Acquire)
+    }
+
+    /// Signals the holder to finish its work. The lease is unaffected.
+    pub(crate) fn request_stop(&self) {
+        self.is_stop_requested.store(true, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_stop_requested(&self) -> bool {
+        self.is_stop_requested.load(Ordering::Acquire)
     }
 
     pub(crate) fn expiry(&self) -> u64 {
@@ -69,12 +91,12 @@ impl LeaseState {
             reasons.obstacle = reason;
         }
         drop(reasons);
-        self.ended.notify_waiters();
+        self.changed.notify_waiters();
     }
 
-    /// Completes on the next [`end`](Self::end), even if that precedes the first poll.
-    pub(crate) fn ended(&self) -> Notified<'_> {
-        self.ended.notified()
+    /// Completes on the next [`end`](Self::end) or stop request, even if that precedes the first poll.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
     }
 
     fn reasons(&self) -> MutexGuard<'_, Reasons> {

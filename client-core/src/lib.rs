@@ -23,6 +23,7 @@
 //!   [`Acquire::shared`] and [`Acquire::limit`] request a read lock or a semaphore permit.
 //! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.
 //! * [`Tickets`] is a set of locks acquired together, without deadlocks.
+//! * [`Elector`] runs a function whenever this process is the leader of an election.
 //! * [`Leadership`] is a won election. [`Watch`] follows its [`Leader`], and [`KeyStatus`] describes any key.
 //! * [`Grant`] is a held lock as data, which another process can adopt. [`key_for`] maps any name to a key.
 //! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
@@ -33,8 +34,9 @@
 //! # Guarantees
 //! An acquire has exactly one outcome. The client retries it only if none of its bytes were written to a
 //! socket. If it was sent and no response arrived, it is [`Indeterminate`](ErrorKind::Indeterminate): the
-//! lock may have been granted, but do not enter the critical section. Call [`TicketError::verify`], or let
-//! the lease expire. A grant that arrives after cancellation is released automatically.
+//! lock may have been granted, but do not enter the critical section. Enable [`Acquire::resolve`], call
+//! [`TicketError::verify`], or let the lease expire.
+//! A grant that arrives after cancellation is released automatically.
 //!
 //! # Fencing
 //! A process can be paused while it holds a lock and resume after the lease has expired. Checking
@@ -69,6 +71,7 @@ mod connection;
 mod broker;
 
 // Client operations.
+mod deadline;
 mod error;
 mod observe;
 mod orphan;
@@ -89,6 +92,9 @@ mod verify;
 mod election;
 mod multi_lock;
 
+mod candidate;
+mod elector;
+
 mod client;
 mod client_name;
 
@@ -108,6 +114,7 @@ pub use broker::ConnectionStatus;
 pub use builder::Builder;
 pub use client::TicketBroker;
 pub use election::Leadership;
+pub use elector::{Elector, Term};
 pub use error::TicketError;
 pub use error_kind::ErrorKind;
 pub use grant::{ExtendedGrant, Grant};

@@ -14,7 +14,8 @@ pub enum LossReason {
     RenewalUnconfirmed,
     /// The server no longer has this grant, for example because another client released it by its token.
     NotHeld,
-    /// The client was closed.
+    /// A stop request: the client is closing, the elector is stopping, or the block was cancelled. From a
+    /// [loss-only](crate::Kept::loss_only) monitor: the client has closed, and no longer renews the lock.
     Closed,
     /// The lease is about to expire, and is not auto-renewed.
     LeaseExpiring,
@@ -48,7 +49,7 @@ impl fmt::Display for LossReason {
             }
             Self::RenewalUnconfirmed => "no renewal was confirmed in time",
             Self::NotHeld => "the server reported that the lock is no longer held",
-            Self::Closed => "the client was closed",
+            Self::Closed => "the client was closed, or a stop was requested",
             Self::Revoked => "an operator released the lock by force",
             Self::LeaseExpiring => {
                 "the lease is expiring and is not auto-renewed; use keep or a longer lease"

@@ -1,4 +1,4 @@
-//! Loss notification.
+//! The stop and loss signals of a holder.
 //!
 //! A monitor derives the loss from the clock and the lease, not from a task. It therefore stays correct when
 //! the client's tasks were paused with the rest of the process, and costs nothing until it is awaited.
@@ -18,6 +18,9 @@ use crate::loss_reason::LossReason;
 
 /// A handle that reports the loss of a lock. See [`Ticket::keep`](crate::Ticket::keep) and
 /// [`Ticket::enter`](crate::Ticket::enter).
+///
+/// It also reports a stop request, as [`LossReason::Closed`]. A running section then still holds its lock and
+/// may finish; [`loss_only`](Kept::loss_only) reports a loss during that time.
 ///
 /// Cheap to clone. It does not own the lock; the [`Ticket`](crate::Ticket) does.
 ///
@@ -42,14 +45,22 @@ use crate::loss_reason::LossReason;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
-pub struct Kept(Arc<AssertUnwindSafe<Monitor>>);
+pub struct Kept {
+    monitor: Arc<AssertUnwindSafe<Monitor>>,
+    is_loss_only: bool,
+}
+
+/// Why a signal fired, or `None` for a release.
+type Signal = SetOnce<Option<LossReason>>;
 
 struct Monitor {
     shared: Arc<Shared>,
     leases: Vec<Arc<LeaseState>>,
     notice: Duration,
-    /// The reason of the loss, or `None` for a release.
-    outcome: SetOnce<Option<LossReason>>,
+    stop_or_loss: Signal,
+    loss: Signal,
+    /// Set once the ticket no longer owns the lock, also after a loss.
+    ended: SetOnce<()>,
     warning: Option<String>,
 }
 
@@ -60,18 +71,37 @@ impl Kept {
     /// This returns before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. Stop the
     /// protected work when it does. A [forced release](LossReason::Revoked) has no advance notice.
     pub async fn lost(&self) -> bool {
-        let Monitor { shared, leases, notice, outcome, .. } = &**self.0;
-        while !self.is_lost() && !outcome.initialized() {
+        let Monitor { shared, leases, notice, .. } = &**self.monitor;
+        loop {
+            // Created before the check, so that they cannot miss a stop request or a close.
+            let mut changes: FuturesUnordered<_> = leases.iter().map(|lease| lease.changed()).collect();
+            let is_open = shared.directory.route().phase == Phase::Open;
+            if self.should_stop() {
+                return self.is_lost();
+            }
             let expiries = leases.iter().map(|lease| lease.near_expiry(shared, *notice));
             let mut expiries: FuturesUnordered<_> = expiries.collect();
             tokio::select! {
                 biased;
-                _ = outcome.wait() => {}
-                () = shared.reached(Phase::Draining) => {}
+                _ = self.signal().wait() => {}
+                () = shared.reached(if is_open { Phase::Draining } else { Phase::Stopping }) => {}
+                _ = changes.next() => {}
                 _ = expiries.next() => {}
             }
         }
-        self.is_lost()
+    }
+
+    /// Returns a handle that ignores stop requests, so that work that is finishing can still detect a loss.
+    #[must_use]
+    pub fn loss_only(&self) -> Self {
+        Self { is_loss_only: true, ..self.clone() }
+    }
+
+    /// Returns `true` once [`lost`](Kept::lost) would return. Unlike [`is_lost`](Kept::is_lost), this includes
+    /// a release, so it suits a thread that can outlive the ticket.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.is_lost() || self.signal().initialized()
     }
 
     /// Returns `true` if the lock is lost. See [`lost`](Kept::lost).
@@ -83,24 +113,15 @@ impl Kept {
     /// Returns why the lock is lost, or `None` if it is still held or was released. A loss is final.
     #[must_use]
     pub fn loss_reason(&self) -> Option<LossReason> {
-        let Monitor { leases, outcome, .. } = &**self.0;
-        if !outcome.initialized()
-            && let Some(reason) = self.detect_loss()
-        {
-            // Before any waiter wakes. A close does not endanger the lease, so the section may still release it.
-            if reason != LossReason::Closed {
-                leases.iter().for_each(|lease| lease.declare_loss(reason));
-            }
-            let _ = outcome.set(Some(reason));
-        }
-        outcome.get().copied().flatten()
+        self.monitor.update();
+        self.signal().get().copied().flatten()
     }
 
     /// Returns a warning if the server's maximum hold time is shorter than the time that was passed to
     /// `keep`. The client also logs it.
     #[must_use]
     pub fn warning(&self) -> Option<&str> {
-        self.0.warning.as_deref()
+        self.monitor.warning.as_deref()
     }
 
     /// The reason of the loss, or else the one that applies unless the lease is extended again. For the CLI,
@@ -108,30 +129,73 @@ impl Kept {
     #[doc(hidden)]
     #[must_use]
     pub fn expected_loss_reason(&self) -> LossReason {
-        let earliest = || self.earliest().map(|lease| lease.obstacle());
+        let earliest = || self.monitor.earliest().map(|lease| lease.obstacle());
         self.loss_reason().or_else(earliest).unwrap_or(LossReason::RenewalUnconfirmed)
     }
 
-    fn detect_loss(&self) -> Option<LossReason> {
-        let Monitor { shared, notice, .. } = &**self.0;
-        if shared.is_closing() {
-            return Some(LossReason::Closed);
+    pub(crate) fn request_stop(&self) {
+        self.monitor.leases.iter().for_each(|lease| lease.request_stop());
+    }
+
+    /// Waits until the ticket no longer owns the lock.
+    pub(crate) async fn ended(&self) {
+        self.monitor.ended.wait().await;
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.monitor.shared
+    }
+
+    fn signal(&self) -> &Signal {
+        if self.is_loss_only { &self.monitor.loss } else { &self.monitor.stop_or_loss }
+    }
+}
+
+impl Monitor {
+    /// Fires the signals whose conditions hold.
+    fn update(&self) {
+        if self.loss.initialized() {
+            return;
         }
-        self.earliest().filter(|lease| shared.left(lease.expiry()) <= *notice).map(|lease| lease.obstacle())
+        let is_closing = self.shared.is_closing();
+        // A close releases an idle ticket immediately, and renews a running section until its sessions close.
+        if is_closing && !self.is_entered() {
+            self.fire(Some(LossReason::Closed));
+        } else if let Some(lease) = self.earliest().filter(|it| self.shared.left(it.expiry()) <= self.notice)
+        {
+            let reason = lease.obstacle();
+            // Before any waiter wakes, so that the section's exit knows of the loss.
+            self.leases.iter().for_each(|lease| lease.declare_loss(reason));
+            self.fire(Some(reason));
+        } else if is_closing && self.shared.directory.route().phase >= Phase::Stopping {
+            self.fire(Some(LossReason::Closed));
+        } else if is_closing || self.leases.iter().any(|lease| lease.is_stop_requested()) {
+            let _ = self.stop_or_loss.set(Some(LossReason::Closed));
+        }
+    }
+
+    /// Fires both signals. The first outcome of each stands.
+    fn fire(&self, outcome: Option<LossReason>) {
+        let _ = self.stop_or_loss.set(outcome);
+        let _ = self.loss.set(outcome);
+    }
+
+    fn is_entered(&self) -> bool {
+        self.leases.iter().all(|lease| lease.is_entered())
     }
 
     fn earliest(&self) -> Option<&Arc<LeaseState>> {
-        self.0.leases.iter().min_by_key(|lease| lease.expiry())
+        self.leases.iter().min_by_key(|lease| lease.expiry())
     }
 }
 
 impl fmt::Debug for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Kept").field("outcome", &self.0.outcome.get()).finish_non_exhaustive()
+        f.debug_struct("Kept").field("outcome", &self.signal().get()).finish_non_exhaustive()
     }
 }
 
-/// A ticket's handle to its monitor. Dropping it reports a release, unless the lock is already lost.
+/// A ticket's handle to its monitor.
 #[derive(Debug)]
 pub(crate) struct MonitorGuard(pub(crate) Kept);
 
@@ -142,26 +206,34 @@ impl MonitorGuard {
         lease_secs: u8,
         warning: Option<String>,
     ) -> Self {
-        Self(Kept(Arc::new(AssertUnwindSafe(Monitor {
+        let monitor = Monitor {
             shared: Arc::clone(shared),
             leases: leases.iter().map(|lease| Arc::clone(&lease.state)).collect(),
             notice: loss_notice(lease_secs),
-            outcome: SetOnce::new(),
+            stop_or_loss: SetOnce::new(),
+            loss: SetOnce::new(),
+            ended: SetOnce::new(),
             warning,
-        }))))
+        };
+        Self(Kept { monitor: Arc::new(AssertUnwindSafe(monitor)), is_loss_only: false })
+    }
+
+    /// Reports a loss or, with `None`, a release. An earlier loss takes precedence.
+    pub(crate) fn end(&self, outcome: Option<LossReason>) {
+        self.0.monitor.update();
+        self.0.monitor.fire(outcome);
+        let _ = self.0.monitor.ended.set(());
     }
 
     /// Drops a monitor that no holder has seen, without declaring a loss.
     pub(crate) fn discard(self) {
-        let _ = self.0.0.outcome.set(None);
+        self.0.monitor.fire(None);
     }
 }
 
 impl Drop for MonitorGuard {
     fn drop(&mut self) {
-        if !self.0.is_lost() {
-            // A concurrent loss wins.
-            let _ = self.0.0.outcome.set(None);
-        }
+        // A section that was not ended explicitly may have been cancelled, while its threads are still working.
+        self.end(self.0.monitor.is_entered().then_some(LossReason::Closed));
     }
 }

@@ -18,12 +18,12 @@ use ticketing_protocol::handshake::Domain;
 
 use crate::acquire::Acquire;
 use crate::broker::BrokerRef;
-use crate::clock::SECOND;
+use crate::clock::{SECOND, nanos};
 use crate::error::{Cause, TicketError};
 use crate::grant::{ExtendedGrant, Grant};
 use crate::input::{AcquireParams, Invalid, MAX_KEY_LIST, MULTI_LOCK_KEYS, check_lease, check_min_hold};
 use crate::monitor::Kept;
-use crate::options::AcquireOptions;
+use crate::options::{AcquireOptions, AcquirePolicy};
 use crate::renewal::{self, Monitors};
 use crate::ticket::Ticket;
 
@@ -36,7 +36,12 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The request and its wait start on the first poll. The future can be dropped at any time: it leaves its
 /// current queue and releases the locks acquired so far.
 #[must_use = "futures do nothing unless awaited"]
-pub struct AcquireAll(Option<AcquireAllFuture>);
+pub struct AcquireAll {
+    policy: AcquirePolicy,
+    /// Creates the future on the first poll, when the policy is final.
+    start: Option<Box<dyn FnOnce(AcquirePolicy) -> AcquireAllFuture + Send>>,
+    future: Option<AcquireAllFuture>,
+}
 
 /// The future inside [`AcquireAll`], dropped on completion.
 type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>> + Send>>;
@@ -68,7 +73,7 @@ type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>
 #[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets {
     /// Declared first, so that the tickets know of a loss when they are dropped.
-    monitors: Monitors,
+    pub(crate) monitors: Monitors,
     /// In acquisition order.
     tickets: Vec<Ticket>,
     broker_ref: Arc<BrokerRef>,
@@ -82,10 +87,36 @@ impl AcquireAll {
         options: AcquireOptions,
     ) -> Self {
         let checked = sorted_keys(keys).and_then(|keys| Ok((keys, AcquireParams::check(&options)?)));
-        Self(Some(Box::pin(async move {
-            let (keys, params) = checked?;
-            acquire(broker_ref, keys, options, params).await
-        })))
+        let start = move |policy| -> AcquireAllFuture {
+            Box::pin(async move {
+                let (keys, params) = checked?;
+                acquire(broker_ref, keys, options, params, policy).await
+            })
+        };
+        Self { policy: AcquirePolicy::default(), start: Some(Box::new(start)), future: None }
+    }
+
+    /// Resolves an indeterminate outcome of any lock. See [`Acquire::resolve`].
+    pub fn resolve(mut self) -> Self {
+        self.policy.resolve = true;
+        self.unless_started("resolve")
+    }
+
+    /// Cancels the whole call `after` its first poll. See [`Acquire::deadline`].
+    pub fn deadline(mut self, after: Duration) -> Self {
+        self.policy.deadline = Some(after);
+        self.unless_started("deadline")
+    }
+
+    pub(crate) fn with_policy(self, policy: AcquirePolicy) -> Self {
+        Self { policy, ..self }
+    }
+
+    fn unless_started(mut self, option: &'static str) -> Self {
+        if self.start.is_none() {
+            self.future = Some(Box::pin(std::future::ready(Err(Invalid::LateOption(option).into()))));
+        }
+        self
     }
 }
 
@@ -93,9 +124,14 @@ impl Future for AcquireAll {
     type Output = Result<Tickets, TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(future) = &mut self.0 else { return Poll::Ready(Err(Invalid::AlreadyCompleted.into())) };
+        if let Some(start) = self.start.take() {
+            self.future = Some(start(self.policy));
+        }
+        let Some(future) = &mut self.future else {
+            return Poll::Ready(Err(Invalid::AlreadyCompleted.into()));
+        };
         let outcome = ready!(future.as_mut().poll(cx));
-        self.0 = None;
+        self.future = None;
         Poll::Ready(outcome)
     }
 }
@@ -134,6 +170,7 @@ async fn acquire(
     keys: BTreeSet<Arc<str>>,
     options: AcquireOptions,
     params: AcquireParams,
+    policy: AcquirePolicy,
 ) -> Result<Tickets, TicketError> {
     let lease_secs = params.lease_secs;
     let too_late = |ticket: &Ticket| {
@@ -142,10 +179,13 @@ async fn acquire(
         cause.for_acquire(&ticket.key().into(), ticket.owner())
     };
     let until = broker_ref.0.now().saturating_add(u64::from(params.wait_secs) * SECOND);
+    let cancel_at = policy.deadline.map(|after| broker_ref.0.now().saturating_add(nanos(after)));
+    let deadline = || cancel_at.map(|at| broker_ref.0.left(at));
     let mut tickets = Vec::with_capacity(keys.len());
     for key in keys {
         let options = AcquireOptions { wait: broker_ref.0.left(until), ..options };
-        let next = Acquire::new(Arc::clone(&broker_ref), &key, &options);
+        let next = Acquire::new(Arc::clone(&broker_ref), &key, &options)
+            .with_policy(AcquirePolicy { deadline: deadline(), ..policy });
         let outcome = tokio::select! {
             biased;
             outcome = next => outcome,
@@ -161,7 +201,8 @@ async fn acquire(
     }
     if let Some((_fresh, earlier)) = tickets.split_last() {
         let leases: Vec<_> = earlier.iter().map(Ticket::lease).collect();
-        let renewed = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs))).await;
+        let renewals = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs)));
+        let renewed = broker_ref.0.within(deadline(), renewals).await.ok_or(Cause::Deadline)?;
         for (ticket, renewed) in earlier.iter().zip(renewed) {
             // After any other error the previous expiry stands, and the lease check below decides.
             if renewed.is_err_and(|error| error.is_not_held()) {
@@ -203,7 +244,10 @@ fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
 }
 
 impl Tickets {
-    pub(crate) fn new(tickets: Vec<Ticket>, broker_ref: Arc<BrokerRef>, lease_secs: u8) -> Self {
+    pub(crate) fn new(mut tickets: Vec<Ticket>, broker_ref: Arc<BrokerRef>, lease_secs: u8) -> Self {
+        // The work starts after the last grant, and so does its minimum hold.
+        let granted_at = tickets.iter().map(|ticket| ticket.granted_at).max().unwrap_or_default();
+        tickets.iter_mut().for_each(|ticket| ticket.granted_at = granted_at);
         Self { monitors: Monitors::default(), tickets, broker_ref, lease_secs }
     }
 
@@ -214,7 +258,7 @@ impl Tickets {
 
     /// Stops the monitors and returns the tickets.
     fn into_tickets(self) -> impl Iterator<Item = Ticket> {
-        drop(self.monitors);
+        self.monitors.end(None);
         self.tickets.into_iter()
     }
 
@@ -306,7 +350,7 @@ impl Tickets {
         TicketError::merge(join_all(self.into_tickets().map(Ticket::exit)).await)
     }
 
-    /// Keeps all locks held until `duration` after their grants, even if they are released earlier.
+    /// Keeps all locks held until `duration` after the last grant, even if they are released earlier.
     ///
     /// # Errors
     /// See [`Ticket::hold_at_least`].

@@ -34,6 +34,13 @@ impl Default for AcquireOptions {
     }
 }
 
+/// The options of an acquire that the server never sees.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AcquirePolicy {
+    pub(crate) resolve: bool,
+    pub(crate) deadline: Option<Duration>,
+}
+
 /// Options for a [campaign](crate::TicketBroker::campaign_with).
 ///
 /// ```
@@ -50,11 +57,14 @@ pub struct CampaignOptions {
     pub wait: Option<Duration>,
     /// The auto-renewed lease, 1 s to 250 s. A crashed leader is replaced within this time. Default: 10 s.
     pub lease: Duration,
+    /// The exact time after which the campaign is cancelled; see [`Acquire::deadline`](crate::Acquire::deadline).
+    /// Default: none.
+    pub deadline: Option<Duration>,
 }
 
 impl Default for CampaignOptions {
     fn default() -> Self {
-        Self { wait: None, lease: Duration::from_secs(10) }
+        Self { wait: None, lease: Duration::from_secs(10), deadline: None }
     }
 }
 
@@ -63,6 +73,13 @@ impl CampaignOptions {
     #[must_use]
     pub const fn with_wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
+        self
+    }
+
+    /// Sets the [deadline](Self::deadline).
+    #[must_use]
+    pub const fn with_deadline(mut self, after: Duration) -> Self {
+        self.deadline = Some(after);
         self
     }
 

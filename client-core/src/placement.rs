@@ -30,7 +30,6 @@ pub struct Place {
 pub struct Placement {
     shared: Arc<Shared>,
     key: Arc<str>,
-    owner: u64,
     sent_to: Arc<SentTo>,
 }
 
@@ -44,11 +43,13 @@ pub(crate) struct Target {
     pub(crate) session: Option<Arc<SessionHandle>>,
     /// The limit with which the acquire is next sent or reattached.
     pub(crate) limit: u16,
+    /// Changes when resolution starts a new acquire.
+    pub(crate) owner: u64,
 }
 
 impl SentTo {
-    pub(crate) fn new(session: Option<Arc<SessionHandle>>, limit: u16) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Target { session, limit })))
+    pub(crate) fn new(session: Option<Arc<SessionHandle>>, limit: u16, owner: u64) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Target { session, limit, owner })))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Target> {
@@ -57,8 +58,8 @@ impl SentTo {
 }
 
 impl Placement {
-    pub(crate) const fn new(shared: Arc<Shared>, key: Arc<str>, owner: u64, sent_to: Arc<SentTo>) -> Self {
-        Self { shared, key, owner, sent_to }
+    pub(crate) const fn new(shared: Arc<Shared>, key: Arc<str>, sent_to: Arc<SentTo>) -> Self {
+        Self { shared, key, sent_to }
     }
 
     /// Queries the server for the current queue position.
@@ -68,8 +69,9 @@ impl Placement {
     /// - `NotConnected`: no response within 5 s.
     /// - `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub async fn place(&self) -> Result<Place, TicketError> {
-        let place = self.query(Kind::Place { owner: self.owner }).await;
-        place.map_err(|cause| cause.for_acquire(&self.key, self.owner))
+        let owner = self.sent_to.lock().owner;
+        let place = self.query(Kind::Place { owner }).await;
+        place.map_err(|cause| cause.for_acquire(&self.key, owner))
     }
 
     /// Changes the [limit](crate::Acquire::limit) of a shared acquire to 2 or more, and returns its queue
@@ -83,8 +85,9 @@ impl Placement {
     /// - The errors of [`place`](Self::place). The limit may still change, at the latest on a reconnect.
     pub async fn set_limit(&self, limit: u16) -> Result<Place, TicketError> {
         self.store_limit(limit)?;
-        let place = self.query(Kind::Extend { owner: self.owner, wait_secs: 0, limit }).await;
-        place.map_err(|cause| cause.for_acquire(&self.key, self.owner))
+        let owner = self.sent_to.lock().owner;
+        let place = self.query(Kind::Extend { owner, wait_secs: 0, limit }).await;
+        place.map_err(|cause| cause.for_acquire(&self.key, owner))
     }
 
     fn store_limit(&self, limit: u16) -> Result<(), Invalid> {

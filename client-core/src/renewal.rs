@@ -35,6 +35,11 @@ impl Monitors {
         self.section.get_or_init(|| MonitorGuard::new(shared, leases, lease_secs, None)).0.clone()
     }
 
+    /// Stops auto-renewal, and reports a loss or, with `None`, a release.
+    pub(crate) fn end(&self, outcome: Option<LossReason>) {
+        self.renewal.get().into_iter().chain(self.section.get()).for_each(|monitor| monitor.end(outcome));
+    }
+
     /// Renews `leases` so that they are not lost before `up_to` from now. Losing one stops renewal of all.
     pub(crate) fn keep(
         &self,
@@ -70,7 +75,8 @@ impl Monitors {
         }
         let until = shared.now().saturating_add(nanos(up_to.saturating_add(loss_notice(lease_secs))));
         leases.iter().for_each(|lease| lease.state.set_obstacle(LossReason::RenewalUnconfirmed));
-        let monitor = kept.clone();
+        // A holder that is finishing after a stop request still needs its lock.
+        let monitor = kept.loss_only();
         shared.spawn(async move {
             let renew = |lease| renew_until(lease, lease_secs, until, |it| lease.state.set_obstacle(it));
             let mut renewals: FuturesUnordered<_> = leases.iter().map(renew).collect();

@@ -135,7 +135,7 @@ impl Retry {
         } else if self.value.is_some() {
             (Phase::Open, Extensions::ELECTIONS)
         } else {
-            (Phase::Open, Extensions::RENEWALS)
+            (Phase::Draining, Extensions::RENEWALS)
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -72,11 +71,11 @@ pub struct Ticket {
     owner: u64,
     domain: Option<Domain>,
     lease: Arc<LeaseState>,
-    granted_at: u64,
+    /// The start of a minimum hold.
+    pub(crate) granted_at: u64,
     /// The parameters of the acquire.
     params: AcquireParams,
-    is_entered: AtomicBool,
-    monitors: Monitors,
+    pub(crate) monitors: Monitors,
 }
 
 struct HeldShare {
@@ -114,7 +113,6 @@ impl Ticket {
         params: AcquireParams,
     ) -> Option<Self> {
         let entry = Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token }, &lease)?);
-        let (is_entered, monitors) = Default::default();
         Some(Self {
             key,
             token,
@@ -126,14 +124,13 @@ impl Ticket {
             lease,
             granted_at,
             params,
-            is_entered,
-            monitors,
+            monitors: Monitors::default(),
         })
     }
 
     /// Takes ownership of the lock, to release or detach it. `None` if shutdown already took it.
     fn take(&mut self) -> Option<Hold> {
-        self.monitors = Monitors::default();
+        self.monitors.end(None);
         self.entry.take().and_then(|entry| self.broker_ref.0.held.take(&entry))
     }
 
@@ -148,11 +145,11 @@ impl Ticket {
 
     /// The loss that forbids a release at the end of the critical section: work that the section started may
     /// still be using the time that the notification promised.
-    fn pending_loss(&mut self) -> Option<LossReason> {
-        if !*self.is_entered.get_mut() {
+    fn pending_loss(&self) -> Option<LossReason> {
+        if !self.is_entered() {
             return None;
         }
-        self.monitors = Monitors::default();
+        self.monitors.end(None);
         // After a manual renewal, the lock would stay held for much longer than that.
         let is_renewed = || self.remaining() > loss_notice(self.params.lease_secs);
         self.lease.declared_loss().filter(|&reason| reason != LossReason::LeaseExpiring || !is_renewed())
@@ -173,7 +170,7 @@ impl Ticket {
     }
 
     pub(crate) fn is_entered(&self) -> bool {
-        self.is_entered.load(Ordering::Acquire)
+        self.lease.is_entered()
     }
 
     /// See [`embed::check_lease`](crate::embed::check_lease).
@@ -194,7 +191,7 @@ impl Ticket {
     pub(crate) fn start_section(&self) -> Result<(), TicketError> {
         self.check_remaining(0)?;
         self.update(|hold| hold.is_running = true)?;
-        self.is_entered.store(true, Ordering::Release);
+        self.lease.enter();
         Ok(())
     }
 
@@ -207,8 +204,12 @@ impl Ticket {
         self.update(|hold| hold.not_before = self.granted_at.saturating_add(nanos(duration)))
     }
 
-    /// Auto-renews the lease of an elected leader, to which the server's maximum hold time does not apply.
-    pub(crate) fn keep_indefinitely(&self) -> Result<Kept, TicketError> {
+    /// Auto-renews the lease of an elected leader, to which the server's maximum hold time does not apply. Call
+    /// this when the user's code receives the grant, so that the lease of a hung candidate expires.
+    pub(crate) fn start_leading(&self) -> Result<Kept, TicketError> {
+        if self.lease.is_stop_requested() {
+            return Err(self.error(Cause::Closed));
+        }
         let (shared, lease_secs) = (&self.broker_ref.0, self.params.lease_secs);
         let kept = self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX, None);
         kept.map_err(|cause| self.error(cause))
@@ -315,8 +316,10 @@ impl Ticket {
 
     /// Auto-renews the lease until the ticket is released, detached or dropped, or `up_to` has elapsed.
     ///
-    /// The lease is renewed whenever a third of it has elapsed. Renewal runs on the client's tasks, so a busy
-    /// caller does not lose the lock. If the lock is about to be lost anyway, the returned handle reports it
+    /// The lease is renewed whenever a third of it has elapsed. Renewal runs on the client's runtime, which
+    /// must not be blocked; see [`build_dedicated`](crate::Builder::build_dedicated).
+    ///
+    /// If the lock is about to be lost anyway, the returned handle reports it
     /// in advance. The time limit is reported no earlier than `up_to`, and the lease expires a few seconds
     /// after that.
     ///
@@ -335,7 +338,10 @@ impl Ticket {
     /// about to expire, or the client is closing.
     ///
     /// [`close`](crate::TicketBroker::close) never releases the lock of a running section. It waits up to 5 s
-    /// for the section, and then lets the lease expire.
+    /// for the section, while auto-renewal continues, and then lets the lease expire.
+    ///
+    /// Dropping the ticket, as a cancelled task does, releases the lock and signals the handle. Work on another
+    /// thread should therefore own the ticket.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -374,7 +380,17 @@ impl Ticket {
     pub async fn exit(mut self) -> Result<(), TicketError> {
         let Some(reason) = self.pending_loss() else { return self.release().await };
         drop(self.take());
-        if self.remaining().is_zero() { Err(self.error(Cause::Lost(reason))) } else { Ok(()) }
+        if self.remaining().is_zero() {
+            return Err(self.error(Cause::Lost(reason)));
+        }
+        let (key, token, reason) = (&*self.key, self.token, reason.as_str());
+        tracing::warn!(
+            key,
+            token,
+            reason,
+            "lock was lost; the critical section ended before its lease expired"
+        );
+        Ok(())
     }
 
     /// Keeps the lock held until `duration` (at most 250 s) after its grant, even if it is released earlier.
@@ -457,10 +473,10 @@ impl Drop for Ticket {
         if self.entry.is_none() {
             return;
         }
+        self.monitors = Monitors::default();
         let is_lost = self.pending_loss().is_some();
         // A shutdown that is waiting for this section must not finish before the release is queued.
-        let _permit =
-            self.is_entered.get_mut().then(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Late));
+        let _permit = self.is_entered().then(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Late));
         if let Some(lock) = self.take().filter(|_| !is_lost).and_then(|hold| self.unless_deferred(hold)) {
             self.broker_ref.0.quotas.release_in_background(lock);
         }

@@ -133,7 +133,9 @@ impl IndeterminateAcquire {
     /// its successor made the grant, so `ends_at` is measured from the original acquire. After a long wait that
     /// is in the past, and only a renewal shows how much of the lease remains.
     async fn refresh(&self, shared: &Arc<Shared>, hold: &GrantGuard, ends_at: u64) -> u64 {
-        if !self.params.is_extended() {
+        let is_aged = shared.left(ends_at) < Duration::from_secs(self.params.lease_secs.into()) / 3 * 2
+            || nanos(shared.left(ends_at)) < self.params.min_remaining;
+        if !(self.params.is_extended() || self.params.resolve && is_aged) {
             return ends_at;
         }
         let Lock { key, token } = hold.lock();

@@ -7,6 +7,7 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 
 use super::error::ErrorInfo;
 use crate::input::{check_limit, check_min_hold};
+use crate::options::AcquirePolicy;
 use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.
@@ -19,6 +20,8 @@ pub struct Config {
     pub secret: Secret,
     /// The secret, if it was given under its former name, `token`.
     pub legacy_secret: Secret,
+    /// A file with the client secret, which is read again on each reconnect.
+    pub secret_file: Option<PathBuf>,
     /// `None` for plain TCP.
     pub tls: Option<TlsConfig>,
     /// The only fencing domain to accept, as 32 hexadecimal digits.
@@ -59,6 +62,10 @@ impl Config {
             builder =
                 builder.expect_domain(Domain::parse(&digits).ok_or_else(|| ErrorInfo::invalid(invalid()))?);
         }
+        if let Some(path) = self.secret_file {
+            let unreadable = |error| ErrorInfo::invalid(format!("cannot read {}: {error}", path.display()));
+            builder = builder.secret(std::fs::read(&path).map_err(unreadable)?);
+        }
         if let Some(requests) = self.max_pending {
             builder = builder.max_pending(requests);
         }
@@ -83,6 +90,10 @@ pub struct AcquireArgs {
     pub limit: Option<i64>,
     /// Whether the lock is [shared](crate::Acquire::shared). It cannot be combined with a `limit`.
     pub shared: bool,
+    /// Whether to [resolve](crate::Acquire::resolve) an indeterminate outcome.
+    pub resolve: bool,
+    /// The exact time after which the acquire is [cancelled](crate::Acquire::deadline).
+    pub deadline: Option<f64>,
 }
 
 impl Default for AcquireArgs {
@@ -96,7 +107,16 @@ impl AcquireArgs {
     /// Creates the arguments of an exclusive acquire. They are validated by the request.
     #[must_use]
     pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
-        Self { wait, lease, min_remaining, hold_at_least, limit: None, shared: false }
+        Self {
+            wait,
+            lease,
+            min_remaining,
+            hold_at_least,
+            limit: None,
+            shared: false,
+            resolve: false,
+            deadline: None,
+        }
     }
 
     /// Returns the maximum number of holders.
@@ -106,6 +126,11 @@ impl AcquireArgs {
             (true, Some(_)) => Err(ErrorInfo::invalid("both shared and limit are set: set only one")),
             (false, limit) => Ok(check_limit(limit.unwrap_or(1), 1).map_err(TicketError::from)?),
         }
+    }
+
+    pub(super) fn check_policy(self) -> Result<AcquirePolicy, ErrorInfo> {
+        let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
+        Ok(AcquirePolicy { resolve: self.resolve, deadline })
     }
 
     /// Returns the options and the minimum hold.
@@ -128,18 +153,21 @@ pub struct CampaignArgs {
     pub wait: Option<f64>,
     /// The auto-renewed lease.
     pub lease: f64,
+    /// The exact time after which the campaign is cancelled.
+    pub deadline: Option<f64>,
 }
 
 impl Default for CampaignArgs {
     fn default() -> Self {
-        Self { wait: None, lease: CampaignOptions::default().lease.as_secs_f64() }
+        Self { wait: None, lease: CampaignOptions::default().lease.as_secs_f64(), deadline: None }
     }
 }
 
 impl CampaignArgs {
     pub(super) fn check(self) -> Result<CampaignOptions, ErrorInfo> {
         let wait = self.wait.map(|wait| seconds("wait", wait)).transpose()?;
-        Ok(CampaignOptions { wait, lease: seconds("lease", self.lease)? })
+        let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
+        Ok(CampaignOptions { wait, lease: seconds("lease", self.lease)?, deadline })
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) type Outcome = Result<Output, ErrorInfo>;
 /// Rechecks the lease, because the host language may have been busy since the grant arrived.
 pub(super) fn claim(outcome: Outcome) -> Outcome {
     if let Ok(Output::Acquired(handle)) = &outcome {
-        handle.check()?;
+        handle.deliver()?;
     }
     outcome
 }

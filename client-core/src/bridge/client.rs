@@ -8,9 +8,11 @@ use futures_util::future::{self, Either, FutureExt as _};
 
 use super::args::{AcquireArgs, CampaignArgs, Config, seconds};
 use super::call::Output;
+use super::elector::Elector;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
-use super::request::{Operation, Request, acquired, done, position};
+use super::request::{Operation, Request, acquired, done, elected, position};
+use crate::candidate::Candidate;
 use crate::election::campaign;
 use crate::embed::{Embedded, Locks};
 use crate::fork::{ForkGuard, fork_generation, without_fork};
@@ -51,7 +53,8 @@ impl Client {
     pub fn acquire(&self, key: String, args: AcquireArgs) -> Request {
         self.request(|| {
             let (options, min_hold) = args.check()?;
-            Ok(Operation::Acquire { key, options, limit: args.check_limit()?, min_hold })
+            let (limit, policy) = (args.check_limit()?, args.check_policy()?);
+            Ok(Operation::Acquire { key, options, limit, policy, min_hold })
         })
     }
 
@@ -59,12 +62,14 @@ impl Client {
     pub fn acquire_all(&self, keys: Vec<String>, args: AcquireArgs) -> Request {
         self.request(|| {
             let (options, min_hold) = args.check()?;
+            let policy = args.check_policy()?;
             if args.check_limit()? > 1 {
                 return Err(ErrorInfo::invalid("a multi-lock acquire is exclusive: omit shared and limit"));
             }
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
-                broker.acquire_all_with(keys, options).map(move |result| acquired(result, core, min_hold))
+                let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
+                acquire.map(move |result| acquired(result, core, min_hold))
             }))
         })
     }
@@ -117,7 +122,7 @@ impl Client {
     }
 
     /// Waits to win an election; see [`TicketBroker::campaign`]. The result is an [`Output::Acquired`] that is
-    /// already auto-renewed. Hold it in a [block](Handle::enter) like any other lock: its
+    /// auto-renewed once it is claimed. Hold it in a [block](Handle::enter) like any other lock: its
     /// [monitor](Handle::monitor) reports the loss, and its exit resigns.
     pub fn campaign(&self, name: String, value: String, args: CampaignArgs) -> Request {
         self.request(|| {
@@ -125,11 +130,24 @@ impl Client {
             Ok(Operation::other(move |core, broker| {
                 let (core, broker) = (Arc::clone(core), broker.clone());
                 async move {
-                    let elected = campaign(&broker.0, &name, &value, options).await;
-                    acquired(elected.map(|(ticket, _)| ticket), core, Duration::ZERO)
+                    match campaign(&broker.0, &name, &value, options).await {
+                        Ok(ticket) => Ok(elected(ticket, core)),
+                        Err(error) => Err(ErrorInfo::of_acquire(error, &core, Duration::ZERO)),
+                    }
                 }
             }))
         })
+    }
+
+    /// Creates an elector. `args` may only set the lease.
+    ///
+    /// # Errors
+    /// `InvalidInput`. In a forked child, also the errors of [`open`](Self::open), or `Closed`.
+    #[expect(clippy::needless_pass_by_value, reason = "the same arguments as `campaign`")]
+    pub fn elector(&self, name: String, value: String, args: CampaignArgs) -> Result<Elector, ErrorInfo> {
+        let core = self.core()?;
+        let broker_ref = Arc::clone(&core.get().ok_or_else(ErrorInfo::forked)?.broker().0);
+        Ok(Elector::new(core, Candidate::new(broker_ref, &name, &value, args.check()?)?))
     }
 
     /// Reads the leader, holders and waiters of a key; see [`TicketBroker::status`]. The result is

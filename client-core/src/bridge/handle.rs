@@ -23,6 +23,7 @@ struct Shared {
     /// Every lock of a set. Empty for a single lock, which saves an allocation.
     set: Box<[LockInfo]>,
     is_adopted: bool,
+    is_elected: bool,
     /// The number of running blocks.
     blocks: AtomicUsize,
     domain: Option<Domain>,
@@ -54,6 +55,7 @@ pub struct LockInfo {
 pub(super) enum Origin {
     Acquired { min_hold: Duration },
     Adopted,
+    Elected,
 }
 
 impl Handle {
@@ -79,6 +81,7 @@ impl Handle {
                 locks.tickets().iter().map(info).collect()
             },
             is_adopted: matches!(origin, Origin::Adopted),
+            is_elected: matches!(origin, Origin::Elected),
             blocks: AtomicUsize::new(0),
             domain: locks.domain(),
             locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
@@ -146,6 +149,19 @@ impl Handle {
         self.require(Ticket::check_lease)
     }
 
+    /// Hands the locks to the user's code, which starts the renewal of a leadership.
+    pub(super) fn deliver(&self) -> Result<(), ErrorInfo> {
+        self.check()?;
+        if self.0.is_elected { self.require(|ticket| ticket.start_leading().map(drop)) } else { Ok(()) }
+    }
+
+    /// Signals every monitor that is not [loss-only](Monitor::loss_only), because the block was cancelled. The
+    /// locks stay held and renewed until its exit.
+    pub fn request_stop(&self) {
+        // Without the locks, the monitors have already fired.
+        let _ = self.with(|locks| locks.monitor().request_stop());
+    }
+
     /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
     /// Blocks can nest or overlap, and only the last exit releases the locks.
     ///
@@ -189,13 +205,18 @@ impl Handle {
 
     /// Like the last [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
     pub fn discard(&self) {
-        drop(self.take_if_owned());
+        if let Some(locks) = self.take_if_owned() {
+            locks.end_monitors(None);
+        }
     }
 
     /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
-    /// may still be running.
+    /// may still be running. The monitors report a loss.
     pub fn let_expire(&self) {
-        drop(self.take_if_owned().map(|locks| locks.detach()));
+        if let Some(locks) = self.take_if_owned() {
+            locks.end_monitors(Some(LossReason::LeaseExpiring));
+            drop(locks.detach());
+        }
     }
 
     /// Undoes the acquire or adoption, because the work never starts. A minimum hold does not apply.
@@ -293,7 +314,25 @@ impl Monitor {
         let Some(kept) = self.kept.get() else { return Some(ErrorInfo::forked()) };
         let reason = kept.loss_reason()?;
         let kind = if reason == LossReason::Closed { ErrorKind::Closed } else { ErrorKind::NotHeld };
-        Some(error(&self.info, kind, &format!(" was lost: {reason}"), Some(reason)))
+        let suffix = match reason == LossReason::Closed {
+            true if kept.shared().is_closing() => " was lost: the client was closed",
+            true => ": a stop was requested",
+            false => &format!(" was lost: {reason}"),
+        };
+        Some(error(&self.info, kind, suffix, Some(reason)))
+    }
+
+    /// Returns a monitor that ignores stop requests; see [`Kept::loss_only`].
+    #[must_use]
+    pub fn loss_only(&self) -> Self {
+        let Some(kept) = self.kept.get() else { return self.clone() };
+        Self { kept: Arc::new(ForkGuard::new(kept.loss_only())), ..self.clone() }
+    }
+
+    /// See [`Kept::should_stop`]. Always `true` in a forked child.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.kept.get().is_none_or(Kept::should_stop)
     }
 
     /// See [`Kept::warning`].

@@ -48,6 +48,8 @@ mod queue;
 mod log;
 mod request;
 
+mod elector;
+
 mod client;
 mod table;
 
@@ -58,6 +60,7 @@ pub use tracing::Level;
 pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, seconds};
 pub use self::call::{Call, Output};
 pub use self::client::Client;
+pub use self::elector::Elector;
 pub use self::error::{ErrorCode, ErrorInfo, catch_panic};
 pub use self::handle::{Handle, LockInfo, Monitor};
 pub use self::queue::{Event, Queue};

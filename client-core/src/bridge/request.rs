@@ -14,7 +14,8 @@ use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use crate::embed::{Here, Locks, WakePolicy, block_on};
 use crate::input::{check_key, check_limit};
-use crate::{AcquireOptions, Placement, TicketBroker, TicketError, Verdict};
+use crate::options::AcquirePolicy;
+use crate::{AcquireOptions, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
 #[must_use = "a request does nothing until it is run or submitted"]
@@ -29,6 +30,7 @@ pub(super) enum Operation {
         key: String,
         options: AcquireOptions,
         limit: u16,
+        policy: AcquirePolicy,
         min_hold: Duration,
     },
     Release(Box<Locks>),
@@ -58,8 +60,9 @@ impl Operation {
         is_queryable: bool,
     ) -> (BoxFuture<'static, Outcome>, Option<(String, Placement)>) {
         let future = match self {
-            Self::Acquire { key, options, limit, min_hold } => {
-                let (acquire, core) = (broker.acquire_with(&key, options).limit(limit), Arc::clone(core));
+            Self::Acquire { key, options, limit, policy, min_hold } => {
+                let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
+                let core = Arc::clone(core);
                 let placement = is_queryable.then(|| (key, acquire.placement()));
                 return (acquire.map(move |result| acquired(result, core, min_hold)).boxed(), placement);
             }
@@ -93,6 +96,10 @@ pub(super) fn acquired(
 ) -> Outcome {
     let locks = result.map_err(|error| ErrorInfo::of_acquire(error, &core, min_hold))?;
     Ok(Output::Acquired(Handle::new(core, locks.into(), Origin::Acquired { min_hold })))
+}
+
+pub(super) fn elected(ticket: Ticket, core: Core) -> Output {
+    Output::Acquired(Handle::new(core, ticket.into(), Origin::Elected))
 }
 
 pub(super) fn done(result: Result<(), TicketError>) -> Outcome {
@@ -372,7 +379,7 @@ impl Drop for Completion {
 }
 
 impl Handle {
-    /// Renews the leases for `lease` seconds from now; see [`Ticket::renew`](crate::Ticket::renew).
+    /// Renews the leases for `lease` seconds from now; see [`Ticket::renew`].
     pub fn renew(&self, lease: f64) -> Request {
         Request::new(|| {
             let lease = seconds("lease", lease)?;
@@ -381,14 +388,14 @@ impl Handle {
         })
     }
 
-    /// Releases the locks; see [`Ticket::release`](crate::Ticket::release). The handle stops owning them
+    /// Releases the locks; see [`Ticket::release`]. The handle stops owning them
     /// immediately, and dropping the request releases them in the background.
     pub fn release(&self) -> Request {
         Request::new(|| Ok((Arc::clone(self.core()), Operation::Release(self.take()?))))
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
-    /// [`Ticket::exit`](crate::Ticket::exit). Does nothing else while another block is running.
+    /// [`Ticket::exit`]. Does nothing else while another block is running.
     pub fn exit(&self) -> Request {
         match self.end_block().transpose() {
             Some(locks) => Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(locks?)))),

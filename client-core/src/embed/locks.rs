@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 
-use crate::{Domain, ExtendedGrant, Grant, Kept, Ticket, TicketError, Tickets};
+use crate::{Domain, ExtendedGrant, Grant, Kept, LossReason, Ticket, TicketError, Tickets};
 
 /// The result of an acquire: one lock, or several that were acquired together.
 ///
@@ -123,6 +123,14 @@ impl Locks {
         match self.0 {
             Held::One(ticket) => Either::Left(ticket.exit()),
             Held::All(tickets) => Either::Right(Box::pin(tickets.exit())),
+        }
+    }
+
+    /// Stops auto-renewal, and reports a loss or, with `None`, a release.
+    pub(crate) fn end_monitors(&self, outcome: Option<LossReason>) {
+        match &self.0 {
+            Held::One(ticket) => ticket.monitors.end(outcome),
+            Held::All(tickets) => tickets.monitors.end(outcome),
         }
     }
 

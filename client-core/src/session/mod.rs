@@ -75,7 +75,8 @@ impl<R: Reply> Session<R> {
     /// Queues a request. Nothing is sent before [`Session::transmit`].
     pub(crate) fn submit(&mut self, now: u64, request: Request, mut reply: R) {
         let state = &mut self.state;
-        let rejected = state.closing && !matches!(request.kind, Kind::Release { .. } | Kind::Verify { .. });
+        let rejected = state.closing
+            && !matches!(request.kind, Kind::Release { .. } | Kind::Renew { .. } | Kind::Verify { .. });
         if request.until <= now
             || rejected
             || state.keepalive.is_elsewhere()
@@ -245,7 +246,7 @@ impl<R: Reply> Session<R> {
         for index in self.state.requests.indices() {
             let Some(slot) = self.state.requests.get(index) else { continue };
             match (slot.request.kind, slot.state) {
-                (Kind::Release { .. }, _) => {}
+                (Kind::Release { .. } | Kind::Renew { .. }, _) => {}
                 (_, State::Queued) => self.state.unsent(index),
                 (_, State::Sent(_)) => self.state.cancel(index),
             }

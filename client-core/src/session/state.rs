@@ -35,7 +35,7 @@ pub(super) struct SessionState<R> {
     pub(super) outstanding: usize,
     /// The time of the last `transmit`.
     pub(super) offered_at: u64,
-    /// The client is closing, and only releases and the verifies that precede them are accepted.
+    /// The client is closing, and only renewals, releases and the verifies that precede them are accepted.
     pub(super) closing: bool,
     /// The latest leader notice, until it is taken.
     pub(super) notice: Option<LeaderNotice>,

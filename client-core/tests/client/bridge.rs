@@ -5,11 +5,12 @@ use std::thread;
 use std::time::Instant;
 
 use ticketing::bridge::{
-    AcquireArgs, Batch, Call, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Output, Queue, Table,
+    AcquireArgs, Batch, Call, CampaignArgs, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Output,
+    Queue, Table,
 };
 use ticketing::embed::block_on;
 use ticketing::{ErrorKind, LossReason};
-use ticketing_test_support::free_addr;
+use ticketing_test_support::{Server, free_addr};
 
 use crate::common::lock_server::LockServer;
 use crate::common::scripted::{Request, Scripted};
@@ -265,4 +266,38 @@ fn table_ids_are_never_reused_or_shared() {
     assert_eq!((numbers.get(name), names.get(number), numbers.get(0)), (None, None, None));
     assert_eq!((numbers.remove(number), numbers.remove(number)), (Some(7), None));
     assert_ne!(numbers.insert(7), number);
+}
+
+#[test]
+fn a_leadership_that_is_never_claimed_expires() {
+    let server = Server::start(&[]);
+    let client = open(&server.addr().to_string());
+    let mut args = CampaignArgs::default();
+    args.lease = 2.0;
+    let elector = client.elector("elector".into(), "hung".into(), args).unwrap();
+    let campaign = client.campaign("campaign".into(), "hung".into(), args);
+    let calls =
+        [("elector", elector.next()), ("campaign", campaign)].map(|(key, it)| (key, completed(it.submit())));
+    for (key, call) in calls {
+        handle(acquire(&client, key).run());
+        assert_eq!(code(call.claim()), ErrorCode::Kind(ErrorKind::InsufficientLease));
+    }
+    assert_eq!(elector.token(), None);
+    let term = handle(elector.next().run());
+    assert_eq!(elector.token(), Some(term.first().token));
+}
+
+#[test]
+fn a_cancelled_block_signals_a_stop_and_an_abandoned_one_a_loss() {
+    let (_server, client) = start();
+    let block = handle(acquire(&client, "k").run());
+    block.enter().unwrap();
+    let monitor = block.keep(3600.0).unwrap();
+    let (stop, loss) = (monitor.lost().submit(), monitor.loss_only().lost().submit());
+    block.request_stop();
+    assert!(matches!(completed(stop).claim(), Ok(Output::Lost(_))));
+    assert!(!monitor.loss_only().should_stop());
+    block.let_expire();
+    let Ok(Output::Lost(error)) = completed(loss).claim() else { panic!("no loss") };
+    assert_eq!(error.loss_reason(), Some(LossReason::LeaseExpiring));
 }

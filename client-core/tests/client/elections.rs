@@ -1,12 +1,14 @@
 //! Campaigns and watches against a scripted server, in virtual time.
 
+use std::sync::Arc;
+
 use ticketing::{CampaignOptions, Leadership, LossReason, TicketBroker, TicketError};
 use ticketing_protocol::{Key, RejectCode, ResponseFrame, ServerFrame, ServerMessage, Value};
 use tokio::task::JoinHandle;
 
 use crate::common::scripted::{Intro, Peer, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
-use crate::common::{secs, soon};
+use crate::common::{millis, poll_once, secs, soon};
 
 const NAME: &str = "scheduler";
 
@@ -208,4 +210,75 @@ async fn a_revocation_from_another_cluster_is_ignored() {
         tokio::time::sleep(secs(1)).await;
         assert_eq!(leadership.monitor().loss_reason(), expected);
     }
+}
+
+async fn elect(peer: &mut Peer, token: u64) {
+    grant(peer, token).await;
+    peer.send(ResponseFrame::Declared { token, key: key() }).await;
+}
+
+async fn accept_resignation(peer: &mut Peer, token: u64) {
+    assert_eq!(peer.next_release().await, token);
+    peer.send(ServerFrame::Released { token, key: key() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_elector_backs_off_while_its_function_panics() {
+    let (_server, broker, mut peer) = connected().await;
+    let elector = broker.elector(NAME, "host a", CampaignOptions::default()).unwrap();
+    elector.start(|_| async { panic!("expected") }).unwrap();
+    for (token, delay) in (1..).zip([0, 100, 200, 400, 800, 1600, 1600]) {
+        assert_took(timed(elect(&mut peer, token)).await.1, millis(delay));
+        accept_resignation(&mut peer, token).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_term_that_outlives_the_function_stays_renewed_and_delays_the_stop() {
+    let (_server, broker, mut peer) = connected().await;
+    let elector = broker.elector(NAME, "host a", CampaignOptions::default()).unwrap();
+    let (sender, mut terms) = tokio::sync::mpsc::channel(1);
+    elector
+        .start(move |term| {
+            sender.try_send(term).unwrap();
+            async {}
+        })
+        .unwrap();
+    assert!(!elector.is_leader());
+    elect(&mut peer, 7).await;
+    let term = terms.recv().await.unwrap();
+    soon("the stop signal", term.stopping()).await;
+    let mut stop = Box::pin(elector.stop());
+    for _ in 0..10 {
+        assert!(poll_once(&mut stop).is_pending());
+        assert_eq!(peer.next_alive().await, Request::Renew { lease: 10, token: 7, key: NAME.into() });
+        peer.renewed(7, 10_000, NAME).await;
+    }
+    assert_eq!(elector.token(), Some(7));
+    drop(term);
+    tokio::join!(stop, accept_resignation(&mut peer, 7));
+    assert!(!elector.is_leader());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_elector_starts_once_and_can_be_stopped_from_anywhere() {
+    let (_server, broker, mut peer) = connected().await;
+    let create = |options| broker.elector(NAME, "host a", options);
+    assert!(create(CampaignOptions::default().with_wait(secs(1))).unwrap_err().is_invalid_input());
+    let unstarted = create(CampaignOptions::default()).unwrap();
+    soon("a stop before the start", unstarted.stop()).await;
+    assert!(unstarted.start(|_| async {}).unwrap_err().to_string().contains("was stopped"));
+
+    let elector = Arc::new(create(CampaignOptions::default()).unwrap());
+    let own = Arc::clone(&elector);
+    elector
+        .start(move |_| {
+            let own = Arc::clone(&own);
+            async move { own.stop().await }
+        })
+        .unwrap();
+    assert!(elector.start(|_| async {}).unwrap_err().to_string().contains("already started"));
+    elect(&mut peer, 7).await;
+    accept_resignation(&mut peer, 7).await;
+    soon("a second stop", elector.stop()).await;
 }

@@ -1,11 +1,11 @@
 //! The timing of critical sections and minimum holds.
 
-use ticketing::{LossReason, Ticket, TicketBroker};
+use ticketing::{ErrorKind, LossReason, Ticket, TicketBroker};
 use tokio::time::sleep;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::simulated::{assert_took, connect, timed};
-use crate::common::{millis, secs};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
+use crate::common::{millis, secs, wait_until};
 
 async fn held(lease_secs: u64) -> (LockServer, TicketBroker, Ticket) {
     let server = LockServer::simulated(Behaviour::default());
@@ -83,4 +83,46 @@ async fn a_minimum_hold_is_counted_from_the_grant() {
         drop(next.unwrap());
         assert_took(waited, secs(held_for - work));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_renews_a_section_for_its_drain_time_and_then_reports_a_loss() {
+    let (server, broker, ticket) = held(2).await;
+    let idle = broker.acquire("idle", secs(5), secs(60)).await.unwrap();
+    let idle_loss = idle.keep(secs(3600)).unwrap().loss_only();
+    ticket.keep(secs(3600)).unwrap();
+    let loss = ticket.enter().unwrap().loss_only();
+    let ((), idle_lost, lost) = tokio::join!(broker.close(), timed(idle_loss.lost()), timed(loss.lost()));
+    assert_took(idle_lost.1, secs(0));
+    assert_took(lost.1, secs(5));
+    assert_eq!((loss.loss_reason(), server.counts().held), (Some(LossReason::Closed), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_section_signals_its_threads() {
+    let (_server, broker, ticket) = held(60).await;
+    let set = broker.acquire_all(["a", "b"], secs(5), secs(60)).await.unwrap();
+    let monitors = [ticket.enter().unwrap(), ticket.keep(secs(99)).unwrap(), set.enter().unwrap()];
+    drop((ticket, set));
+    assert!(monitors.iter().all(|monitor| monitor.is_lost() && monitor.loss_only().is_lost()));
+
+    let ticket = broker.acquire("k", secs(5), secs(60)).await.unwrap();
+    let monitor = ticket.enter().unwrap();
+    ticket.exit().await.unwrap();
+    assert!(monitor.should_stop() && !monitor.is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_is_exact_and_leaves_nothing_behind() {
+    let (server, broker, ticket) = held(60).await;
+    let offline = connect([UNREACHABLE]);
+    for (client, kind) in [(&broker, ErrorKind::Timeout), (&offline, ErrorKind::NotConnected)] {
+        let one = timed(client.acquire("k", secs(30), secs(60)).deadline(millis(200))).await;
+        let all = timed(client.acquire_all(["a", "k"], secs(30), secs(60)).deadline(millis(200))).await;
+        assert_eq!((one.0.unwrap_err().kind(), all.0.unwrap_err().kind()), (kind, kind));
+        assert_took(one.1, millis(200));
+        assert_took(all.1, millis(200));
+    }
+    ticket.release().await.unwrap();
+    wait_until("no lock or waiter is left", || server.is_clean()).await;
 }

@@ -1,0 +1,81 @@
+//! An elector that runs its function on a thread.
+
+use std::{future, thread};
+
+use super::monitor::Kept;
+use crate::embed::block_on;
+use crate::input::Invalid;
+use crate::{ExtendedGrant, TicketError};
+
+/// The blocking counterpart of the async [`Elector`](crate::Elector). Dropping it requests a stop.
+#[derive(Debug)]
+#[must_use = "dropping an elector stops it"]
+pub struct Elector(pub(super) crate::Elector);
+
+/// One period of leadership. See the async [`Term`](crate::Term).
+#[derive(Debug)]
+pub struct Term(crate::Term);
+
+impl Elector {
+    /// Starts a thread that campaigns, and calls `lead` for each term.
+    ///
+    /// # Errors
+    /// - `InvalidInput`: the elector was already started or stopped, or the thread cannot be started.
+    /// - `Closed`: the client is closed.
+    pub fn start(&self, mut lead: impl FnMut(Term) + Send + 'static) -> Result<(), TicketError> {
+        let terms = self.0.background(move |term| {
+            lead(Term(term));
+            future::ready(())
+        })?;
+        let thread = thread::Builder::new().name("ticketing-elector".to_owned());
+        thread.spawn(|| block_on(terms)).map(drop).map_err(|error| Invalid::NoThread(error).into())
+    }
+
+    /// Signals the function, waits for it, and resigns. See [`Elector::stop`](crate::Elector::stop).
+    pub fn stop(&self) {
+        block_on(self.0.stop());
+    }
+
+    /// Starts a [stop](Self::stop) without waiting for it.
+    pub fn request_stop(&self) {
+        self.0.request_stop();
+    }
+
+    /// The fencing token of the current term, or `None` unless this candidate is the leader.
+    #[must_use]
+    pub fn token(&self) -> Option<u64> {
+        self.0.token()
+    }
+
+    /// Whether this candidate is the leader. The result can be outdated, so fence writes with the token.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.0.is_leader()
+    }
+}
+
+impl Term {
+    /// The fencing token. It is greater than that of every earlier leader.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.0.token()
+    }
+
+    /// Returns the underlying lock as plain data, for fencing.
+    #[must_use]
+    pub fn to_grant(&self) -> ExtendedGrant {
+        self.0.ticket().to_grant()
+    }
+
+    /// Returns a handle with which any thread can wait for a stop request or a loss.
+    #[must_use]
+    pub fn monitor(&self) -> Kept {
+        Kept(self.0.monitor())
+    }
+
+    /// Whether a stop was requested or the leadership is lost.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.0.should_stop()
+    }
+}
