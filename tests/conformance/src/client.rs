@@ -163,6 +163,8 @@ impl<'a> Client<'a> {
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
                 "limit": acquire.limit,
                 "shared": acquire.shared,
+                "resolve": acquire.resolve,
+                "deadline": acquire.deadline.as_ref().map(|seconds| &seconds.0),
             }),
             Call::AcquireAll(acquire) => json!({
                 "keys": acquire.keys,
@@ -172,6 +174,8 @@ impl<'a> Client<'a> {
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
                 "limit": acquire.limit,
                 "shared": acquire.shared,
+                "resolve": acquire.resolve,
+                "deadline": acquire.deadline.as_ref().map(|seconds| &seconds.0),
             }),
             Call::Adopt { grant, lease, .. } => json!({
                 "grant": grant.as_str().map_or_else(|| grant.to_string(), str::to_owned),
@@ -181,7 +185,12 @@ impl<'a> Client<'a> {
             Call::TryAcquire { lease, limit, shared, .. } => {
                 json!({ "lease": lease.0, "limit": limit, "shared": shared })
             }
-            Call::Campaign { value, wait, lease, .. } => json!({
+            Call::Elector { value, lease, .. } => {
+                json!({ "value": value, "lease": lease.as_ref().map(|seconds| &seconds.0) })
+            }
+            Call::LossOnly(_) => json!({ "loss_only": true }),
+            Call::Campaign { value, wait, lease, deadline, .. } => json!({
+                "deadline": deadline.as_ref().map(|seconds| &seconds.0),
                 "value": value,
                 "wait": wait.as_ref().map(|seconds| &seconds.0),
                 "lease": lease.as_ref().map(|seconds| &seconds.0),
@@ -198,6 +207,8 @@ impl<'a> Client<'a> {
             | Call::Detach(_)
             | Call::Remaining(_)
             | Call::Lost(_)
+            | Call::Term(_)
+            | Call::Stop(_)
             | Call::Status(_)
             | Call::Leader(_)
             | Call::Watch(_)

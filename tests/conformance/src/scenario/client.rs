@@ -81,7 +81,22 @@ pub(crate) enum Call {
         value: String,
         wait: Option<Seconds>,
         lease: Option<Seconds>,
+        deadline: Option<Seconds>,
     },
+    /// Creates and starts an elector.
+    Elector {
+        #[serde(default = "default_broker")]
+        broker: String,
+        #[serde(default)]
+        key: Key,
+        #[serde(default = "default_value")]
+        value: String,
+        lease: Option<Seconds>,
+    },
+    /// Waits for the next run of an elector's function, which lasts until an `exit`.
+    Term(String),
+    /// Stops an elector.
+    Stop(String),
     Status(KeyCall),
     Leader(KeyCall),
     /// Creates a watch, without advancing it.
@@ -137,6 +152,8 @@ pub(crate) enum Call {
     },
     /// Waits until an auto-renewed lock, or the lock of a block, is lost or released.
     Lost(String),
+    /// Like `lost`, and ignores stop requests.
+    LossOnly(String),
     Verify {
         /// The acquire that returned `indeterminate`.
         of: String,
@@ -204,6 +221,8 @@ pub(crate) struct AcquireCall {
     pub(crate) hold_at_least: Option<Seconds>,
     pub(crate) limit: Option<i64>,
     pub(crate) shared: Option<bool>,
+    pub(crate) resolve: Option<bool>,
+    pub(crate) deadline: Option<Seconds>,
     /// Holds the lock with the language's block construct, until an `exit`.
     #[serde(default)]
     pub(crate) block: bool,
@@ -223,6 +242,8 @@ pub(crate) struct AcquireAllCall {
     pub(crate) hold_at_least: Option<Seconds>,
     pub(crate) limit: Option<i64>,
     pub(crate) shared: Option<bool>,
+    pub(crate) resolve: Option<bool>,
+    pub(crate) deadline: Option<Seconds>,
     #[serde(default)]
     pub(crate) block: bool,
 }
@@ -285,6 +306,7 @@ impl Call {
         let (Self::Acquire(AcquireCall { key, .. })
         | Self::TryAcquire { key, .. }
         | Self::Campaign { key, .. }
+        | Self::Elector { key, .. }
         | Self::Status(KeyCall { key, .. })
         | Self::Leader(KeyCall { key, .. })
         | Self::Watch(KeyCall { key, .. })
@@ -309,6 +331,9 @@ impl Call {
         | Self::Renew { of, .. }
         | Self::Keep { of, .. }
         | Self::Lost(of)
+        | Self::LossOnly(of)
+        | Self::Term(of)
+        | Self::Stop(of)
         | Self::Verify { of, .. }) = self
         else {
             return None;
@@ -323,6 +348,7 @@ impl Call {
         | Self::AcquireAll(AcquireAllCall { broker, .. })
         | Self::TryAcquire { broker, .. }
         | Self::Campaign { broker, .. }
+        | Self::Elector { broker, .. }
         | Self::Status(KeyCall { broker, .. })
         | Self::Leader(KeyCall { broker, .. })
         | Self::Watch(KeyCall { broker, .. })
@@ -342,6 +368,7 @@ impl Call {
             Self::Acquire(AcquireCall { block: true, .. })
                 | Self::AcquireAll(AcquireAllCall { block: true, .. })
                 | Self::Campaign { .. }
+                | Self::Term(_)
         )
     }
 
@@ -355,6 +382,7 @@ impl Call {
                 | Self::Detach(_)
                 | Self::Keep { .. }
                 | Self::Watch(_)
+                | Self::Elector { .. }
         )
     }
 
@@ -383,7 +411,10 @@ impl Call {
             Self::Remaining(_) => "remaining",
             Self::Renew { .. } => "renew",
             Self::Keep { .. } => "keep",
-            Self::Lost(_) => "lost",
+            Self::Lost(_) | Self::LossOnly(_) => "lost",
+            Self::Elector { .. } => "elector",
+            Self::Term(_) => "term",
+            Self::Stop(_) => "stop",
             Self::Verify { .. } => "verify",
             Self::Close { .. } => "close",
             Self::KeyFor(_) => "key_for",

@@ -4,12 +4,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use ticketing::{Kept, Leadership, Placement, Ticket, TicketBroker, TicketError, Tickets, Verdict, Watch};
-use tokio::sync::oneshot;
+use ticketing::{
+    Elector, ExtendedGrant, Kept, Leadership, Placement, Term, Ticket, TicketBroker, TicketError, Tickets,
+    Verdict, Watch,
+};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::runner::{
     self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
-    of, run_all_cases, seconds, text,
+    of, run_all_cases, seconds, text, with_policy,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,6 +27,9 @@ async fn quick_cases_pass() {
 }
 
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
+
+/// The runs of an elector's function that no `term` call has reported.
+type Runs = tokio::sync::Mutex<mpsc::UnboundedReceiver<(ExtendedGrant, Kept, oneshot::Sender<()>)>>;
 
 /// The result of a successful acquire.
 enum Held {
@@ -54,6 +60,9 @@ struct Session {
     cancels: HashMap<u64, oneshot::Sender<()>>,
     tickets: Shared<Held>,
     leaderships: Shared<Leadership>,
+    electors: HashMap<u64, Arc<(Elector, Runs)>>,
+    /// Dropping a sender lets the function of that term return.
+    terms: Shared<oneshot::Sender<()>>,
     watches: HashMap<u64, Arc<tokio::sync::Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
@@ -76,7 +85,8 @@ impl runner::Session for Session {
                 let Some(options) = Sharing::of(call).and(acquire_options(call)) else {
                     return reply.inexpressible();
                 };
-                self.await_held(call, broker.acquire_all_with(keys(call), options), Held::All, reply);
+                let acquire = with_policy!(broker.acquire_all_with(keys(call), options), call);
+                self.await_held(call, acquire, Held::All, reply);
             }
             "adopt" => {
                 let (broker, grants) = (self.broker(call), Grants::of(call));
@@ -90,6 +100,8 @@ impl runner::Session for Session {
                 self.await_held(call, adopt, std::convert::identity, reply);
             }
             "campaign" | "status" | "leader" | "watch" | "next" => self.election(call, reply),
+            "elector" | "term" | "stop" => self.elector(call, reply),
+            "exit" if self.terms.lock().unwrap().remove(&of(call)).is_some() => reply.done(),
             "exit" if let Some(leadership) = self.leaderships.lock().unwrap().remove(&of(call)) => {
                 report("released", leadership.resign(), reply);
             }
@@ -151,6 +163,7 @@ impl runner::Session for Session {
             }
             "lost" => {
                 let kept = self.kept.lock().unwrap()[&of(call)].clone();
+                let kept = if call["loss_only"] == true { kept.loss_only() } else { kept };
                 tokio::spawn(async move { reply.loss(kept.lost().await, kept.loss_reason()) });
             }
             "verify" => {
@@ -191,7 +204,7 @@ impl Session {
         };
         let acquire = match text(call, "call") {
             "try_acquire" => broker.try_acquire(&key, options.lease),
-            _ => broker.acquire_with(&key, options),
+            _ => with_policy!(broker.acquire_with(&key, options), call),
         };
         let acquire = match sharing {
             Sharing::Default => acquire,
@@ -200,6 +213,34 @@ impl Session {
         };
         self.placements.insert(reply.id, acquire.placement());
         self.await_held(call, acquire, Held::One, reply);
+    }
+
+    fn elector(&mut self, call: &Value, reply: Reply) {
+        if call["call"] == "elector" {
+            let (sender, runs) = mpsc::unbounded_channel();
+            let lead = move |term: Term| {
+                let (exit, exited) = oneshot::channel();
+                let _ = sender.send((term.ticket().to_grant(), term.monitor(), exit));
+                async { _ = exited.await }
+            };
+            let elector =
+                self.broker(call).elector(text(call, "key"), text(call, "value"), campaign_options(call));
+            let started =
+                elector.and_then(|elector| elector.start(lead).map(|()| Arc::new((elector, runs.into()))));
+            return reply.outcome("done", started.map(|it| drop(self.electors.insert(reply.id, it))));
+        }
+        let (elector, is_stop) = (Arc::clone(&self.electors[&of(call)]), call["call"] == "stop");
+        let (terms, kept) = (Arc::clone(&self.terms), Arc::clone(&self.kept));
+        tokio::spawn(async move {
+            if is_stop {
+                elector.0.stop().await;
+                reply.done();
+            } else if let Some((lock, monitor, exit)) = elector.1.lock().await.recv().await {
+                kept.lock().unwrap().insert(reply.id, monitor);
+                terms.lock().unwrap().insert(reply.id, exit);
+                reply.elected(lock.grant.token, &lock);
+            }
+        });
     }
 
     fn election(&mut self, call: &Value, reply: Reply) {

@@ -1,16 +1,18 @@
 //! The runner for the blocking Rust client, with one thread per call.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
 use serde_json::{Value, json};
-use ticketing::TicketError;
-use ticketing::blocking::{Kept, Leadership, Placement, Ticket, TicketBroker, Tickets, Verdict, Watch};
+use ticketing::blocking::{
+    Elector, Kept, Leadership, Placement, Term, Ticket, TicketBroker, Tickets, Verdict, Watch,
+};
+use ticketing::{ExtendedGrant, TicketError};
 
 use crate::runner::{
     self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
-    of, run_all_cases, seconds, text,
+    of, run_all_cases, seconds, text, with_policy,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -20,6 +22,9 @@ async fn every_case_passes() {
 }
 
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
+
+/// The runs of an elector's function that no `term` call has reported.
+type Runs = Mutex<mpsc::Receiver<(ExtendedGrant, Kept, mpsc::Sender<()>)>>;
 
 /// The result of a successful acquire.
 enum Held {
@@ -49,6 +54,9 @@ struct Session {
     placements: HashMap<u64, Placement>,
     tickets: Shared<Arc<Held>>,
     leaderships: Shared<Leadership>,
+    electors: HashMap<u64, Arc<(Elector, Runs)>>,
+    /// Dropping a sender lets the function of that term return.
+    terms: Shared<mpsc::Sender<()>>,
     watches: HashMap<u64, Arc<Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
@@ -86,6 +94,8 @@ impl runner::Session for Session {
                     reply.outcome("released", outcome);
                 });
             }
+            "elector" | "term" | "stop" => self.elector(call, reply),
+            "exit" if self.terms.lock().unwrap().remove(&of(call)).is_some() => reply.done(),
             "exit" if let Some(leadership) = self.leaderships.lock().unwrap().remove(&of(call)) => {
                 thread::spawn(move || reply.outcome("released", leadership.resign()));
             }
@@ -143,6 +153,7 @@ impl runner::Session for Session {
             }
             "lost" => {
                 let kept = self.kept.lock().unwrap()[&of(call)].clone();
+                let kept = if call["loss_only"] == true { kept.loss_only() } else { kept };
                 thread::spawn(move || reply.loss(kept.lost(), kept.loss_reason()));
             }
             "verify" => {
@@ -188,11 +199,14 @@ impl Session {
         let (tickets, errors) = (Arc::clone(&self.tickets), Arc::clone(&self.errors));
         thread::spawn(move || {
             let outcome = match (text(&call, "call"), request) {
+                ("acquire_all", _) if call.get("resolve").or(call.get("deadline")).is_some() => {
+                    with_policy!(broker.request_all(keys(&call), options), &call).wait().map(Held::All)
+                }
                 ("acquire_all", _) => broker.acquire_all_with(keys(&call), options).map(Held::All),
                 ("try_acquire", Some(_)) if sharing == Sharing::Default => {
                     broker.try_acquire(text(&call, "key"), options.lease).map(Held::One)
                 }
-                (_, Some(request)) => request.wait().map(Held::One),
+                (_, Some(request)) => with_policy!(request, &call).wait().map(Held::One),
                 (_, None) => return reply.inexpressible(),
             };
             match outcome.and_then(|held| Ok((held.start(&call)?, held))) {
@@ -205,6 +219,34 @@ impl Session {
                     errors.lock().unwrap().insert(reply.id, (broker, Arc::clone(&error)));
                     reply.error(&error);
                 }
+            }
+        });
+    }
+
+    fn elector(&mut self, call: &Value, reply: Reply) {
+        if call["call"] == "elector" {
+            let (sender, runs) = mpsc::channel();
+            let lead = move |term: Term| {
+                let (exit, exited) = mpsc::channel();
+                let _ = sender.send((term.to_grant(), term.monitor(), exit));
+                let _ = exited.recv();
+            };
+            let elector =
+                self.broker(call).elector(text(call, "key"), text(call, "value"), campaign_options(call));
+            let started =
+                elector.and_then(|elector| elector.start(lead).map(|()| Arc::new((elector, runs.into()))));
+            return reply.outcome("done", started.map(|it| drop(self.electors.insert(reply.id, it))));
+        }
+        let (elector, is_stop) = (Arc::clone(&self.electors[&of(call)]), call["call"] == "stop");
+        let (terms, kept) = (Arc::clone(&self.terms), Arc::clone(&self.kept));
+        thread::spawn(move || {
+            if is_stop {
+                elector.0.stop();
+                reply.done();
+            } else if let Ok((lock, monitor, exit)) = elector.1.lock().unwrap().recv() {
+                kept.lock().unwrap().insert(reply.id, monitor);
+                terms.lock().unwrap().insert(reply.id, exit);
+                reply.elected(lock.grant.token, &lock);
             }
         });
     }

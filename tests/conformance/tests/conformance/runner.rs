@@ -142,6 +142,7 @@ pub(crate) fn acquire_options(call: &Value) -> Option<AcquireOptions> {
         None => None,
     };
     let (wait, lease) = (seconds(call, "wait")?, seconds(call, "lease")?);
+    seconds(call, "deadline")?;
     // The other SDKs raise the lease to the minimum hold. A lease of 0 stays invalid.
     let min_hold = seconds(call, "hold_at_least")?;
     let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
@@ -178,6 +179,7 @@ pub(crate) fn new_limit(call: &Value) -> Option<u16> {
 pub(crate) fn campaign_options(call: &Value) -> CampaignOptions {
     let given = |name| call.get(name).map(|_| seconds(call, name).unwrap());
     let options = given("wait").into_iter().fold(CampaignOptions::default(), CampaignOptions::with_wait);
+    let options = given("deadline").into_iter().fold(options, CampaignOptions::with_deadline);
     given("lease").into_iter().fold(options, CampaignOptions::with_lease)
 }
 
@@ -263,6 +265,18 @@ macro_rules! builder {
     }};
 }
 pub(crate) use builder;
+
+/// Applies the `resolve` and `deadline` of a call to any kind of acquire.
+macro_rules! with_policy {
+    ($acquire:expr, $call:expr) => {{
+        let acquire = if $call["resolve"] == true { $acquire.resolve() } else { $acquire };
+        match $call.get("deadline") {
+            Some(_) => acquire.deadline($crate::runner::seconds($call, "deadline").unwrap()),
+            None => acquire,
+        }
+    }};
+}
+pub(crate) use with_policy;
 
 /// Sends the outcome of one call to the scripted server.
 pub(crate) struct Reply {
