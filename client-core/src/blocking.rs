@@ -103,6 +103,11 @@ impl Builder {
         Self(self.0.secret(secret))
     }
 
+    /// Reads the client secret from a file; see [`crate::Builder::secret_file`].
+    pub fn secret_file(self, path: impl Into<std::path::PathBuf>) -> Self {
+        Self(self.0.secret_file(path))
+    }
+
     /// Legacy alias of [`secret`](Self::secret).
     #[doc(hidden)]
     pub fn token(self, secret: impl Into<Secret>) -> Self {

@@ -1,5 +1,6 @@
 //! Client configuration and startup.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use ticketing_protocol::handshake::Domain;
@@ -10,14 +11,15 @@ use crate::address::Address;
 use crate::broker::{BrokerRef, Directory, Shared, run_tasks};
 use crate::client::TicketBroker;
 use crate::client_name;
-use crate::connection::Config;
+use crate::connection::{Config, Credential};
+use crate::credential_file::read_secret;
 use crate::environment::Environment;
 use crate::error::{Cause, TicketError};
 use crate::input::Invalid;
 use crate::options::{Secret, TlsOptions};
 use crate::quota::Quotas;
 use crate::release::compensate;
-use crate::tls::Tls;
+use crate::tls::{BadTls, Tls};
 
 /// Default limit on pending acquires and, separately, on pending releases.
 const MAX_PENDING: usize = 16_384;
@@ -42,6 +44,7 @@ pub struct Builder {
     addresses: Vec<String>,
     secret: Secret,
     legacy_secret: Secret,
+    secret_file: Option<PathBuf>,
     tls: Option<TlsOptions>,
     domain: Option<Domain>,
     max_pending: usize,
@@ -56,6 +59,7 @@ impl Default for Builder {
             addresses: Vec::new(),
             secret: Secret::default(),
             legacy_secret: Secret::default(),
+            secret_file: None,
             tls: None,
             domain: None,
             max_pending: MAX_PENDING,
@@ -120,6 +124,17 @@ impl Builder {
     #[doc(alias = "token")]
     pub fn secret(mut self, secret: impl Into<Secret>) -> Self {
         self.secret = secret.into();
+        self
+    }
+
+    /// Reads the client secret from the first line of a file. It cannot be combined with
+    /// [`secret`](Self::secret).
+    ///
+    /// [`build`](Self::build) reads the file, and fails if it is unreadable or empty. Like a CA file, it is read
+    /// again on every reconnect, unless it is a pipe. If it is then unreadable or the server rejects it, the
+    /// client logs a warning and uses the last secret that worked.
+    pub fn secret_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.secret_file = Some(path.into());
         self
     }
 
@@ -218,12 +233,10 @@ impl Builder {
             [only] => addresses.push(only.clone()),
             _ => {}
         }
-        let hosts = addresses.iter().map(|address| &*address.host);
-        let tls = self.tls.as_ref().map(|options| Tls::new(options, hosts)).transpose();
         let environment = self.environment;
         let config = Config {
-            secret: secret.into_first_line(),
-            tls: tls.map_err(Cause::BadTls)?,
+            secret: load_secret(secret, self.secret_file)?,
+            tls: load_tls(self.tls, &addresses).map_err(Cause::BadTls)?,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(|| client_name::default_name().to_owned()),
             first_owner: (environment.random)(),
@@ -242,6 +255,33 @@ impl Builder {
         runtime.spawn((environment.task)(Box::pin(run_tasks(Arc::clone(&shared), addresses, releases))));
         Ok(TicketBroker(Arc::new(BrokerRef(shared))))
     }
+}
+
+fn load_secret(secret: Secret, file: Option<PathBuf>) -> Result<Arc<Credential<Vec<u8>>>, Invalid> {
+    match file.map(absolute) {
+        None => Ok(Credential::fixed(secret.into_first_line().as_bytes().to_vec())),
+        Some(_) if !secret.is_empty() => Err(Invalid::ConflictingSecretFile),
+        Some(path) => Credential::load(Some(path.clone()), move || {
+            read_secret(&path).map_err(|error| Invalid::SecretFile(path.clone(), error))
+        }),
+    }
+}
+
+fn load_tls(
+    options: Option<TlsOptions>,
+    addresses: &[Address],
+) -> Result<Arc<Credential<Option<Tls>>>, BadTls> {
+    let Some(mut options) = options else { return Ok(Credential::fixed(None)) };
+    options.ca_file = options.ca_file.map(absolute);
+    let addresses = addresses.to_vec();
+    Credential::load(options.ca_file.clone(), move || {
+        Tls::new(&options, addresses.iter().map(|address| &*address.host)).map(Some)
+    })
+}
+
+/// The working directory may change before a reload. Symbolic links stay, because rotation replaces them.
+fn absolute(path: PathBuf) -> PathBuf {
+    std::path::absolute(&path).ok().filter(|path| path.exists()).unwrap_or(path)
 }
 
 /// Panics if the runtime lacks the time or I/O driver. Tokio has no way to query them, and failing here is

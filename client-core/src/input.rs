@@ -57,6 +57,10 @@ pub(crate) enum Invalid {
     NoAddress,
     #[error("both secret and its legacy alias token are set: set only secret")]
     ConflictingSecrets,
+    #[error("both secret and secret_file are set: set only one")]
+    ConflictingSecretFile,
+    #[error("cannot read secret file {0}: {1}")]
+    SecretFile(std::path::PathBuf, std::io::Error),
     #[error("invalid limit of 0 pending requests: must be at least 1")]
     MaxPending,
     #[error("the async client must be built inside a tokio runtime (the blocking client has its own)")]

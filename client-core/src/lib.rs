@@ -47,6 +47,7 @@
 mod address;
 mod clock;
 mod connection_error;
+mod credential_file;
 mod environment;
 mod error_kind;
 mod fork;

@@ -1,9 +1,8 @@
 //! TLS with server authentication only.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -16,10 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::credential_file::read;
 use crate::options::TlsOptions;
-
-/// Size limit of a CA file, well above any system bundle.
-const MAX_CA_BYTES: u64 = 16 << 20;
 
 /// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
@@ -100,6 +97,14 @@ impl std::error::Error for Unverified {}
 pub(crate) struct Tls {
     connector: TlsConnector,
     server_name: Option<ServerName<'static>>,
+    /// The configured CA certificates, which are all that a reload can change.
+    roots: Option<Arc<RootCertStore>>,
+}
+
+impl PartialEq for Tls {
+    fn eq(&self, other: &Self) -> bool {
+        self.roots.as_ref().map(|store| &store.roots) == other.roots.as_ref().map(|store| &store.roots)
+    }
 }
 
 impl fmt::Debug for Tls {
@@ -128,14 +133,15 @@ impl Tls {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(BadTls::Setup)?;
+        let mut store = None;
         let builder = if options.accept_any_certificate {
             builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
         } else if options.ca_file.is_some() || options.ca_pem.is_some() {
-            builder.with_root_certificates(roots(options)?)
+            builder.with_root_certificates(Arc::clone(store.insert(Arc::new(roots(options)?))))
         } else {
             builder.with_platform_verifier().map_err(BadTls::Verifier)?
         };
-        Ok(Self { connector: Arc::new(builder.with_no_client_auth()).into(), server_name })
+        Ok(Self { connector: Arc::new(builder.with_no_client_auth()).into(), server_name, roots: store })
     }
 
     /// Performs the TLS handshake with `host`.
@@ -166,16 +172,6 @@ fn roots(options: &TlsOptions) -> Result<RootCertStore, BadTls> {
         add(&mut roots, pem, BadTls::Pem)?;
     }
     if roots.is_empty() { Err(BadTls::NoCertificate) } else { Ok(roots) }
-}
-
-/// Reads a file with a size limit, since it may be a pipe that never ends.
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut pem = Vec::new();
-    File::open(path)?.take(MAX_CA_BYTES + 1).read_to_end(&mut pem)?;
-    if pem.len() as u64 > MAX_CA_BYTES {
-        return Err(io::Error::other(format!("file is larger than {} MiB", MAX_CA_BYTES >> 20)));
-    }
-    Ok(pem)
 }
 
 /// Adds the certificates in `pem`. Empty input adds none.

@@ -63,8 +63,7 @@ impl Config {
                 builder.expect_domain(Domain::parse(&digits).ok_or_else(|| ErrorInfo::invalid(invalid()))?);
         }
         if let Some(path) = self.secret_file {
-            let unreadable = |error| ErrorInfo::invalid(format!("cannot read {}: {error}", path.display()));
-            builder = builder.secret(std::fs::read(&path).map_err(unreadable)?);
+            builder = builder.secret_file(path);
         }
         if let Some(requests) = self.max_pending {
             builder = builder.max_pending(requests);

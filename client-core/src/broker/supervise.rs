@@ -156,6 +156,7 @@ async fn open(
     address: &Address,
     domain: Option<Domain>,
 ) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
+    shared.config.reload().await;
     let (stage, reached) = watch::channel(Stage::Connection);
     let mut attempt = std::pin::pin!(connect(&shared.config, address, domain, &stage));
     if let Ok(outcome) = timeout(SLOW_CONNECT, &mut attempt).await {

@@ -13,10 +13,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::driver::{Driver, Socket};
 use super::{Directory, Shared};
 use crate::clock::SECOND;
-use crate::connection::{Caller, Command, Config, Response, ServerInfo, SessionHandle};
+use crate::connection::{Caller, Command, Config, Credential, Response, ServerInfo, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::environment::{ByteStream, Environment};
-use crate::options::Secret;
 use crate::quota::{QuotaClass, Quotas};
 use crate::session::{Kind, LeaderNotice, Outcome, Reply as _, Request, UnansweredReason};
 
@@ -72,8 +71,8 @@ fn shared() -> Arc<Shared> {
 fn shared_with(addresses: &[&str]) -> Arc<Shared> {
     let environment = Environment::SYSTEM;
     let config = Config {
-        secret: Secret::default(),
-        tls: None,
+        secret: Credential::fixed(Vec::new()),
+        tls: Credential::fixed(None),
         expected_domain: None,
         client_name: String::new(),
         first_owner: 0,

@@ -1,6 +1,7 @@
 //! Connection setup: name resolution, TCP, TLS and handshake, within 5 s.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing_protocol::handshake::{Domain, Introduction, owner_prefix};
@@ -8,13 +9,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
+use super::credential::Credential;
 use super::handshake::{ServerInfo, handshake};
 use super::race::first_success;
 use super::socket::TcpSocket;
 use crate::address::Address;
 use crate::connection_error::{ConnectionError, Stage};
 use crate::environment::{ByteStream, Environment};
-use crate::options::Secret;
 use crate::tls::{Tls, Unverified};
 
 /// For connect, TLS and handshake together.
@@ -23,8 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Settings shared by all connections of a client.
 #[derive(Debug)]
 pub(crate) struct Config {
-    pub(crate) secret: Secret,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) secret: Arc<Credential<Vec<u8>>>,
+    pub(crate) tls: Arc<Credential<Option<Tls>>>,
     pub(crate) expected_domain: Option<Domain>,
     /// The name reported to servers; empty for none.
     pub(crate) client_name: String,
@@ -32,6 +33,13 @@ pub(crate) struct Config {
     /// within a client, and across clients up to 64-bit collisions.
     pub(crate) first_owner: u64,
     pub(crate) environment: Environment,
+}
+
+impl Config {
+    /// Reads the secret and CA files again.
+    pub(crate) async fn reload(&self) {
+        tokio::join!(self.secret.reload(), self.tls.reload());
+    }
 }
 
 /// A connected socket.
@@ -53,14 +61,36 @@ pub(crate) async fn connect(
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
 ) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
+    let (mut secret, mut tls) = (config.secret.candidate(), config.tls.candidate());
+    loop {
+        match connect_with(config, (&secret.value, tls.value.as_ref()), address, expected, stage).await {
+            Err(ConnectionError::AuthFailed(_)) if secret.fall_back() => {}
+            Err(ConnectionError::Tls(_)) if tls.fall_back() => {}
+            Err(error) => return Err(error),
+            Ok(connected) => {
+                secret.accept();
+                tls.accept();
+                return Ok(connected);
+            }
+        }
+    }
+}
+
+async fn connect_with(
+    config: &Config,
+    (secret, tls): (&[u8], Option<&Tls>),
+    address: &Address,
+    expected: Option<Domain>,
+    stage: &watch::Sender<Stage>,
+) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
     let introduction = Introduction {
         name: Some(&config.client_name),
         owner_prefix: Some(owner_prefix(config.first_owner)),
     };
-    let credentials = (&config.secret, introduction);
+    let credentials = (secret, introduction);
     let attempt = |candidate| async move {
         let mut tcp = TcpSocket::connect(candidate).await.map_err(ConnectionError::Connect)?;
-        let Some(tls) = &config.tls else {
+        let Some(tls) = tls else {
             let (server_info, rest) = handshake(&mut tcp, credentials, expected, stage).await?;
             return Ok((Stream::Plain(tcp), server_info, rest));
         };

@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::connection_error::{ConnectionError, Stage};
-use crate::options::Secret;
 
 /// The contents of a server's greeting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,7 +39,7 @@ pub(crate) struct ServerInfo {
 /// The handshake failed. The caller enforces all deadlines except the wait for the first frame.
 pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
-    (secret, introduction): (&Secret, Introduction<'_>),
+    (secret, introduction): (&[u8], Introduction<'_>),
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
 ) -> Result<(ServerInfo, Vec<u8>), ConnectionError> {
@@ -68,13 +67,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     }
     let mut response = Vec::new();
     let introduction = introduction.wanted_by(line);
-    encode_response_wanting(
-        secret.as_bytes(),
-        greeting.nonce,
-        server_info.extensions,
-        introduction,
-        &mut response,
-    );
+    encode_response_wanting(secret, greeting.nonce, server_info.extensions, introduction, &mut response);
     socket.write_all(&response).await.map_err(ConnectionError::Io)?;
     socket.flush().await.map_err(ConnectionError::Io)?;
     bytes.drain(..=end);
@@ -89,7 +82,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(ConnectionError::SecretRequired);
         }
         Ok(Err(ConnectionError::AuthFailed(_))) => {
-            return Err(ConnectionError::AuthFailed(invisible(secret.as_bytes())));
+            return Err(ConnectionError::AuthFailed(invisible(secret)));
         }
         Ok(outcome) => outcome?,
         Err(_elapsed) => {}

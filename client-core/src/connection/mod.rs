@@ -1,6 +1,7 @@
 //! A connection to one server: its setup, and the handle through which requests are sent.
 
 mod connect;
+mod credential;
 mod handshake;
 mod race;
 mod reply;
@@ -14,6 +15,7 @@ use tokio::sync::mpsc;
 use crate::session::{Leadership, Request};
 
 pub(crate) use connect::{Config, Stream, connect};
+pub(crate) use credential::Credential;
 pub(crate) use handshake::ServerInfo;
 pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};
 pub(crate) use socket::TcpSocket;
