@@ -4,14 +4,14 @@
 /* Default client options. Set addresses and address_count. */
 #define TICKETING_BROKER_OPTIONS_INIT \
     { sizeof(ticketing_broker_options), TICKETING_ABI_VERSION, 0, NULL, 0, NULL, 0, NULL, NULL, 0, \
-      NULL, 0, 0, { 0 }, 0, 0, NULL, NULL, 0 }
+      NULL, 0, 0, { 0 }, 0, 0, NULL, NULL, 0, NULL }
 
 /* Default acquire options: an exclusive lock, a 30 s wait and a 60 s lease. */
 #define TICKETING_ACQUIRE_OPTIONS_INIT \
-    { sizeof(ticketing_acquire_options), 30.0, 60.0, 0.0, 0.0, 0, 0, 0 }
+    { sizeof(ticketing_acquire_options), 30.0, 60.0, 0.0, 0.0, 0, 0, 0, 0.0, 0, 0 }
 
 /* Default campaign options: no time limit and a 10 s lease. */
-#define TICKETING_CAMPAIGN_OPTIONS_INIT { sizeof(ticketing_campaign_options), 0.0, 0, 10.0 }
+#define TICKETING_CAMPAIGN_OPTIONS_INIT { sizeof(ticketing_campaign_options), 0.0, 0, 10.0, 0.0, 0 }
 
 /* Initializer for a ticketing_key_status output. */
 #define TICKETING_KEY_STATUS_INIT { sizeof(ticketing_key_status), 0, 0, 0, { 0 }, 0 }
@@ -25,9 +25,9 @@
 /* An empty request. Set operation and the fields that it reads. */
 #define TICKETING_REQUEST_INIT \
     { sizeof(ticketing_request), 0, 0, { 0 }, { 0 }, { 0 }, { 0 }, NULL, 0, NULL, NULL, 0, NULL, NULL, \
-      NULL, 0, 0, 0.0, NULL, 0, NULL, 0 }
+      NULL, 0, 0, 0.0, NULL, 0, NULL, 0, { 0 } }
 
 /* Initializer for a ticketing_event output. */
 #define TICKETING_EVENT_INIT \
     { sizeof(ticketing_event), 0, 0, 0, { 0 }, { 0 }, { 0 }, 0, 0, 0, { 0 }, 0, 0, 0, 0, 0, 0, 0, \
-      { 0 }, 0 }
+      { 0 }, 0, { 0 } }

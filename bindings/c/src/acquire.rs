@@ -20,7 +20,7 @@ use crate::request::{
 /// TICKETING_TIMEOUT, TICKETING_BUSY, TICKETING_NOT_CONNECTED: the lock was not acquired.
 /// TICKETING_INDETERMINATE: the request was sent and its outcome is unknown. It is never retried
 /// automatically. Do not enter the critical section; resolve the outcome with
-/// ticketing_uncertain_keep and ticketing_verify.
+/// ticketing_uncertain_keep and ticketing_verify, or set the option resolve.
 /// TICKETING_UNSUPPORTED: the servers do not support shares or a wait above 255 s, or their upgrade
 /// is unfinished.
 #[unsafe(no_mangle)]
@@ -49,8 +49,8 @@ pub unsafe extern "C" fn ticketing_try_acquire(
 }
 
 /// Starts an acquire without blocking; done receives the outcome. Acquires of the same key queue in
-/// the order they were started. call may be NULL unless it is needed for ticketing_cancel,
-/// ticketing_place or ticketing_set_limit. The key and options are copied.
+/// the order they were started, unless a connection fails. call may be NULL unless it is needed for
+/// ticketing_cancel, ticketing_place or ticketing_set_limit. The key and options are copied.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_acquire_start(
     broker: BrokerHandle,

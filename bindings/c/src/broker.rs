@@ -49,7 +49,7 @@ pub unsafe extern "C" fn ticketing_broker_open(
 /// TICKETING_CLOSED. Locks detached with ticketing_ticket_detach stay held.
 ///
 /// The lock of a running block (see ticketing_ticket_enter) is not released. The block is notified
-/// and has a further 5 s to exit; after that, its lease is left to expire.
+/// and has a further 5 s to exit, while auto-renewal continues. Its lease is then left to expire.
 ///
 /// When called from a callback, starts the shutdown and returns immediately.
 #[unsafe(no_mangle)]

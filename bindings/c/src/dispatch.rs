@@ -50,7 +50,7 @@ impl Request {
             return Ok(event);
         }
         check_may_block()?;
-        Event::of(self.prepare()?.run()?)
+        Event::of(self.prepare()?.run()?, self.is_election())
     }
 
     /// The body of a blocking function without outputs.
@@ -79,7 +79,7 @@ impl Request {
         guarded(|| {
             let out = Out::optional(call);
             let done = done.ok_or_else(|| Failure::null("done"))?;
-            let request = self.prepare()?;
+            let (request, is_election) = (self.prepare()?, self.is_election());
             let slot = Arc::new(OnceLock::new());
             let (id, user_data) = (CALLS.insert(Arc::clone(&slot)), user_data.expose_provenance());
             let created = |call: &Call| {
@@ -87,7 +87,7 @@ impl Request {
                 out.set(CallHandle { id });
             };
             let callback = move |call: Call| {
-                let (status, event) = match finish(id, &call) {
+                let (status, event) = match finish(id, &call, is_election) {
                     Ok(event) => (TICKETING_OK, event),
                     Err(failure) => (failure.record(), Event::default()),
                 };
@@ -107,9 +107,9 @@ impl Request {
 }
 
 /// Frees the handle of a completed call, and takes its result.
-pub(crate) fn finish(id: u64, call: &Call) -> Result<Event, Failure> {
+pub(crate) fn finish(id: u64, call: &Call, is_election: bool) -> Result<Event, Failure> {
     drop(CALLS.take(id));
-    caught(|| Event::of(call.claim()?))
+    caught(|| Event::of(call.claim()?, is_election))
 }
 
 /// Runs a request on the calling thread, fills *event with its outcome and returns event->status.

@@ -4,12 +4,12 @@ use std::ffi::{c_char, c_int};
 use std::mem::{self, offset_of};
 use std::sync::Arc;
 
-use ticketing::bridge::Output;
+use ticketing::bridge::{ErrorInfo, Output};
 use ticketing::{Domain, Share};
 use ticketing_protocol::limits::MAX_KEY_AND_VALUE_BYTES;
 
 use crate::failure::Failure;
-use crate::handles::{BrokerHandle, DETAILS, DetailsHandle, TICKETS, Ticket, TicketHandle};
+use crate::handles::{BrokerHandle, DETAILS, DetailsHandle, ElectorHandle, TICKETS, Ticket, TicketHandle};
 use crate::raw::char_array;
 use crate::sized::Extensible;
 use crate::status::{TICKETING_LOST, TICKETING_NOT_ACQUIRED};
@@ -30,7 +30,7 @@ pub struct Event {
     pub details: DetailsHandle,
     /// The client from TICKETING_OP_OPEN.
     pub broker: BrokerHandle,
-    /// The ticket from an acquire, a campaign, an adoption or a verify.
+    /// The ticket from an acquire, an election, an adoption or a verify.
     pub ticket: TicketHandle,
     /// The fencing token of its first lock. ticketing_ticket_info_all returns the others. For
     /// TICKETING_OP_STATUS and TICKETING_OP_WATCH: that of the leader, or 0 if there is none.
@@ -59,6 +59,8 @@ pub struct Event {
     pub value: [c_char; 160],
     /// Length of the value in bytes.
     pub value_len: usize,
+    /// The elector from TICKETING_OP_ELECTOR_OPEN.
+    pub elector: ElectorHandle,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -75,7 +77,7 @@ impl Default for Event {
 
 impl Event {
     /// Converts a result, and creates the handle of its ticket.
-    pub(crate) fn of(output: Output) -> Result<Self, Failure> {
+    pub(crate) fn of(output: Output, is_election: bool) -> Result<Self, Failure> {
         let mut event = Self::default();
         match output {
             Output::Acquired(handle) => {
@@ -84,7 +86,7 @@ impl Event {
                 (event.generation, event.slot, event.share_limit) = share_fields(first.token, first.share);
                 (event.has_domain, event.domain) = domain_fields(handle.domain());
                 event.lock_count = handle.locks().len().try_into().unwrap_or(u32::MAX);
-                event.ticket.id = TICKETS.insert(Arc::new(Ticket::new(handle)));
+                event.ticket.id = TICKETS.insert(Arc::new(Ticket::new(handle, is_election)));
             }
             Output::Position(position) => (event.place, event.waiters) = (position.place, position.waiters),
             Output::Status(status) => {
@@ -105,6 +107,11 @@ impl Event {
             Output::Done | _ => {}
         }
         Ok(event)
+    }
+
+    /// Converts the state of a monitor.
+    pub(crate) fn of_loss(loss: Option<ErrorInfo>) -> Result<Self, Failure> {
+        Self::of(loss.map_or(Output::Done, Output::Lost), false)
     }
 
     /// Converts a failure, and creates the handle of its details.

@@ -1,9 +1,10 @@
 //! Handles, and the objects that they refer to.
 
 use std::ffi::c_int;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::ThreadId;
 
-use ticketing::bridge::{Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
+use ticketing::bridge::{self, Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
 
 use crate::failure::{Failure, guarded};
 use crate::status::{TICKETING_FORKED, TICKETING_STALE_HANDLE};
@@ -57,9 +58,18 @@ pub struct QueueHandle {
     pub id: u64,
 }
 
+/// A candidate that campaigns until it is stopped.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct ElectorHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
 pub(crate) static BROKERS: Registry<Client> =
     Registry { table: Table::new(), name: "broker", survives_fork: true };
 pub(crate) static TICKETS: Registry<Arc<Ticket>> = Registry::new("ticket");
+pub(crate) static ELECTORS: Registry<Arc<Elector>> = Registry::new("elector");
 /// A call is registered before it is submitted, because it may complete immediately.
 pub(crate) static CALLS: Registry<Arc<OnceLock<Call>>> = Registry::new("call");
 /// Also the uncertain acquires.
@@ -67,17 +77,19 @@ pub(crate) static DETAILS: Registry<Failure> = Registry::new("error");
 
 pub(crate) struct Ticket {
     pub(crate) handle: Handle,
-    /// Set if the ticket is auto-renewed.
+    /// The core auto-renews the ticket of an election.
+    is_elected: bool,
+    /// Set by `keep`.
     kept: OnceLock<Monitor>,
 }
 
 impl Ticket {
-    pub(crate) const fn new(handle: Handle) -> Self {
-        Self { handle, kept: OnceLock::new() }
+    pub(crate) const fn new(handle: Handle, is_elected: bool) -> Self {
+        Self { handle, is_elected, kept: OnceLock::new() }
     }
 
     pub(crate) fn loss(&self) -> Result<Option<ErrorInfo>, ErrorInfo> {
-        if self.kept.get().is_none() && !self.handle.has_block() {
+        if !self.is_elected && self.kept.get().is_none() && !self.handle.has_block() {
             let message = "the ticket is not monitored; call ticketing_keep or ticketing_ticket_enter first";
             return Err(ErrorInfo::invalid(message));
         }
@@ -90,6 +102,23 @@ impl Ticket {
 
     pub(crate) fn monitor(&self) -> Result<Monitor, ErrorInfo> {
         self.kept.get().cloned().map_or_else(|| self.handle.monitor(), Ok)
+    }
+}
+
+pub(crate) struct Elector {
+    pub(crate) core: bridge::Elector,
+    /// The thread of `ticketing_elector_start`, until its last term has ended.
+    thread: Mutex<Option<ThreadId>>,
+    pub(crate) thread_exited: Condvar,
+}
+
+impl Elector {
+    pub(crate) fn new(core: bridge::Elector) -> Self {
+        Self { core, thread: Mutex::default(), thread_exited: Condvar::new() }
+    }
+
+    pub(crate) fn thread(&self) -> MutexGuard<'_, Option<ThreadId>> {
+        self.thread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

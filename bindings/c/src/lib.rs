@@ -20,8 +20,10 @@ mod broker;
 
 mod acquire;
 mod election;
+mod elector;
 mod release;
 mod renewal;
+mod signals;
 mod ticket;
 
 mod error;
@@ -38,3 +40,4 @@ mod handles;
 mod options;
 mod raw;
 mod sized;
+mod warnings;

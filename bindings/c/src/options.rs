@@ -59,10 +59,13 @@ pub struct BrokerOptions {
     pub secret: *const u8,
     /// Length of secret in bytes.
     pub secret_len: usize,
+    /// Path of a file with the client secret, instead of secret. Like ca_file, it is read again on
+    /// each reconnect. Setting it enables warnings on stderr; see ticketing_elector_open.
+    pub secret_file: *const c_char,
 }
 
 /// Acquire options. Initialize with TICKETING_ACQUIRE_OPTIONS_INIT. Durations are in seconds;
-/// fractions are rounded up to whole seconds, and values are never clamped.
+/// wait and lease are rounded up to whole seconds, and values are never clamped.
 #[repr(C)]
 #[derive(Default)]
 pub struct AcquireOptions {
@@ -86,6 +89,14 @@ pub struct AcquireOptions {
     pub has_limit: c_int,
     /// Nonzero for a read lock, which excludes only exclusive holders. Not together with a limit.
     pub shared: c_int,
+    /// Exact time from the call after which the client cancels the acquire, with TICKETING_TIMEOUT,
+    /// or TICKETING_NOT_CONNECTED if it was never sent. wait still applies. Default: 0, for none.
+    pub deadline: f64,
+    /// Nonzero makes a deadline of 0 expire immediately. Use it for a computed deadline.
+    pub has_deadline: c_int,
+    /// Nonzero to verify an indeterminate acquire within the call, and to start a new one if it was
+    /// not granted. TICKETING_INDETERMINATE then means that no leader responded in time.
+    pub resolve: c_int,
 }
 
 /// Campaign options. Initialize with TICKETING_CAMPAIGN_OPTIONS_INIT. Durations are in seconds.
@@ -99,6 +110,10 @@ pub struct CampaignOptions {
     pub has_wait: c_int,
     /// The auto-renewed lease, 1 s to 250 s. A crashed leader is replaced when it expires. Default: 10.
     pub lease: f64,
+    /// As in ticketing_acquire_options.
+    pub deadline: f64,
+    /// As in ticketing_acquire_options.
+    pub has_deadline: c_int,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -112,18 +127,25 @@ unsafe impl Extensible for AcquireOptions {
 }
 
 // SAFETY: as above.
-unsafe impl Extensible for CampaignOptions {}
+unsafe impl Extensible for CampaignOptions {
+    const FIRST_SIZE: usize = offset_of!(Self, deadline);
+}
+
+/// Converts a field in which zero means "not set", unless its `has_` flag is set.
+fn optional<T: Default + PartialEq>(value: T, flag: c_int) -> Option<T> {
+    (flag != 0 || value != T::default()).then_some(value)
+}
 
 impl AcquireOptions {
     pub(crate) unsafe fn read(from: *const Self) -> Result<AcquireArgs, Failure> {
         if from.is_null() {
             return Ok(AcquireArgs::default());
         }
-        let Self { wait, lease, min_remaining, hold_at_least, limit, has_limit, shared, .. } =
-            Structs::new(from, "options")?.read(0)?;
-        let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
-        args.shared = shared != 0;
-        args.limit = (has_limit != 0 || limit != 0).then_some(limit);
+        let given = Structs::new(from, "options")?.read(0)?;
+        let mut args = AcquireArgs::new(given.wait, given.lease, given.min_remaining, given.hold_at_least);
+        (args.shared, args.resolve) = (given.shared != 0, given.resolve != 0);
+        args.limit = optional(given.limit, given.has_limit);
+        args.deadline = optional(given.deadline, given.has_deadline);
         Ok(args)
     }
 }
@@ -132,8 +154,9 @@ impl CampaignOptions {
     pub(crate) unsafe fn read(from: *const Self) -> Result<CampaignArgs, Failure> {
         let mut args = CampaignArgs::default();
         if !from.is_null() {
-            let Self { wait, has_wait, lease, .. } = Structs::new(from, "options")?.read(0)?;
-            (args.wait, args.lease) = ((has_wait != 0 || wait != 0.0).then_some(wait), lease);
+            let given = Structs::new(from, "options")?.read(0)?;
+            (args.wait, args.lease) = (optional(given.wait, given.has_wait), given.lease);
+            args.deadline = optional(given.deadline, given.has_deadline);
         }
         Ok(args)
     }
@@ -158,6 +181,7 @@ impl BrokerOptions {
             config.addresses.push(string(address, None, 0, "an address")?);
         }
         config.secret = bytes(given.secret, given.secret_len, "secret")?.into();
+        config.secret_file = text(given.secret_file, "secret_file")?.map(Into::into);
         config.legacy_secret = bytes(given.token, given.token_len, "token")?.into();
         config.expect_domain =
             (given.has_expect_domain != 0).then(|| Domain(given.expect_domain).to_string());

@@ -14,6 +14,7 @@ use crate::raw::Out;
 use crate::request::Request;
 use crate::sized::Structs;
 use crate::status::{TICKETING_CLIENT_CAPACITY, TICKETING_CLOSED, TICKETING_OK};
+use crate::warnings;
 
 /// The log levels, from the most severe.
 pub const TICKETING_LOG_ERROR: c_int = 1;
@@ -33,12 +34,12 @@ static QUEUES: Registry<Arc<Queue>> = Registry::new("queue");
 struct Queue {
     /// Its tags are call IDs.
     events: bridge::Queue,
-    /// The caller's tag of each undelivered call, by call ID.
-    tags: Mutex<BTreeMap<u64, u64>>,
+    /// The caller's tag of each undelivered call and whether it is an election, by call ID.
+    tags: Mutex<BTreeMap<u64, (u64, bool)>>,
 }
 
 impl Queue {
-    fn tags(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
+    fn tags(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, bool)>> {
         self.tags.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -46,8 +47,8 @@ impl Queue {
     fn convert(&self, event: bridge::Event) -> Option<Event> {
         match event {
             bridge::Event::Completed { tag: id, call } => {
-                let tag = self.tags().remove(&id)?;
-                Some(Event { tag, ..finish(id, &call).unwrap_or_else(Event::failed) })
+                let (tag, is_election) = self.tags().remove(&id)?;
+                Some(Event { tag, ..finish(id, &call, is_election).unwrap_or_else(Event::failed) })
             }
             bridge::Event::Log { level, message } => {
                 let (log_level, _) = LEVELS.into_iter().find(|&(_, known)| known == level)?;
@@ -87,14 +88,16 @@ pub unsafe extern "C" fn ticketing_queue_fd(queue: QueueHandle, fd: *mut c_int) 
 
 /// Delivers the log records of all clients in this process to the queue, from TICKETING_LOG_ERROR
 /// down to level. A second call changes the level. The queue holds up to 1,024 records; further ones
-/// are dropped, and the next message reports their number.
+/// are dropped, and the next message reports their number. The library then writes nothing to stderr.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_queue_subscribe_logs(queue: QueueHandle, level: c_int) -> c_int {
     guarded(|| {
         let invalid =
             || Failure::invalid(format!("invalid level {level}: expected a TICKETING_LOG_ constant"));
         let (_, level) = LEVELS.into_iter().find(|&(known, _)| known == level).ok_or_else(invalid)?;
-        QUEUES.get(queue.id).map(|queue| queue.events.subscribe_to_logs(level))
+        QUEUES.get(queue.id)?.events.subscribe_to_logs(level);
+        warnings::disable();
+        Ok(())
     })
 }
 
@@ -117,7 +120,7 @@ pub unsafe extern "C" fn ticketing_submit(
         let (queue, request) = (QUEUES.get(queue.id)?, Structs::new(request, "request")?.read(0)?);
         let (prepared, slot) = (request.prepare()?, Arc::new(OnceLock::new()));
         let id = CALLS.insert(Arc::clone(&slot));
-        queue.tags().insert(id, request.tag);
+        queue.tags().insert(id, (request.tag, request.is_election()));
         let call = slot.get_or_init(|| prepared.submit_to(&queue.events, id));
         call_out.set(CallHandle { id });
         // A concurrent `ticketing_queue_free` may have missed the call.
@@ -134,7 +137,7 @@ pub unsafe extern "C" fn ticketing_submit(
 /// Waits up to wait seconds for an event, then moves up to capacity events to events, oldest first,
 /// and sets *count, which may be 0. A wait of 0 never blocks. The size field of the first element is
 /// the stride, so initialize the array with { TICKETING_EVENT_INIT }. The lease of a grant is
-/// rechecked here; see ticketing_ticket_check.
+/// rechecked here; see ticketing_ticket_check. The renewal of a leadership starts here.
 ///
 /// TICKETING_CLOSED: the queue was freed during the wait.
 #[unsafe(no_mangle)]

@@ -41,7 +41,7 @@ pub unsafe extern "C" fn ticketing_renew_start(
 ///
 /// lost is invoked once when auto-renewal stops, with no ticket; see ticketing_done.
 /// TICKETING_OK: the ticket was released, detached or freed.
-/// TICKETING_LOST: stop the protected work. The client was closed, an operator revoked the lock, or
+/// TICKETING_LOST: stop the protected work. A stop was requested, an operator revoked the lock, or
 /// renewal failed or up_to was reached and the lease is about to expire (in a fifth of its duration,
 /// at most 2 s). loss_reason in ticketing_error names the cause.
 ///
@@ -65,20 +65,20 @@ pub unsafe extern "C" fn ticketing_keep(
     }
 }
 
-/// Polls whether a lock is lost, after ticketing_keep or ticketing_ticket_enter. Call it between
-/// steps of the work.
+/// Polls whether a lock is lost or a stop was requested. Call it between steps of the work.
+/// ticketing_loss_only distinguishes the two.
 ///
 /// TICKETING_OK: the lock is not lost.
 /// TICKETING_LOST: stop the protected work. loss_reason in ticketing_error names the cause.
 /// TICKETING_STALE_HANDLE: the ticket was released.
-/// TICKETING_INVALID_INPUT: neither ticketing_keep nor ticketing_ticket_enter was called.
+/// TICKETING_INVALID_INPUT: the ticket is neither auto-renewed nor in a block.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_is_lost(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_IS_LOST) }.run_for_status()
 }
 
-/// Blocks until the lock is lost (TICKETING_LOST) or the ticket is released, detached or freed
-/// (TICKETING_OK). Works with and without auto-renewal.
+/// Blocks until a loss or a stop request (TICKETING_LOST), or until the ticket is released, detached
+/// or freed (TICKETING_OK). Works with and without auto-renewal.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_wait_lost(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_WAIT_LOST) }.run_for_status()

@@ -2,18 +2,21 @@
 
 use std::ffi::{c_char, c_int};
 use std::mem::offset_of;
+use std::sync::Arc;
 
-use ticketing::bridge::{self, Client, Output};
+use ticketing::bridge::{self, Client};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::event::Event;
 use crate::failure::Failure;
 use crate::handles::{
-    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, TICKETS, Ticket, TicketHandle,
+    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, ELECTORS, Elector, ElectorHandle, TICKETS,
+    Ticket, TicketHandle,
 };
 use crate::options::{AcquireOptions, BrokerOptions, CampaignOptions};
 use crate::raw::{self, MAX_BYTES};
 use crate::sized::Extensible;
+use crate::warnings;
 
 /// ticketing_acquire, with broker, key and options.
 pub const TICKETING_OP_ACQUIRE: c_int = 1;
@@ -57,6 +60,19 @@ pub const TICKETING_OP_CAMPAIGN: c_int = 19;
 pub const TICKETING_OP_STATUS: c_int = 20;
 /// ticketing_watch, with broker, key and token (seen).
 pub const TICKETING_OP_WATCH: c_int = 21;
+/// ticketing_loss_only, with ticket. Only for ticketing_execute.
+pub const TICKETING_OP_LOSS_ONLY: c_int = 22;
+/// ticketing_wait_loss_only, with ticket.
+pub const TICKETING_OP_WAIT_LOSS_ONLY: c_int = 23;
+/// ticketing_elector_open, with broker, key, value and campaign_options. Only for ticketing_execute.
+pub const TICKETING_OP_ELECTOR_OPEN: c_int = 24;
+/// ticketing_elector_start without a thread, with elector. The program requests each term with
+/// TICKETING_OP_ELECTOR_NEXT. Only for ticketing_execute.
+pub const TICKETING_OP_ELECTOR_START: c_int = 25;
+/// Wins the next term of elector once the previous ticket is freed. The event is that of a campaign,
+/// or TICKETING_OK without a ticket once the elector is stopped. After an error, submit it again: the
+/// library logs the error and backs off.
+pub const TICKETING_OP_ELECTOR_NEXT: c_int = 26;
 
 /// An operation and its arguments, for ticketing_submit or ticketing_execute. Initialize with
 /// TICKETING_REQUEST_INIT. Each TICKETING_OP_ constant names the function that defines its behaviour
@@ -92,6 +108,7 @@ pub struct Request {
     /// NULL for the defaults.
     pub campaign_options: *const CampaignOptions,
     pub limit: i64,
+    pub elector: ElectorHandle,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -104,11 +121,23 @@ impl Request {
         Self { operation, ..Self::default() }
     }
 
+    pub(crate) const fn is_election(&self) -> bool {
+        matches!(self.operation, TICKETING_OP_CAMPAIGN | TICKETING_OP_ELECTOR_NEXT)
+    }
+
+    unsafe fn key(&self) -> Result<String, Failure> {
+        raw::string(self.key, Some(self.key_len), MAX_KEY_BYTES, "key")
+    }
+
+    unsafe fn value(&self) -> Result<String, Failure> {
+        raw::string(self.value, Some(self.value_len), MAX_BYTES, "value")
+    }
+
     /// Converts an operation that may have to wait.
     pub(crate) unsafe fn prepare(&self) -> Result<bridge::Request, Failure> {
         let &Self { ticket, seconds, .. } = self;
         let client = || BROKERS.get(self.broker.id);
-        let key = || raw::string(self.key, Some(self.key_len), MAX_KEY_BYTES, "key");
+        let key = || self.key();
         let keys = || raw::keys(self.keys, self.key_lens, self.key_count);
         let request = match self.operation {
             TICKETING_OP_ACQUIRE => client()?.acquire(key()?, AcquireOptions::read(self.options)?),
@@ -131,13 +160,15 @@ impl Request {
             TICKETING_OP_RENEW => ticket.with(|ticket| ticket.handle.renew(seconds).validate())?,
             TICKETING_OP_KEEP => ticket.with(|ticket| ticket.keep(seconds))?.lost(),
             TICKETING_OP_WAIT_LOST => ticket.with(|ticket| Ok(ticket.monitor()?.lost()))?,
+            TICKETING_OP_WAIT_LOSS_ONLY => ticket.with(Ticket::monitor)?.loss_only().lost(),
             TICKETING_OP_VERIFY => DETAILS.get(self.details.id)?.error.verify(seconds),
             TICKETING_OP_PLACE => self.call.get()?.position(),
             TICKETING_OP_SET_LIMIT => self.call.get()?.set_limit(self.limit),
             TICKETING_OP_CAMPAIGN => {
-                let value = raw::string(self.value, Some(self.value_len), MAX_BYTES, "value")?;
+                let value = self.value()?;
                 client()?.campaign(key()?, value, CampaignOptions::read(self.campaign_options)?)
             }
+            TICKETING_OP_ELECTOR_NEXT => ELECTORS.get(self.elector.id)?.core.next(),
             TICKETING_OP_STATUS => client()?.status(key()?),
             TICKETING_OP_WATCH => client()?.watch(key()?, Some(self.token)),
             TICKETING_OP_WAIT_READY => client()?.wait_ready(seconds),
@@ -160,12 +191,24 @@ impl Request {
         };
         match self.operation {
             TICKETING_OP_OPEN => {
-                event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);
+                let config = BrokerOptions::read(self.broker_options)?;
+                if config.secret_file.is_some() {
+                    warnings::enable();
+                }
+                event.broker.id = BROKERS.insert(Client::open(config)?);
             }
+            TICKETING_OP_ELECTOR_OPEN => {
+                let args = CampaignOptions::read(self.campaign_options)?;
+                let core = BROKERS.get(self.broker.id)?.elector(self.key()?, self.value()?, args)?;
+                warnings::enable();
+                event.elector.id = ELECTORS.insert(Arc::new(Elector::new(core)));
+            }
+            TICKETING_OP_ELECTOR_START => ELECTORS.get(self.elector.id)?.core.start()?,
             TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.handle.check()).inspect_err(free)?,
             TICKETING_OP_ENTER => self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?,
-            TICKETING_OP_IS_LOST => {
-                event = Event::of(self.ticket.with(Ticket::loss)?.map_or(Output::Done, Output::Lost))?;
+            TICKETING_OP_IS_LOST => event = Event::of_loss(self.ticket.with(Ticket::loss)?)?,
+            TICKETING_OP_LOSS_ONLY => {
+                event = Event::of_loss(self.ticket.with(Ticket::monitor)?.loss_only().loss())?
             }
             _ => return Ok(None),
         }

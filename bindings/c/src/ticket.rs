@@ -27,7 +27,7 @@ pub unsafe extern "C" fn ticketing_ticket_enter(ticket: TicketHandle) -> c_int {
 }
 
 /// Ends a block like ticketing_release. If the lock was reported as lost, for any reason other than
-/// a close, returns immediately and lets the lease expire, because work that the block started may
+/// a stop, returns immediately and lets the lease expire, because work that the block started may
 /// still be stopping. The status is then TICKETING_NOT_HELD if the lease has already expired.
 /// Blocks can nest: only the last exit releases the lock and frees the handle.
 #[unsafe(no_mangle)]

@@ -125,6 +125,14 @@ fn shares_and_elections_work() {
 }
 
 #[test]
+fn elector_and_stop_signal_work() {
+    for check in Check::BUILT_IN {
+        let server = Server::start(&[]);
+        Program::new("elector.c").check(check).run(&[&server.addr().to_string()]);
+    }
+}
+
+#[test]
 fn programs_compiled_against_the_released_header_work() {
     let server = Server::start(&[]);
     for source in ["layout.c", "live.c", "several.c"] {

@@ -2,6 +2,8 @@
 #ifndef CALL_H
 #define CALL_H
 
+#include <semaphore.h>
+
 #include "check.h"
 #include "json.h"
 
@@ -28,6 +30,9 @@ typedef struct call {
     /* For a watch: whether it has returned a result, and the leader token of the last one. */
     int has_seen;
     uint64_t seen;
+    /* For an elector, whose ticket is that of the latest term. */
+    ticketing_elector elector;
+    sem_t term_started, may_return;
 } call;
 
 static int is_call(const call *of, const char *name)

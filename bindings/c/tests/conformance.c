@@ -158,11 +158,16 @@ static void parse_options(call *of)
     of->options.limit = of->request.limit = limit == NULL ? 0 : strtoll(limit, NULL, 10);
     of->options.has_limit = limit != NULL;
     of->options.shared = flag(of, "shared");
+    of->options.resolve = flag(of, "resolve");
+    of->options.deadline = number(of, "deadline", 0);
+    of->options.has_deadline = json_get(of->line, "deadline") != NULL;
     of->request.options = &of->options;
     of->campaign_options = defaults;
     of->campaign_options.wait = of->options.wait;
     of->campaign_options.has_wait = json_get(of->line, "wait") != NULL;
     of->campaign_options.lease = number(of, "lease", defaults.lease);
+    of->campaign_options.deadline = of->options.deadline;
+    of->campaign_options.has_deadline = of->options.has_deadline;
     of->request.campaign_options = &of->campaign_options;
 }
 
@@ -188,6 +193,8 @@ static void parse(call *of)
         { "place", TICKETING_OP_PLACE, "", "place" },
         { "set_limit", TICKETING_OP_SET_LIMIT, "", "place" },
         { "campaign", TICKETING_OP_CAMPAIGN, "", "ticket" },
+        { "elector", 0, "", "done" },
+        { "term", 0, "", "ticket" },
         { "status", TICKETING_OP_STATUS, "", "status" },
         { "leader", TICKETING_OP_STATUS, "", "leader" },
         { "next", TICKETING_OP_WATCH, "", "leader" },
@@ -236,7 +243,10 @@ static void parse(call *of)
         request->key = key_of(of->of, &request->key_len);
         request->token = of->of->seen;
     }
-    if (request->operation == TICKETING_OP_CAMPAIGN) {
+    if (flag(of, "loss_only")) {
+        request->operation = TICKETING_OP_WAIT_LOSS_ONLY;
+    }
+    if (json_get(of->line, "value") != NULL) {
         request->value = json_text(json_get(of->line, "value"), &request->value_len);
     }
     parse_options(of);
@@ -284,6 +294,10 @@ static void *run_blocking(void *argument)
         /* A released ticket's handle is stale. */
         reply_loss(of, loss_reason(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status));
         return NULL;
+    case TICKETING_OP_WAIT_LOSS_ONLY:
+        status = ticketing_wait_loss_only(r->ticket);
+        reply_loss(of, loss_reason(of, status == TICKETING_STALE_HANDLE ? TICKETING_OK : status));
+        return NULL;
     default:
         CHECK(is_position(of));
         status = is_call(of, "place") ? ticketing_place(r->call, &place, &waiters)
@@ -294,6 +308,39 @@ static void *run_blocking(void *argument)
         }
     }
     complete(of, status, ticket);
+    return NULL;
+}
+
+static void lead(void *user_data, ticketing_ticket ticket)
+{
+    call *elector = user_data;
+    elector->ticket = ticket;
+    sem_post(&elector->term_started);
+    sem_wait(&elector->may_return);
+}
+
+static int start_elector(call *of)
+{
+    const ticketing_request *r = &of->request;
+    int status =
+        ticketing_elector_open(r->broker, r->key, r->key_len, r->value, r->value_len, r->campaign_options, &of->elector);
+    sem_init(&of->term_started, 0, 0);
+    sem_init(&of->may_return, 0, 0);
+    return status == TICKETING_OK ? ticketing_elector_start(of->elector, lead, of) : status;
+}
+
+/* The thread of a term or stop call. */
+static void *wait_for_elector(void *argument)
+{
+    call *of = argument;
+    if (is_call(of, "term")) {
+        sem_wait(&of->of->term_started);
+        of->ticket = of->of->ticket;
+        reply_ticket(of);
+    } else {
+        OK(ticketing_elector_stop(of->of->elector, 600));
+        reply(of, "done");
+    }
     return NULL;
 }
 
@@ -320,6 +367,7 @@ static int start(call *of)
     case TICKETING_OP_WATCH:
         return ticketing_watch_start(r->broker, r->key, r->key_len, r->token, complete_query, of, &of->call);
     case TICKETING_OP_WAIT_LOST: return ticketing_wait_lost_start(r->ticket, on_lost, of, NULL);
+    case TICKETING_OP_WAIT_LOSS_ONLY: return ticketing_wait_loss_only_start(r->ticket, on_lost, of, NULL);
     case TICKETING_OP_RELEASE: return ticketing_release_start(r->ticket, complete, of, NULL);
     case TICKETING_OP_RELEASE_TOKEN:
         return ticketing_release_token_start(r->broker, r->key, r->key_len, r->token, complete, of, NULL);
@@ -354,7 +402,7 @@ static void *read_queue(void *unused)
         of->details = event.details;
         if (of->request.operation == TICKETING_OP_KEEP) {
             on_keep_stopped(of, event.status, event.ticket);
-        } else if (of->request.operation == TICKETING_OP_WAIT_LOST) {
+        } else if (is_call(of, "lost")) {
             on_lost(of, event.status, event.ticket);
         } else if (of->request.operation == TICKETING_OP_STATUS || of->request.operation == TICKETING_OP_WATCH) {
             ticketing_key_status status = { sizeof status, event.holders, event.waiters, event.token, "", event.value_len };
@@ -383,6 +431,13 @@ static void dispatch(call *of)
         reply_connections(of);
     } else if (is_call(of, "watch")) {
         reply(of, "done");
+    } else if (is_call(of, "elector")) {
+        complete(of, start_elector(of), none);
+    } else if (is_call(of, "term") || is_call(of, "stop")) {
+        spawn(wait_for_elector, of);
+    } else if (is_call(of, "exit") && is_call(of->of, "term")) {
+        sem_post(&of->of->of->may_return);
+        reply(of, "done");
     } else if (is_call(of, "drop")) {
         ticketing_ticket_free(r->ticket);
         reply(of, "done");
@@ -406,7 +461,7 @@ static void dispatch(call *of)
         reply(of, "inexpressible");
     } else if (form == BLOCKING) {
         spawn(run_blocking, of);
-    } else if (is_call(of, "lost") && of->of->is_kept) {
+    } else if (r->operation == TICKETING_OP_WAIT_LOST && of->of->is_kept) {
         wait_for_end(of);
     } else if (is_call(of, "cancel")) {
         ticketing_cancel(r->call); /* it may have completed */
@@ -416,7 +471,7 @@ static void dispatch(call *of)
             reply_loss(of, NULL);
         } else if (is_call(of, "lost") && form == CALLBACKS && status == TICKETING_CLOSED) {
             /* A closed client has no thread to run a callback. */
-            reply_loss(of, loss_reason(of, ticketing_is_lost(r->ticket)));
+            reply_loss(of, loss_reason(of, (flag(of, "loss_only") ? ticketing_loss_only : ticketing_is_lost)(r->ticket)));
         } else {
             reply_failure(of, status);
         }
@@ -428,7 +483,11 @@ int main(int argc, char **argv)
     char *line = NULL;
     size_t room = 0;
     int i;
+    ticketing_queue logs;
     CHECK(argc == 2);
+    /* Keeps warnings out of the verdict. */
+    OK(ticketing_queue_open(&logs));
+    OK(ticketing_queue_subscribe_logs(logs, TICKETING_LOG_ERROR));
     form = strcmp(argv[1], "block") == 0 ? BLOCKING : strcmp(argv[1], "queue") == 0 ? QUEUE : CALLBACKS;
     if (form == QUEUE) {
         OK(ticketing_queue_open(&queue));

@@ -2,6 +2,8 @@
  * Shares and elections: the conversions that the conformance scenarios do not reach.
  * Usage: primitives ADDRESS
  */
+#include <poll.h>
+
 #include "check.h"
 
 static ticketing_broker broker;
@@ -59,6 +61,22 @@ static void smaller_structs_of_an_earlier_release_work(void)
     OK(ticketing_release(event.ticket));
 }
 
+static void options_without_a_deadline_field_work(void)
+{
+    ticketing_acquire_options acquire = TICKETING_ACQUIRE_OPTIONS_INIT;
+    ticketing_campaign_options campaign = TICKETING_CAMPAIGN_OPTIONS_INIT;
+    ticketing_ticket ticket;
+    acquire.deadline = campaign.deadline = -1;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "earlier", 7, &acquire, &ticket));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_campaign(broker, "earlier", 7, "v", 1, &campaign, &ticket));
+    acquire.size = offsetof(ticketing_acquire_options, deadline);
+    campaign.size = offsetof(ticketing_campaign_options, deadline);
+    OK(ticketing_acquire(broker, "earlier", 7, &acquire, &ticket));
+    OK(ticketing_release(ticket));
+    OK(ticketing_campaign(broker, "earlier", 7, "v", 1, &campaign, &ticket));
+    OK(ticketing_release(ticket));
+}
+
 static void longest_value_is_returned_intact(void)
 {
     ticketing_campaign_options brief = TICKETING_CAMPAIGN_OPTIONS_INIT;
@@ -113,15 +131,68 @@ static void wait_lost_blocks_until_the_loss(void)
     OK(ticketing_ticket_free(ticket));
 }
 
+static ticketing_queue submit_campaign(const char *key, double lease)
+{
+    ticketing_campaign_options options = { .size = sizeof options, .lease = lease };
+    ticketing_request request = {
+        .size = sizeof request, .operation = TICKETING_OP_CAMPAIGN, .broker = broker, .key = key,
+        .key_len = strlen(key), .value = "v", .value_len = 1, .campaign_options = &options,
+    };
+    ticketing_queue queue;
+    OK(ticketing_queue_open(&queue));
+    OK(ticketing_submit(queue, &request, NULL, NULL));
+    return queue;
+}
+
+static void is_lost_accepts_the_ticket_of_any_campaign(void)
+{
+    ticketing_queue queue = submit_campaign("queued", 250);
+    ticketing_event event = TICKETING_EVENT_INIT;
+    completion done = COMPLETION_INIT;
+    ticketing_ticket tickets[3];
+    size_t count, i;
+    OK(ticketing_campaign(broker, "blocking", 8, "v", 1, NULL, &tickets[0]));
+    OK(ticketing_campaign_start(broker, "callback", 8, "v", 1, NULL, on_complete, &done, NULL));
+    OK(wait_for_status(&done));
+    OK(ticketing_queue_take(queue, 60, &event, 1, &count));
+    tickets[1] = done.ticket;
+    tickets[2] = event.ticket;
+    for (i = 0; i < 3; i++) {
+        OK(ticketing_is_lost(tickets[i]));
+        OK(ticketing_release(tickets[i]));
+    }
+    OK(ticketing_queue_free(queue));
+}
+
+static void untaken_leadership_expires(void)
+{
+    ticketing_queue queue = submit_campaign("untaken", 2);
+    ticketing_event event = TICKETING_EVENT_INIT;
+    struct pollfd elected = { .events = POLLIN };
+    ticketing_ticket rival;
+    size_t count;
+    OK(ticketing_queue_fd(queue, &elected.fd));
+    CHECK(poll(&elected, 1, 60000) == 1);
+    OK(ticketing_acquire(broker, "untaken", 7, NULL, &rival));
+    OK(ticketing_queue_take(queue, 60, &event, 1, &count));
+    EXPECT(TICKETING_INSUFFICIENT_LEASE, event.status);
+    OK(ticketing_details_free(event.details));
+    OK(ticketing_release(rival));
+    OK(ticketing_queue_free(queue));
+}
+
 int main(int argc, char **argv)
 {
     broker = open_broker(argc - 1, argv + 1);
     share_survives_json();
     only_an_explicit_limit_of_zero_is_invalid();
     smaller_structs_of_an_earlier_release_work();
+    options_without_a_deadline_field_work();
     longest_value_is_returned_intact();
     misuse_is_a_status();
     wait_lost_blocks_until_the_loss();
+    is_lost_accepts_the_ticket_of_any_campaign();
+    untaken_leadership_expires();
     OK(ticketing_broker_free(broker));
     return 0;
 }

@@ -17,7 +17,10 @@ fn programs(page: &str) -> Vec<String> {
 fn documentation_examples_run() {
     let server = Server::start(&[]);
     let directory = tempfile::tempdir().unwrap();
-    let programs = programs("docs/c.md");
+    let mut programs = programs("docs/c.md");
+    // The application test runs the service.
+    let service = fs::read_to_string(crate_dir().join("../../tests/application/c/service.c")).unwrap();
+    programs.retain(|program| *program != service);
     assert!(!programs.is_empty(), "the page has no C examples");
     for (number, program) in programs.iter().enumerate() {
         // Wrap a fragment in a complete program.
