@@ -51,7 +51,7 @@ func (b *Broker) DoAll(ctx context.Context, keys []string, work func(context.Con
 
 func do[T Ticket | Tickets](
 	ctx context.Context, b *Broker, request *native.Request, work func(context.Context, *T) error, options []AcquireOption,
-) (err error) {
+) error {
 	if work == nil {
 		return invalid("work is nil")
 	}
@@ -59,6 +59,11 @@ func do[T Ticket | Tickets](
 	if err != nil {
 		return err
 	}
+	return runBlock(h, work)
+}
+
+// runBlock calls work, and ends the block however work exits.
+func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) error) (err error) {
 	if err := h.Enter(); err != nil {
 		return err
 	}
@@ -70,9 +75,15 @@ func do[T Ticket | Tickets](
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
 		}
 	}()
-	err = work(h.Context(), &T{h})
-	if cause := context.Cause(h.ctx); err != nil && errors.Is(cause, ErrLost) && !errors.Is(err, ErrLost) {
-		return fmt.Errorf("%w: %w", err, cause)
+	if err = work(h.Context(), &T{h}); err == nil || errors.Is(err, ErrLost) {
+		return err
+	}
+	// A context keeps its first cause, so a cancellation hides a later loss from h.ctx.
+	h.pollLoss()
+	for _, ctx := range []context.Context{h.lossSignal().ctx, h.ctx} {
+		if cause := context.Cause(ctx); errors.Is(cause, ErrLost) {
+			return fmt.Errorf("%w: %w", err, cause)
+		}
 	}
 	return err
 }
@@ -89,7 +100,8 @@ type acquisition struct {
 // newAcquisition applies the options, and stores those that the library reads in request.
 func (b *Broker) newAcquisition(parent context.Context, request *native.Request, options []AcquireOption) (*acquisition, error) {
 	a := &acquisition{broker: b, parent: parent, options: native.DefaultOptions}
-	if request.Op == native.OpCampaign {
+	isElection := request.Op == native.OpCampaign || request.Op == native.OpElectorOpen
+	if isElection {
 		a.options = native.DefaultCampaignOptions
 	}
 	for i, option := range options {
@@ -102,11 +114,12 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	if a.keep < 0 {
 		return nil, invalid("invalid keep %v: must not be negative", a.keep)
 	}
-	if request.Op == native.OpCampaign {
+	if isElection {
 		// The library's campaign has no other options, so it cannot reject them.
 		accepted := native.Options{Wait: a.options.Wait, Lease: a.options.Lease}
+		accepted.Deadline, accepted.HasDeadline = a.options.Deadline, a.options.HasDeadline
 		if a.options != accepted || a.keep != 0 {
-			return nil, invalid("invalid option: Campaign accepts only Wait, Lease and ReportReleaseErrors")
+			return nil, invalid("invalid option: an election accepts only Wait, Lease, Deadline and ReportReleaseErrors")
 		}
 	}
 	request.Options = a.options
@@ -126,11 +139,11 @@ func (a *acquisition) run(ctx context.Context, request *native.Request) (*holdin
 	if err != nil {
 		return nil, err
 	}
-	return a.finish(ctx, c, request.Key)
+	return deliver(a.receive(ctx, c, request.Key))
 }
 
-// finish waits for the grant. key is empty unless the call is for a single key.
-func (a *acquisition) finish(ctx context.Context, c call, key string) (*holding, error) {
+// receive waits for the grant. key is empty unless the call is for a single key.
+func (a *acquisition) receive(ctx context.Context, c call, key string) (*holding, error) {
 	result, err := c.wait(ctx)
 	if e, ok := err.(*Error); ok && e.Kind == ErrIndeterminate {
 		e.acquisition = *a
@@ -138,13 +151,20 @@ func (a *acquisition) finish(ctx context.Context, c call, key string) (*holding,
 	if err != nil {
 		return nil, err
 	}
-	h := newHolding(a, result, key)
-	// The lease kept running until this goroutine was scheduled.
+	return newHolding(a, result, key), nil
+}
+
+// deliver runs just before the caller gets the grant, so that a grant that no code receives is never renewed.
+func deliver(h *holding, err error) (*holding, error) {
+	if err != nil {
+		return nil, err
+	}
+	// The lease has been running since the grant arrived.
 	if err := h.require(native.OpCheck); err != nil {
 		return nil, err
 	}
-	if a.keep > 0 {
-		if err := h.Keep(a.keep); err != nil {
+	if h.keep > 0 {
+		if err := h.Keep(h.keep); err != nil {
 			h.end()
 			h.handle.Abandon()
 			return nil, err

@@ -60,8 +60,8 @@ func errNotOpened() error { return invalid("the Broker is nil or zero: create it
 // Close fails the pending calls, releases the locks of all tickets, and waits up to 5 s for confirmation.
 //
 // It never releases the lock of a running block; see [Broker.Do] and [Ticket.Enter]. It cancels that context and
-// waits up to 5 s for the block to end; after that, the lease is left to expire. Close is idempotent, and fails
-// only for a nil or zero Broker.
+// waits up to 5 s for the block to end, while auto-renewal continues. After that, the lease is left to expire.
+// Close is idempotent, and fails only for a nil or zero Broker.
 func (b *Broker) Close() error {
 	if !b.isOpened() {
 		return errNotOpened()

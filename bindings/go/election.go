@@ -29,10 +29,11 @@ type KeyStatus struct {
 //
 // It is a block like [Broker.Do], with an auto-renewed lease: the context passed to lead is also cancelled when the
 // leadership is lost. That is before a successor is elected, except after a forced release or while this process is
-// paused, so fence the leader's writes with the ticket. To run for another term, call Campaign again.
+// paused, so fence the leader's writes with the ticket. To campaign repeatedly, use [Broker.Elector].
 //
-// The options are [Wait] (by default, no limit), [Lease] (by default, 10 s) and [ReportReleaseErrors]. The errors are
-// those of Do. [ErrUnsupported] means that the servers do not support elections, or that their upgrade is unfinished.
+// The options are [Wait] (by default, no limit), [Lease] (by default, 10 s), [Deadline] and [ReportReleaseErrors].
+// The errors are those of Do. [ErrUnsupported] means that the servers do not support elections, or that their
+// upgrade is unfinished.
 func (b *Broker) Campaign(
 	ctx context.Context, name, value string, lead func(context.Context, *Ticket) error, options ...AcquireOption,
 ) error {

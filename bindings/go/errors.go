@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
@@ -48,7 +49,7 @@ const (
 	LossRenewalRejected    LossReason = "renewal_rejected"    // The server declined to extend the lease.
 	LossRenewalUnconfirmed LossReason = "renewal_unconfirmed" // No server responded in time, or the process was paused.
 	LossNotHeld            LossReason = "not_held"            // The server no longer has the grant.
-	LossClosed             LossReason = "closed"              // The client was closed.
+	LossClosed             LossReason = "closed"              // The client was closed, or the elector was stopped.
 	LossLeaseExpiring      LossReason = "lease_expiring"      // The lease is about to expire, and is not auto-renewed.
 	LossRevoked            LossReason = "revoked"             // An operator released the lock by force.
 )
@@ -85,6 +86,9 @@ type details struct {
 
 // Error returns the message, with its causes.
 func (e *Error) Error() string {
+	if e == nil {
+		return "<nil>"
+	}
 	if e.message == "" {
 		return e.Kind.Error()
 	}
@@ -93,7 +97,7 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the error's [Kind], or is [ErrLost] and the error reports a loss.
 func (e *Error) Is(target error) bool {
-	return target == e.Kind || target == ErrLost && e.LossReason != ""
+	return e != nil && (target == e.Kind || target == ErrLost && e.LossReason != "")
 }
 
 // Verify queries the leader for the outcome of an [ErrIndeterminate] acquire, for up to timeout. If the lock was granted,
@@ -101,7 +105,7 @@ func (e *Error) Is(target error) bool {
 //
 // [ErrNotAcquired] is final. After [ErrIndeterminate], the outcome is still unknown and Verify can be repeated.
 func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, error) {
-	if e.details == nil || e.acquisition.broker == nil {
+	if e == nil || e.details == nil || e.acquisition.broker == nil {
 		return nil, invalid("only an indeterminate acquire can be verified")
 	}
 	defer runtime.KeepAlive(e.details)
@@ -109,6 +113,17 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 	a.parent = context.Background()
 	return asTicket(a.run(ctx, &native.Request{Op: native.OpVerify, Details: e.details.handle, Duration: timeout}))
 }
+
+// optionNames translates the library's names. Each phrase has a space, so it cannot match a key.
+var optionNames = strings.NewReplacer(
+	"invalid hold_at_least", "invalid HoldAtLeast",
+	"invalid min_remaining", "invalid MinRemaining",
+	"invalid minimum remaining time", "invalid MinRemaining",
+	"invalid up_to", "invalid upTo",
+	"both secret and secret_file", "both WithSecret and WithSecretFile",
+	"use keep", "use Keep",
+	"keep was", "Keep was",
+)
 
 func newError(f *native.Failure) *Error {
 	e := &Error{
@@ -119,7 +134,7 @@ func newError(f *native.Failure) *Error {
 		LossReason:      LossReason(f.LossReason),
 		Transient:       f.Transient,
 		MayHaveReleased: f.MayHaveReleased,
-		message:         f.Message,
+		message:         optionNames.Replace(f.Message),
 	}
 	switch {
 	case f.Status == statusPanic:

@@ -242,3 +242,17 @@ func TestSkipsLockedInvoice(t *testing.T) {
 		t.Fatalf("got %v, want a timeout", err)
 	}
 }
+
+func ExampleTicket_LossContext() {
+	ctx, broker := connect()
+	defer broker.Close()
+	consume := func(context.Context) {}
+	flush := func(ctx context.Context) error { return ctx.Err() }
+
+	err := broker.Do(ctx, "orders", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		consume(ctx)                       // until a stop request or a loss
+		return flush(ticket.LossContext()) // only a loss interrupts this
+	}, ticketing.Keep(time.Hour))
+	fmt.Println(err)
+	// Output: <nil>
+}

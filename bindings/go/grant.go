@@ -63,6 +63,9 @@ func (g Grant) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON requires only "key" and "token", and ignores unknown fields. It fails with [ErrInvalidInput].
 func (g *Grant) UnmarshalJSON(data []byte) error {
+	if g == nil {
+		return invalid("the Grant is nil")
+	}
 	if string(data) == "null" {
 		return nil // By convention, null leaves a value unchanged.
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +27,7 @@ func TestInvalidConfiguration(t *testing.T) {
 		"domain":          ticketing.WithExpectDomain("0f"),
 		"max pending":     ticketing.WithMaxPending(-1),
 		"client name":     ticketing.WithClientName("a\x00b"),
+		"missing-secret":  ticketing.WithSecretFile(t.TempDir() + "/missing-secret"),
 		"CAFile":          ticketing.WithTLS(ticketing.TLSConfig{CAFile: "ca.pem\x00"}),
 	} {
 		expect(t, errorOf(ticketing.Connect(address, option)), ticketing.ErrInvalidInput, words)
@@ -70,7 +73,12 @@ func TestInvalidArguments(t *testing.T) {
 		{errorOf(broker.Acquire(ctx, ticketing.KeyFor(strings.Repeat("k", 17<<20)))), "too long"},
 		{broker.WaitReady(ctx, -1), "timeout"},
 		{ticket.Renew(ctx, -1), "lease"},
-		{ticket.Keep(-1), "up_to"},
+		{ticket.Keep(-1), "upTo"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.HoldAtLeast(time.Hour))), "HoldAtLeast"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(-1))), "MinRemaining"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(time.Hour))), "MinRemaining"},
+		{errorOf(broker.Elector("key", "value", nil)), "lead is nil"},
+		{errorOf(broker.Elector("key", "value", lead, ticketing.Deadline(time.Hour))), "deadline"},
 	} {
 		if !errors.Is(test.err, ticketing.ErrInvalidInput) || !strings.Contains(test.err.Error(), test.words) {
 			t.Errorf("case %d: got %v, want invalid input with %q", i, test.err, test.words)
@@ -158,4 +166,39 @@ func TestSecretIsNotPrinted(t *testing.T) {
 	if text := fmt.Sprintf("%#v %+v", option, broker); strings.Contains(text, secret) {
 		t.Error(text)
 	}
+}
+
+func TestNoMethodPanicsOnANilOrZeroReceiver(t *testing.T) {
+	for _, zero := range []any{
+		new(ticketing.Broker), new(ticketing.Elector), new(ticketing.Error),
+		new(ticketing.Ticket), new(ticketing.Tickets), new(ticketing.Waiter),
+	} {
+		for _, receiver := range []reflect.Value{reflect.ValueOf(zero), reflect.Zero(reflect.TypeOf(zero))} {
+			for i := range receiver.NumMethod() {
+				method := receiver.Method(i)
+				var arguments []reflect.Value
+				for j := range method.Type().NumIn() {
+					arguments = append(arguments, reflect.Zero(method.Type().In(j)))
+				}
+				call := method.Call
+				if method.Type().IsVariadic() {
+					call = method.CallSlice
+				}
+				for _, result := range call(arguments) {
+					if ctx, ok := result.Interface().(context.Context); ok {
+						expect(t, context.Cause(ctx), ticketing.ErrInvalidInput)
+					} else if err, _ := result.Interface().(error); result.Type() == reflect.TypeFor[error]() {
+						expect(t, err, ticketing.ErrInvalidInput)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestSecretFileAuthenticates(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/secret"
+	expect(t, os.WriteFile(path, []byte("a-secret-of-more-than-16-bytes\n"), 0o600), nil)
+	ticketingtest.Start(t, "--client-secret-file", path).Connect(t, ticketing.WithSecretFile(path))
 }

@@ -18,9 +18,14 @@ func WithSecret(secret string) Option {
 	return func(c *config) error { c.Secret = secret; return nil }
 }
 
+// WithSecretFile reads the client secret from a file, and again on each reconnect, so that it can be rotated.
+func WithSecretFile(path string) Option {
+	return func(c *config) error { c.SecretFile = &path; return rejectNUL("secret file path", path) }
+}
+
 // TLSConfig configures certificate verification. The zero value uses the operating system's trust store.
 type TLSConfig struct {
-	CAFile     string // a PEM file of certificates to trust instead of the trust store
+	CAFile     string // a PEM file of certificates to trust instead of the trust store; read again on each reconnect
 	CAPEM      []byte // the same as PEM data; may be combined with CAFile
 	ServerName string // the name that the certificate must match; by default, the host of each address
 
@@ -100,6 +105,18 @@ type AcquireOption func(*acquisition)
 // The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
 	return func(a *acquisition) { a.options.Wait = d.Seconds() }
+}
+
+// Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if it was never sent.
+// Unlike the deadline of the context, it does not limit the work of [Broker.Do]. [Wait] still applies.
+func Deadline(d time.Duration) AcquireOption {
+	return func(a *acquisition) { a.options.Deadline, a.options.HasDeadline = d.Seconds(), true }
+}
+
+// Resolve verifies an indeterminate acquire within the call; see [Error.Verify]. If the lock was not granted, a new
+// acquire queues for the rest of the [Wait]. [ErrIndeterminate] then means that no leader responded in time.
+func Resolve() AcquireOption {
+	return func(a *acquisition) { a.options.Resolve = true }
 }
 
 // Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s.

@@ -2,13 +2,7 @@ package ticketing
 
 import (
 	"context"
-	"runtime"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
 // Ticket is a held lock. It belongs to no goroutine.
@@ -18,129 +12,52 @@ import (
 //
 // The garbage collector never releases a lock. If it collects a ticket that was neither released nor detached, the
 // client logs a warning and lets the lease expire.
-type Ticket struct{ *holding }
+//
+// A nil Ticket holds no lock: its methods return zero values, cancelled contexts or [ErrInvalidInput].
+type Ticket struct{ holding *holding }
 
 // Key returns the key of the lock.
-func (t *Ticket) Key() string { return t.locks[0].Key }
+func (t *Ticket) Key() string { return t.held().first().Key }
 
 // Token returns the fencing token. It is greater than that of every earlier grant in the [Ticket.Domain].
-func (t *Ticket) Token() uint64 { return t.locks[0].Token }
+func (t *Ticket) Token() uint64 { return t.held().first().Token }
 
 // Generation returns the number to fence with: the [Share.Generation] of a share, and otherwise the token.
-func (t *Ticket) Generation() uint64 { return t.locks[0].Generation() }
+func (t *Ticket) Generation() uint64 { return t.held().first().Generation() }
 
 // Slot returns the [Share.Slot] of a share, and otherwise 0.
-func (t *Ticket) Slot() int { return t.locks[0].Slot() }
+func (t *Ticket) Slot() int { return t.held().first().Slot() }
 
 // Owner returns the owner ID of the acquire, as sent to the server.
-func (t *Ticket) Owner() uint64 { return t.locks[0].Owner }
+func (t *Ticket) Owner() uint64 { return t.held().first().Owner }
 
 // Grant returns the lock as plain data. The ticket stays valid.
-func (t *Ticket) Grant() Grant { return t.grants()[0] }
+func (t *Ticket) Grant() Grant {
+	if t.held() == nil {
+		return Grant{}
+	}
+	return t.holding.grants()[0]
+}
 
 // Detach converts the ticket to plain data and stops auto-renewal. The lock stays held, even after [Broker.Close],
 // until its lease expires or a client adopts or releases it. It fails with [ErrNotHeld] after a release or detach.
 func (t *Ticket) Detach() (Grant, error) {
-	grants, err := t.detach()
+	grants, err := t.held().detach()
 	if err != nil {
 		return Grant{}, err
 	}
 	return grants[0], nil
 }
 
-// Tickets is a set of locks that were acquired together. It behaves like a [Ticket], and its methods apply to all
-// its locks.
-type Tickets struct{ *holding }
-
-// Token returns the fencing token of a key, or 0 if the key is not in the set.
-func (t *Tickets) Token(key string) uint64 {
-	if i := slices.IndexFunc(t.locks, func(lock Grant) bool { return lock.Key == key }); i >= 0 {
-		return t.locks[i].Token
-	}
-	return 0
-}
-
-// Grants returns the locks as plain data, in key order. The tickets stay valid.
-func (t *Tickets) Grants() []Grant { return t.grants() }
-
-// Detach is like [Ticket.Detach], and returns the grants in key order.
-func (t *Tickets) Detach() ([]Grant, error) { return t.detach() }
-
-// holding implements what Ticket and Tickets have in common.
-type holding struct {
-	*acquisition
-	handle  native.Ticket
-	locks   []Grant // never empty; without Remaining
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	watch   sync.Once
-	ended   atomic.Bool
-	cleanup runtime.Cleanup
-
-	mu     sync.Mutex // keeps blocks equal to the count in the library
-	blocks int
-	inDo   bool // one of the blocks belongs to Do
-}
-
-// leak identifies the locks of a ticket that was garbage-collected.
-type leak struct {
-	handle native.Ticket
-	count  int
-}
-
-func newHolding(a *acquisition, result native.Result, key string) *holding {
-	h := &holding{acquisition: a, handle: result.Ticket}
-	if key != "" {
-		result.First.Key = key
-		h.locks = []Grant{convertGrant(result.First)}
-	} else {
-		h.locks = convertGrants(h.handle.Grants(result.LockCount, false))
-		for i := range h.locks {
-			h.locks[i].Remaining = 0
-		}
-	}
-	h.ctx, h.cancel = context.WithCancelCause(a.parent)
-	h.cleanup = runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
-	return h
-}
-
-// expire does not release the locks, because work can still be running after its last use of the ticket.
-func (l leak) expire() {
-	// No time remains if closing the client has released the locks.
-	if grants := l.handle.Grants(l.count, true); grants != nil && grants[0].Remaining > 0 {
-		logger().Warn("ticket was garbage-collected without a release; its lease is left to expire", "key", grants[0].Key)
-	}
-}
-
-func asTicket(h *holding, err error) (*Ticket, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &Ticket{h}, nil
-}
-
-func asTickets(h *holding, err error) (*Tickets, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &Tickets{h}, nil
-}
-
 // Domain returns the fencing domain in which tokens are comparable, as 32 hexadecimal digits. It is empty if the
 // server did not report one.
-func (h *holding) Domain() string { return h.locks[0].Domain }
+func (t *Ticket) Domain() string { return t.held().first().Domain }
 
 // Remaining returns a lower bound on the remaining lease time, or 0 once the lock is no longer held.
-func (h *holding) Remaining() time.Duration {
-	grants := h.grants()
-	remaining := grants[0].Remaining
-	for _, grant := range grants[1:] {
-		remaining = min(remaining, grant.Remaining)
-	}
-	return remaining
-}
+func (t *Ticket) Remaining() time.Duration { return t.held().Remaining() }
 
-// Context returns a context that is cancelled when the work under the lock must stop.
+// Context returns a context that is cancelled by a loss or a stop request. After a stop request ([Broker.Close],
+// [Elector.Stop] or a cancellation), a running block still holds its lock and may finish; see [Ticket.LossContext].
 //
 // A loss is reported before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. A forced release
 // ([LossRevoked]) has no advance notice.
@@ -148,28 +65,21 @@ func (h *holding) Remaining() time.Duration {
 // After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
 // or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
 // the caller's.
-func (h *holding) Context() context.Context {
-	// Monitoring costs a request, which most tickets never need.
-	h.watch.Do(func() {
-		if err := h.monitor(&native.Request{Op: native.OpWaitLost}); err != nil {
-			h.cancel(err)
-		}
-		// Never return a live context for an expired lease. This polls, because a late renewal can prevent the loss.
-		for h.ctx.Err() == nil && h.Remaining() == 0 {
-			time.Sleep(time.Millisecond)
-		}
-	})
-	return h.ctx
-}
+func (t *Ticket) Context() context.Context { return t.held().Context() }
+
+// LossContext returns a context that is cancelled by a loss or a release, but not by a stop request. Use it for the
+// work that finishes after [Ticket.Context] is done. Its cause has the same form.
+func (t *Ticket) LossContext() context.Context { return t.held().LossContext() }
+
+// RequestStop cancels [Ticket.Context], so that the work finishes. The lock stays held and auto-renewed.
+func (t *Ticket) RequestStop() { t.held().RequestStop() }
 
 // Renew extends the lease to lease (1 s to 250 s) from now. It never shortens it, and the token does not change.
 //
 // After an error, the previous expiry stands. [ErrNotHeld] means that the lease has expired, [ErrNotConnected] that no
 // server responded within 5 s, and [ErrBusy] that the server will not extend it further.
-func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
-	defer runtime.KeepAlive(h)
-	_, err := h.broker.run(ctx, &native.Request{Op: native.OpRenew, Ticket: h.handle, Duration: lease})
-	return err
+func (t *Ticket) Renew(ctx context.Context, lease time.Duration) error {
+	return t.held().Renew(ctx, lease)
 }
 
 // Keep auto-renews the lease until the lock is released or upTo has elapsed. Renewal runs outside the Go scheduler,
@@ -177,106 +87,30 @@ func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 //
 // It fails with [ErrUnsupported] if the server does not renew leases, and with [ErrInvalidInput] if the lease is
 // already auto-renewed. The lock stays held in both cases.
-func (h *holding) Keep(upTo time.Duration) error {
-	return h.monitor(&native.Request{Op: native.OpKeep, Duration: upTo})
-}
+func (t *Ticket) Keep(upTo time.Duration) error { return t.held().Keep(upTo) }
 
 // Release releases the lock, and retries for up to 5 s. It takes no context, so that a cancellation cannot leave the
 // lock held. The ticket is invalid afterwards, whatever the outcome.
 //
 // [ErrNotHeld] means that the lock was already released, or that the lease had expired and another client may have
 // held the lock since. After [ErrReleaseUnconfirmed], the lock is at worst held until its lease expires.
-func (h *holding) Release() error {
-	h.end()
-	_, err := h.broker.run(context.Background(), &native.Request{Op: native.OpRelease, Ticket: h.handle})
-	return err
-}
+func (t *Ticket) Release() error { return t.held().Release() }
 
 // Enter starts a block, for a critical section that does not fit in the function of [Broker.Do]. The client never
 // releases the lock of a running block. Blocks can nest or overlap; end each one with [Ticket.Exit].
 //
 // After [ErrInsufficientLease] or [ErrClosed], do not start the work. The lock is then released, unless another block
 // is running.
-func (h *holding) Enter() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	err := h.require(native.OpEnter)
-	if err == nil {
-		h.blocks++
-	}
-	return err
-}
+func (t *Ticket) Enter() error { return t.held().Enter() }
 
 // Exit ends a block. The last one releases the lock like [Ticket.Release], or lets the lease expire after a loss.
 // It returns nil if the ticket was already released or detached. Inside [Broker.Do], an Exit without an Enter fails
 // with [ErrInvalidInput].
-func (h *holding) Exit() error { return h.exit(false) }
+func (t *Ticket) Exit() error { return t.held().Exit() }
 
-func (h *holding) exit(endsDo bool) error {
-	h.mu.Lock()
-	if endsDo {
-		h.inDo = false
-	} else if h.inDo && h.blocks == 1 {
-		h.mu.Unlock()
-		return invalid("Exit has no matching Enter: Do ends its own block")
-	}
-	h.blocks = max(h.blocks-1, 0)
-	if h.ended.Load() || h.blocks == 0 && !h.end() {
-		h.mu.Unlock()
+func (t *Ticket) held() *holding {
+	if t == nil {
 		return nil
 	}
-	c, err := h.broker.start(context.Background(), &native.Request{Op: native.OpExit, Ticket: h.handle})
-	h.mu.Unlock()
-	if err == nil {
-		_, err = c.wait(context.Background())
-	}
-	return err
-}
-
-func (h *holding) detach() ([]Grant, error) {
-	h.end()
-	if grants := h.handle.Grants(len(h.locks), true); grants != nil {
-		return convertGrants(grants), nil
-	}
-	return nil, errFreed()
-}
-
-func (h *holding) grants() []Grant {
-	if grants := h.handle.Grants(len(h.locks), false); grants != nil {
-		return convertGrants(grants)
-	}
-	return slices.Clone(h.locks)
-}
-
-// monitor submits a request that completes with the loss or the release. Until then, the queue keeps h reachable.
-func (h *holding) monitor(request *native.Request) error {
-	request.Ticket = h.handle
-	_, failure := h.broker.queue.Submit(request, func(result native.Result) {
-		if result.Failure != nil {
-			h.cancel(newError(result.Failure))
-		}
-	})
-	if failure != nil {
-		return rejection(request, failure)
-	}
-	return nil
-}
-
-// require runs a check that frees the ticket if it fails outside a block.
-func (h *holding) require(op native.Op) error {
-	request := native.Request{Op: op, Ticket: h.handle}
-	if failure := request.Execute().Failure; failure != nil {
-		if h.blocks == 0 {
-			h.end()
-		}
-		return rejection(&request, failure)
-	}
-	return nil
-}
-
-// end cancels the context before the handle is freed, and reports whether this is the first time.
-func (h *holding) end() bool {
-	h.cancel(nil)
-	h.cleanup.Stop()
-	return !h.ended.Swap(true)
+	return t.holding
 }

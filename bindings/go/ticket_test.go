@@ -234,3 +234,12 @@ func TestOnlySharedGrantsHaveAShare(t *testing.T) {
 		}
 	}
 }
+
+func TestUnclaimedGrantIsNotRenewed(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	waiter := must(broker.Enqueue(t.Context(), "key", ticketing.Lease(2*time.Second), ticketing.Keep(time.Hour)))
+	<-waiter.Done()
+	expect(t, errorOf(broker.Acquire(t.Context(), "key")), nil)
+	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
+}

@@ -37,14 +37,8 @@ func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOpti
 	w := &Waiter{broker: b, call: c.handle, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
-		h, err := a.finish(ctx, c, key)
-		w.claim = sync.OnceValues(func() (*Ticket, error) {
-			if err == nil {
-				// The lease kept running until this call.
-				err = h.require(native.OpCheck)
-			}
-			return asTicket(h, err)
-		})
+		h, err := a.receive(ctx, c, key)
+		w.claim = sync.OnceValues(func() (*Ticket, error) { return asTicket(deliver(h, err)) })
 	}()
 	return w, nil
 }
@@ -60,6 +54,7 @@ func (w *Waiter) Done() <-chan struct{} {
 }
 
 // Wait returns the outcome of the acquire, as [Broker.Acquire] does. Every call returns the same values.
+// The auto-renewal of [Keep] starts here.
 func (w *Waiter) Wait() (*Ticket, error) {
 	if err := w.check(); err != nil {
 		return nil, err

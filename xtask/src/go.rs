@@ -21,6 +21,9 @@ const MIN_VERSION: (u32, u32) = (1, 26);
 
 const STATICCHECK: &str = "honnef.co/go/tools/cmd/staticcheck@v0.8.2";
 
+/// Two cores hide races, and would run only two tests at a time, although most tests only wait.
+const PROCESSORS: &str = "8";
+
 /// The packages whose tests run in real time, each with the name of its test binary.
 const REAL_TIME_TESTS: [(&str, &str); 3] = [
     (SDK, "sdk.test"),
@@ -58,8 +61,9 @@ pub(crate) fn install_library(directory: &Path) -> Result<()> {
 /// Runs the SDK's tests, examples and conformance scenarios with the race detector.
 pub(crate) fn test() -> Result<()> {
     for (package, binary) in REAL_TIME_TESTS {
-        // By default, two cores run two tests at a time, although most tests only wait.
-        cargo::run(program(test_binary(binary)?, package)?.args(["-test.timeout=10m", "-test.parallel=8"]))?;
+        cargo::run(
+            program(test_binary(binary)?, package)?.env("GOMAXPROCS", PROCESSORS).arg("-test.timeout=10m"),
+        )?;
     }
     Ok(())
 }
@@ -67,15 +71,16 @@ pub(crate) fn test() -> Result<()> {
 /// Runs the linters, and the tests that build programs outside the clone.
 pub(crate) fn check() -> Result<()> {
     lint(SDK)?;
+    lint("tests/application/go")?;
     cargo::run(&mut command(SDK, &["test", "-count=1", "./internal/installation"])?)
 }
 
 /// Lints the modules that depend on the SDK, and tests the integrations.
 pub(crate) fn test_integrations() -> Result<()> {
     INTEGRATIONS.into_iter().chain(OTHER_MODULES).try_for_each(lint)?;
-    INTEGRATIONS
-        .into_iter()
-        .try_for_each(|module| cargo::run(&mut command(module, &["test", "-count=1", "./..."])?))
+    INTEGRATIONS.into_iter().try_for_each(|module| {
+        cargo::run(command(module, &["test", "-count=1", "./..."])?.env("GOMAXPROCS", PROCESSORS))
+    })
 }
 
 fn lint(module: &str) -> Result<()> {

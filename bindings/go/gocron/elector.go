@@ -3,10 +3,10 @@ package ticketinggocron
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
-	"sync/atomic"
-	"time"
+	"sync"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -16,68 +16,120 @@ import (
 // ErrNotLeader means that this process is not the leader, so gocron skips the run.
 var ErrNotLeader = errors.New("ticketinggocron: not the leader")
 
-// campaignDelay is the pause before the next campaign, so that a server at its limit is not flooded.
-const campaignDelay = time.Second
-
-// Elector is a [gocron.Elector]: only the leader runs jobs. Create one with [NewElector], pass it to
-// [gocron.WithDistributedElector], and call [Elector.Run].
+// Elector runs jobs only on the leader. Create one with [NewElector], pass [Elector.SchedulerOption] to
+// [gocron.NewScheduler], and call [Elector.Run].
 type Elector struct {
 	broker      *ticketing.Broker
 	name, value string
 	options     []ticketing.AcquireOption
-	leadership  atomic.Pointer[ticketing.Ticket]
+
+	mu   sync.Mutex
+	term *term // nil unless new jobs may start
+}
+
+// term is one period of leadership.
+type term struct {
+	ticket    *ticketing.Ticket
+	jobs      sync.WaitGroup
+	untracked context.Context // of the latest job that IsLeader admitted
 }
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// NewElector returns a candidate with the arguments of [ticketing.Broker.Campaign]. value identifies this process to
+// NewElector returns a candidate with the arguments of [ticketing.Broker.Elector]. value identifies this process to
 // observers. Invalid arguments are reported by [Elector.Run].
 func NewElector(broker *ticketing.Broker, name, value string, options ...ticketing.AcquireOption) *Elector {
 	return &Elector{broker: broker, name: name, value: value, options: slices.Clone(options)}
 }
 
-// Run campaigns until ctx is done, and then resigns and returns ctx.Err(). Shut down the scheduler first, or a running
-// job can overlap with the jobs of the successor.
+// SchedulerOption makes a scheduler run its jobs only on the leader, and makes each term last until its jobs have
+// returned. A skipped run reports [ErrNotLeader] to a [gocron.AfterLockError] listener.
 //
-// After a loss or a transient error, Run logs a warning to [slog.Default] and campaigns again. It returns any other
-// error, such as [ticketing.ErrClosed] or [ticketing.ErrUnsupported].
+// It installs the scheduler's locker, because gocron reports the end of a job only to a locker. A job with its own
+// locker is therefore exempt from the election. Do not combine it with [gocron.WithDistributedElector].
+func (e *Elector) SchedulerOption() gocron.SchedulerOption {
+	return gocron.WithDistributedLocker(jobTracker{e})
+}
+
+type jobTracker struct{ elector *Elector }
+
+func (j jobTracker) Lock(context.Context, string) (lock gocron.Lock, err error) {
+	err = j.elector.withTerm(func(t *term) {
+		t.jobs.Add(1)
+		lock = unlocker(func() error { t.jobs.Done(); return nil })
+	})
+	return lock, err
+}
+
+// Run campaigns until ctx is done. It then admits no more jobs, waits for the running ones while the lease is renewed,
+// resigns, and returns ctx.Err().
+//
+// After a loss or a transient error, Run logs a warning and campaigns again. It returns any other error, such as
+// [ticketing.ErrClosed] or [ticketing.ErrUnsupported].
 func (e *Elector) Run(ctx context.Context) error {
-	for {
-		err := e.broker.Campaign(ctx, e.name, e.value, e.lead, e.options...)
-		var failure *ticketing.Error
-		if !errors.As(err, &failure) || !failure.Transient && failure.Kind != ticketing.ErrNotHeld {
-			return err
-		}
-		slog.Warn("campaign failed or leadership lost; retrying", "logger", "ticketing", "election", e.name, "error", err)
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(campaignDelay):
-		}
+	if e == nil || ctx == nil {
+		return fmt.Errorf("%w: the elector or ctx is nil", ticketing.ErrInvalidInput)
 	}
+	elector, err := e.broker.Elector(e.name, e.value, e.lead, e.options...)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var rejection error
+	elector.OnRejected = func(err error) { rejection = err; cancel() }
+	if err := elector.Run(ctx); rejection == nil {
+		return err
+	}
+	return rejection
 }
 
 func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket) error {
-	e.leadership.Store(ticket)
-	defer e.leadership.CompareAndSwap(ticket, nil)
+	t := &term{ticket: ticket}
+	e.setTerm(t)
 	<-ctx.Done()
-	return ctx.Err()
+	e.setTerm(nil)
+	t.jobs.Wait()
+	if t.untracked != nil && t.untracked.Err() == nil {
+		slog.Warn("election term ends while the scheduler is running; use SchedulerOption to wait for its jobs",
+			"logger", "ticketing", "name", e.name)
+	}
+	return nil
 }
 
 // IsLeader returns nil if this process is the leader, and otherwise [ErrNotLeader]. It sends no request.
-func (e *Elector) IsLeader(context.Context) error {
-	_, err := e.Ticket()
-	return err
+//
+// It implements [gocron.Elector], to which gocron does not report the end of a job. With
+// [gocron.WithDistributedElector], shut down the scheduler before [Elector.Run]. Prefer [Elector.SchedulerOption].
+func (e *Elector) IsLeader(ctx context.Context) error {
+	return e.withTerm(func(t *term) { t.untracked = ctx })
 }
 
 // Ticket returns the lock of the current term, or [ErrNotLeader]. gocron cannot interrupt a job when the leadership is
 // lost, so call this once at the start of the job, and use the ticket's context and fencing token. Do not release the
 // ticket.
-func (e *Elector) Ticket() (*ticketing.Ticket, error) {
-	ticket := e.leadership.Load()
-	// After a process pause, a job can be due before the loss has cancelled the context. Remaining reads the clock.
-	if ticket == nil || ticket.Context().Err() != nil || ticket.Remaining() == 0 {
-		return nil, ErrNotLeader
+func (e *Elector) Ticket() (ticket *ticketing.Ticket, err error) {
+	err = e.withTerm(func(t *term) { ticket = t.ticket })
+	return ticket, err
+}
+
+func (e *Elector) setTerm(t *term) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.term = t
+}
+
+// withTerm calls use if a job may start. The term cannot end during that call.
+func (e *Elector) withTerm(use func(*term)) error {
+	if e == nil {
+		return ErrNotLeader
 	}
-	return ticket, nil
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	// After a process pause, a job can be due before the loss has cancelled the context. LossContext reads the clock.
+	if e.term == nil || e.term.ticket.LossContext().Err() != nil || e.term.ticket.Context().Err() != nil {
+		return ErrNotLeader
+	}
+	use(e.term)
+	return nil
 }

@@ -2,6 +2,7 @@ package ticketinggocron_test
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -40,7 +41,9 @@ func startCandidates(t *testing.T, server *ticketingtest.Server, lease time.Dura
 	for i, name := range names {
 		c := &candidate{name: name, broker: server.Connect(t), stopped: make(chan error, 1)}
 		c.elector = ticketinggocron.NewElector(c.broker, election, name, ticketing.Lease(lease))
-		scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(c.elector), gocron.WithMonitor(c))
+		// The candidates alternate between the two ways to install an elector.
+		option := []gocron.SchedulerOption{gocron.WithDistributedElector(c.elector), c.elector.SchedulerOption()}[i%2]
+		scheduler, err := gocron.NewScheduler(option, gocron.WithMonitor(c))
 		must(t, err)
 		_, err = scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), gocron.NewTask(func() { c.runs.Add(1) }))
 		must(t, err)
@@ -141,10 +144,37 @@ func TestDeposedLeaderStopsRunningJobsAndCampaignsAgain(t *testing.T) {
 func TestRunReturnsPermanentErrors(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	for _, elector := range []*ticketinggocron.Elector{
+		nil,
 		ticketinggocron.NewElector(nil, election, "host"),
 		ticketinggocron.NewElector(broker, election, ""),
 	} {
 		expect(t, elector.Run(t.Context()), ticketing.ErrInvalidInput)
 		expect(t, elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
 	}
+}
+
+func TestRunReturnsARejectionByTheServer(t *testing.T) {
+	broker, err := ticketing.Connect(ticketingtest.Start(t).Address, ticketing.WithExpectDomain(strings.Repeat("f", 32)))
+	must(t, err)
+	defer broker.Close()
+	elector := ticketinggocron.NewElector(broker, election, "host", ticketing.Wait(time.Second))
+	expect(t, elector.Run(t.Context()), ticketing.ErrWrongDomain)
+}
+
+func TestLeadershipLastsUntilTheJobsHaveReturned(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	rival := make(chan error, 100)
+	expect(t, scheduleOnLeader(ctx, broker, "host", func(ctx context.Context) error {
+		stop()
+		<-ctx.Done()
+		_, err := broker.Acquire(t.Context(), "billing", ticketing.Wait(time.Second))
+		rival <- err
+		return nil
+	}), context.Canceled)
+	expect(t, receive(t, rival), ticketing.ErrTimeout)
+	_, err := broker.TryAcquire(t.Context(), "billing")
+	must(t, err)
 }

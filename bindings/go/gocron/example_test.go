@@ -36,7 +36,7 @@ func schedule(broker *ticketing.Broker, report func(context.Context) error) (goc
 
 func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string, report func(context.Context) error) error {
 	elector := ticketinggocron.NewElector(broker, "billing", host)
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+	scheduler, err := gocron.NewScheduler(elector.SchedulerOption(), gocron.WithGlobalJobOptions(gocron.WithContext(ctx)))
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string
 		if err != nil {
 			return err
 		}
-		return report(ticket.Context()) // cancelled when the leadership ends
+		return report(ticket.Context()) // cancelled by a stop or a loss
 	}))
 	if err != nil {
 		return err

@@ -36,6 +36,8 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 		ticketing.Lease(15 * time.Second),
 		ticketing.Keep(24 * time.Hour),
 		ticketing.HoldAtLeast(minHold),
+		// gocron cannot verify an indeterminate acquire, whose lock would make every host skip the run.
+		ticketing.Resolve(),
 	}
 	return &Locker{broker: broker, prefix: prefix, options: append(defaults, options...)}
 }
@@ -44,7 +46,7 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 // another host, or is within its minimum hold. gocron skips the run after any error, and reports the error only to a
 // [gocron.AfterLockError] listener.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	if l.broker == nil {
+	if l == nil || l.broker == nil {
 		return nil, fmt.Errorf("%w: the locker has no client", ticketing.ErrInvalidInput)
 	}
 	// A run can outlive its lock. It must not see the ticket of its successor, whose token would pass a fence.
@@ -60,25 +62,29 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		return nil, err
 	}
 	l.running.Store(job, ticket)
-	return &lock{l, job, ticket}, nil
+	// gocron cancels ctx when it stops the scheduler or removes the job.
+	unregister := context.AfterFunc(ctx, ticket.RequestStop)
+	return unlocker(func() error {
+		unregister()
+		defer l.running.CompareAndDelete(job, ticket)
+		return ticket.Exit()
+	}), nil
 }
 
 // Ticket returns the lock of a job that is running in this process, or nil. gocron cannot interrupt a job whose lock
 // is lost, so call this from the job, and use the ticket's context and fencing token. Do not release the ticket.
+// Its context is also cancelled when the scheduler stops; the lock stays held until the job returns.
 func (l *Locker) Ticket(job string) *ticketing.Ticket {
+	if l == nil {
+		return nil
+	}
 	value, _ := l.running.Load(job)
 	ticket, _ := value.(*ticketing.Ticket)
 	return ticket
 }
 
-type lock struct {
-	locker *Locker
-	job    string
-	ticket *ticketing.Ticket
-}
+// unlocker is a [gocron.Lock].
+type unlocker func() error
 
-// Unlock releases the lock, even if ctx is done.
-func (l *lock) Unlock(context.Context) error {
-	defer l.locker.running.CompareAndDelete(l.job, l.ticket)
-	return l.ticket.Exit()
-}
+// Unlock ends the run, even if ctx is done.
+func (unlock unlocker) Unlock(context.Context) error { return unlock() }

@@ -11,6 +11,7 @@ import (
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	ticketinggocron "github.com/ticketing-lock/ticketing/bindings/go/gocron"
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/testproxy"
 	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
 )
 
@@ -163,11 +164,37 @@ func TestOutageIsDistinctFromContention(t *testing.T) {
 func TestInvalidArgumentsAreReported(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	for _, locker := range []*ticketinggocron.Locker{
+		nil,
 		ticketinggocron.NewLocker(nil, "", 0),
 		ticketinggocron.NewLocker(broker, "", -time.Second),
 		ticketinggocron.NewLocker(broker, "", time.Hour),
 	} {
 		_, err := locker.Lock(t.Context(), jobName)
 		expect(t, err, ticketing.ErrInvalidInput)
+	}
+}
+
+func TestLostResponseDoesNotSkipTheRun(t *testing.T) {
+	must(t, startHost(t, testproxy.DropResponse(t, ticketingtest.Start(t), key), 0, returnAtOnce).run())
+}
+
+func TestStoppingAJobSignalsItsTicketAndKeepsTheLock(t *testing.T) {
+	for _, stop := range []func(*host) error{
+		func(h *host) error { return h.scheduler.Shutdown() },
+		func(h *host) error { return h.scheduler.StopJobs() },
+		func(h *host) error { return h.scheduler.RemoveJob(h.job.ID()) },
+	} {
+		running, finish := context.WithCancel(t.Context())
+		h := startHost(t, ticketingtest.Start(t), 0, func(context.Context) { <-running.Done() }, ticketing.Lease(250*time.Second))
+		must(t, h.run())
+		stopped := make(chan error, 1)
+		go func() { stopped <- stop(h) }()
+		receive(t, h.locker.Ticket(jobName).Context().Done())
+		_, err := h.broker.TryAcquire(t.Context(), key)
+		expect(t, err, ticketing.ErrTimeout)
+		finish()
+		must(t, receive(t, stopped))
+		_, err = h.broker.Acquire(t.Context(), key, ticketing.Wait(timeout))
+		must(t, err)
 	}
 }

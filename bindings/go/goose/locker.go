@@ -2,6 +2,7 @@
 package ticketinggoose
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -35,6 +36,8 @@ func NewLocker(broker *ticketing.Broker, name string, options ...ticketing.Acqui
 		ticketing.Wait(255 * time.Second),
 		ticketing.Lease(15 * time.Second),
 		ticketing.Keep(24 * time.Hour),
+		// goose cannot verify an indeterminate acquire.
+		ticketing.Resolve(),
 	}
 	return &Locker{broker: broker, key: ticketing.KeyFor(name), options: append(defaults, options...), slot: make(chan struct{}, 1)}
 }
@@ -50,8 +53,11 @@ func CancelOnLoss(parent context.Context) (ctx context.Context, cancel context.C
 
 // Lock waits for the lock like [ticketing.Broker.Acquire]. It does not use the database.
 func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
-	if l.broker == nil {
+	if l == nil || l.broker == nil {
 		return fmt.Errorf("%w: the locker has no client", ticketing.ErrInvalidInput)
+	}
+	if ctx == nil {
+		return fmt.Errorf("%w: ctx is nil", ticketing.ErrInvalidInput)
 	}
 	select {
 	case l.slot <- struct{}{}:
@@ -68,7 +74,7 @@ func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 	}
 	if cancel, ok := ctx.Value(cancelKey{}).(context.CancelCauseFunc); ok {
 		context.AfterFunc(ticket.Context(), func() {
-			if err := loss(ticket); err != nil {
+			if err := loss(ticket.Context()); err != nil {
 				cancel(err)
 			}
 		})
@@ -80,16 +86,19 @@ func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 // Unlock releases the lock, even if ctx is done. It fails with [ticketing.ErrLost] if the lock was lost, because another
 // host may have run migrations at the same time. For other errors, see [ticketing.Ticket.Release].
 func (l *Locker) Unlock(context.Context, *sql.DB) error {
+	if l == nil {
+		return fmt.Errorf("%w: the locker is nil", ticketing.ErrInvalidInput)
+	}
 	ticket := l.ticket.Swap(nil)
 	if ticket == nil {
 		return fmt.Errorf("%w: lock %q is not held by this locker", ticketing.ErrNotHeld, l.key)
 	}
 	defer func() { <-l.slot }()
-	return errors.Join(loss(ticket), ticket.Exit())
+	return errors.Join(cmp.Or(loss(ticket.LossContext()), loss(ticket.Context())), ticket.Exit())
 }
 
-func loss(ticket *ticketing.Ticket) error {
-	if cause := context.Cause(ticket.Context()); errors.Is(cause, ticketing.ErrLost) {
+func loss(ctx context.Context) error {
+	if cause := context.Cause(ctx); errors.Is(cause, ticketing.ErrLost) {
 		return cause
 	}
 	return nil

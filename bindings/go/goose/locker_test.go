@@ -16,6 +16,7 @@ import (
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	ticketinggoose "github.com/ticketing-lock/ticketing/bindings/go/goose"
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/testproxy"
 	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
 )
 
@@ -140,9 +141,17 @@ func TestLockerIsReusableAfterErrors(t *testing.T) {
 
 func TestInvalidArgumentsAreReported(t *testing.T) {
 	for _, locker := range []*ticketinggoose.Locker{
+		nil,
 		ticketinggoose.NewLocker(nil, name),
 		ticketinggoose.NewLocker(ticketingtest.Start(t).Connect(t), name, ticketing.Wait(25*time.Hour)),
 	} {
 		expect(t, locker.Lock(t.Context(), nil), ticketing.ErrInvalidInput)
 	}
+}
+
+func TestLostResponseDoesNotFailTheMigration(t *testing.T) {
+	broker := testproxy.DropResponse(t, ticketingtest.Start(t), ticketing.KeyFor(name)).Connect(t)
+	locker := ticketinggoose.NewLocker(broker, name, ticketing.Wait(0))
+	must(t, locker.Lock(t.Context(), nil))
+	must(t, locker.Unlock(t.Context(), nil))
 }

@@ -94,6 +94,10 @@ func start(command *exec.Cmd) (io.ReadCloser, error) {
 // Connect returns a connected client that is closed when the test ends. It fails the test on an error.
 func (s *Server) Connect(t testing.TB, options ...ticketing.Option) *ticketing.Broker {
 	t.Helper()
+	if s == nil {
+		t.Fatal("the Server is nil: check the error of StartServer")
+		return nil
+	}
 	broker, err := ticketing.Connect(s.Address, options...)
 	if err != nil {
 		t.Fatal(err)
@@ -106,4 +110,8 @@ func (s *Server) Connect(t testing.TB, options ...ticketing.Option) *ticketing.B
 }
 
 // Stop kills the server and waits for it to exit. It is idempotent.
-func (s *Server) Stop() { s.stop() }
+func (s *Server) Stop() {
+	if s != nil && s.stop != nil {
+		s.stop()
+	}
+}

@@ -23,12 +23,13 @@ type call struct {
 	Call, Broker, Name, Key, Grant string
 	Token, Secret, Value           string
 	Addresses, Keys                []string
-	Block, Shared                  bool
+	Block, Shared, Resolve         bool
 	Limit                          *int
-	Wait, Lease, Timeout           duration
+	Wait, Lease, Timeout, Deadline duration
 	MinRemaining                   duration `json:"min_remaining"`
 	HoldAtLeast                    duration `json:"hold_at_least"`
 	UpTo                           duration `json:"up_to"`
+	LossOnly                       bool     `json:"loss_only"`
 	KeyHex                         string   `json:"key_hex"`
 	ExpectDomain                   *string  `json:"expect_domain"`
 	MaxPending                     *int     `json:"max_pending"`
@@ -57,6 +58,7 @@ func (d *duration) UnmarshalText(text []byte) error {
 // held is a *Ticket or a *Tickets.
 type held interface {
 	Context() context.Context
+	LossContext() context.Context
 	Keep(time.Duration) error
 	Release() error
 	Remaining() time.Duration
@@ -66,12 +68,21 @@ type held interface {
 // state is what one call leaves for later calls. Its fields are set before the outcome that they belong to is sent.
 type state struct {
 	sync.Mutex
-	cancel func()
-	waiter *ticketing.Waiter
-	held   held
-	err    *ticketing.Error
-	exit   func() error
-	watch  *watch
+	cancel  func()
+	waiter  *ticketing.Waiter
+	held    held
+	err     *ticketing.Error
+	exit    func() error
+	watch   *watch
+	elector *ticketing.Elector
+	terms   chan term
+	endTerm func()
+}
+
+// term is a run of an elector's function.
+type term struct {
+	ticket *ticketing.Ticket
+	end    func()
 }
 
 // watch advances a Watch by one result for each `next` call. Its context is that of the current call.
@@ -126,7 +137,7 @@ func (c waitingContext) Done() <-chan struct{} {
 
 // start runs a call in its own goroutine. It returns once the call is submitted, so that calls start in order.
 func (s *session) start(c call, reply func(outcome)) {
-	for _, d := range []duration{c.Wait, c.Lease, c.Timeout, c.MinRemaining, c.HoldAtLeast, c.UpTo} {
+	for _, d := range []duration{c.Wait, c.Lease, c.Timeout, c.Deadline, c.MinRemaining, c.HoldAtLeast, c.UpTo} {
 		if d.inexpressible {
 			reply(outcome{"kind": "inexpressible"})
 			return
@@ -152,7 +163,7 @@ func (s *session) start(c call, reply func(outcome)) {
 	if earlier := s.states[c.Of]; earlier != nil {
 		earlier.Lock()
 		of.cancel, of.waiter, of.held, of.err, of.exit = earlier.cancel, earlier.waiter, earlier.held, earlier.err, earlier.exit
-		of.watch = earlier.watch
+		of.watch, of.elector, of.terms, of.endTerm = earlier.watch, earlier.elector, earlier.terms, earlier.endTerm
 		earlier.Unlock()
 	}
 	go func() {
@@ -202,7 +213,7 @@ type task struct {
 
 func (t task) run(of *state) outcome {
 	switch t.Call {
-	case "release", "release_token", "exit", "lost", "close":
+	case "release", "release_token", "exit", "lost", "close", "term":
 		// These block without a context.
 		t.ctx.waiting()
 	}
@@ -212,7 +223,15 @@ func (t task) run(of *state) outcome {
 	case "acquire", "try_acquire", "acquire_all":
 		return t.store(t.acquire())
 	case "campaign":
-		return t.store(t.campaign())
+		return t.store(t.enter(t.campaignOptions()))
+	case "elector":
+		return result("done", t.startElector())
+	case "term":
+		term := <-of.terms
+		t.state.endTerm = term.end
+		return t.store(term.ticket, nil)
+	case "stop":
+		return result("done", of.elector.Stop(t.ctx))
 	case "status":
 		return status(t.broker.Status(t.ctx, t.Key))
 	case "leader":
@@ -239,6 +258,10 @@ func (t task) run(of *state) outcome {
 		token, _ := strconv.ParseUint(t.Token, 10, 64)
 		return result("released", t.broker.Release(t.Key, token))
 	case "exit":
+		if of.endTerm != nil {
+			of.endTerm()
+			return outcome{"kind": "done"}
+		}
 		return result("released", of.exit())
 	case "drop":
 		// Go has no implicit release, so this is a release whose result is not awaited.
@@ -255,9 +278,13 @@ func (t task) run(of *state) outcome {
 	case "keep":
 		return result("done", of.held.Keep(t.UpTo.Duration))
 	case "lost":
-		<-of.held.Context().Done()
+		signal := of.held.Context
+		if t.LossOnly {
+			signal = of.held.LossContext
+		}
+		<-signal().Done()
 		var loss *ticketing.Error
-		if errors.As(context.Cause(of.held.Context()), &loss) {
+		if errors.As(context.Cause(signal()), &loss) {
 			return outcome{"kind": "lost", "reason": loss.LossReason}
 		}
 		return outcome{"kind": "ended"}
@@ -282,6 +309,12 @@ func (t task) acquire() (held, error) {
 	if t.Limit != nil {
 		options = append(options, ticketing.Limit(*t.Limit))
 	}
+	if t.Resolve {
+		options = append(options, ticketing.Resolve())
+	}
+	if t.Deadline.isSet {
+		options = append(options, ticketing.Deadline(t.Deadline.Duration))
+	}
 	if t.Shared {
 		options = append(options, ticketing.Shared())
 	}
@@ -303,7 +336,7 @@ func (t task) acquire() (held, error) {
 	return waiter.Wait()
 }
 
-func (t task) campaign() (held, error) {
+func (t task) campaignOptions() []ticketing.AcquireOption {
 	options := []ticketing.AcquireOption{ticketing.ReportReleaseErrors()}
 	if t.Wait.isSet {
 		options = append(options, ticketing.Wait(t.Wait.Duration))
@@ -311,7 +344,30 @@ func (t task) campaign() (held, error) {
 	if t.Lease.isSet {
 		options = append(options, ticketing.Lease(t.Lease.Duration))
 	}
-	return t.enter(options)
+	if t.Deadline.isSet {
+		options = append(options, ticketing.Deadline(t.Deadline.Duration))
+	}
+	return options
+}
+
+func (t task) startElector() (err error) {
+	t.state.Lock()
+	defer t.state.Unlock()
+	terms := make(chan term)
+	t.state.terms = terms
+	t.state.elector, err = t.broker.Elector(t.Key, t.Value, func(_ context.Context, ticket *ticketing.Ticket) error {
+		running, end := context.WithCancel(t.session)
+		select {
+		case terms <- term{ticket, end}:
+		case <-running.Done():
+		}
+		<-running.Done()
+		return nil
+	}, t.campaignOptions()...)
+	if err != nil {
+		return err
+	}
+	return t.state.elector.Start()
 }
 
 // enter starts a block that runs until its exit or the end of the session.

@@ -33,10 +33,11 @@ func blocks(language string) []string {
 	return found
 }
 
-// The examples are run by the tests of the main package.
+// The examples are run by the tests of the main package, and the service by the application test.
 func TestSnippetsComeFromTheExamples(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	examples := words(string(must(os.ReadFile("../../example_test.go"))))
+	examples += words(string(must(os.ReadFile(repository + "/tests/application/go/service.go"))))
 	for _, snippet := range blocks("go")[1:] {
 		if !strings.Contains(examples, words(snippet)) {
 			t.Errorf("example_test.go does not contain:\n%s", snippet)

@@ -10,15 +10,15 @@ import (
 
 // Config mirrors ticketing_broker_options. Its strings, except Secret, must not contain NUL.
 type Config struct {
-	Addresses, Secret  string
-	TLS                bool
-	CAFile, ServerName string
-	CAPEM              []byte
-	SkipVerify         bool
-	ExpectDomain       *[16]byte
-	MaxPending         int
-	OnlyConfigured     bool
-	ClientName         *string
+	Addresses, Secret      string
+	TLS                    bool
+	CAFile, ServerName     string
+	CAPEM                  []byte
+	SkipVerify             bool
+	ExpectDomain           *[16]byte
+	MaxPending             int
+	OnlyConfigured         bool
+	ClientName, SecretFile *string
 }
 
 // Open starts a client.
@@ -45,6 +45,9 @@ func Open(config *Config) (Broker, *Failure) {
 		only_configured:                    flag(config.OnlyConfigured),
 	}
 	options.secret, options.secret_len = bytes(config.Secret)
+	if config.SecretFile != nil {
+		options.secret_file = text(*config.SecretFile)
+	}
 	if config.CAFile != "" {
 		options.ca_file = text(config.CAFile)
 	}

@@ -42,6 +42,7 @@ type (
 	Ticket  uint64
 	Call    uint64
 	Details uint64
+	Elector uint64
 )
 
 // Op is the operation of a request. ticketing.h lists the fields that each one reads.
@@ -66,14 +67,19 @@ const (
 	OpCampaign     Op = C.TICKETING_OP_CAMPAIGN
 	OpStatus       Op = C.TICKETING_OP_STATUS
 	OpWatch        Op = C.TICKETING_OP_WATCH
+	OpLossOnly     Op = C.TICKETING_OP_LOSS_ONLY
+	OpWaitLossOnly Op = C.TICKETING_OP_WAIT_LOSS_ONLY
+	OpElectorOpen  Op = C.TICKETING_OP_ELECTOR_OPEN
+	OpElectorStart Op = C.TICKETING_OP_ELECTOR_START
+	OpElectorNext  Op = C.TICKETING_OP_ELECTOR_NEXT
 )
 
-// Options are those of an acquire, with durations in seconds. A campaign reads only Wait, which may be infinite, and
-// Lease. OpSetLimit reads only Limit.
+// Options are those of an acquire, with durations in seconds. A campaign reads only Wait, which may be infinite,
+// Lease and the deadline. OpSetLimit reads only Limit.
 type Options struct {
-	Wait, Lease, MinRemaining, HoldAtLeast float64
-	Limit                                  int
-	HasLimit, Shared                       bool
+	Wait, Lease, MinRemaining, HoldAtLeast, Deadline float64
+	Limit                                            int
+	HasLimit, HasDeadline, Shared, Resolve           bool
 }
 
 // The library's defaults.
@@ -89,6 +95,7 @@ type Request struct {
 	Ticket   Ticket
 	Call     Call
 	Details  Details
+	Elector  Elector
 	Key      string
 	Keys     []string
 	Options  Options
@@ -102,6 +109,7 @@ type Request struct {
 type Result struct {
 	Failure        *Failure
 	Ticket         Ticket
+	Elector        Elector
 	First          Grant // without Key and Remaining; for a status, only the leader's Token
 	LockCount      int
 	Place, Waiters int
@@ -167,6 +175,7 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 		ticket:    r.Ticket.c(),
 		call:      C.ticketing_call{id: C.uint64_t(r.Call)},
 		details:   C.ticketing_details{id: C.uint64_t(r.Details)},
+		elector:   r.Elector.c(),
 		token:     C.uint64_t(r.Token),
 		seconds:   C.double(r.Duration.Seconds()),
 		limit:     C.int64_t(r.Options.Limit),
@@ -174,10 +183,11 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 	switch r.Op {
 	case OpAcquire, OpReleaseToken, OpStatus, OpWatch:
 		request.key, request.key_len = pinString(pinner, r.Key)
-	case OpCampaign:
+	case OpCampaign, OpElectorOpen:
 		request.key, request.key_len = pinString(pinner, r.Key)
 		request.value, request.value_len = pinString(pinner, r.Value)
 		options := &C.ticketing_campaign_options{size: C.sizeof_ticketing_campaign_options, lease: C.double(r.Options.Lease)}
+		options.deadline, options.has_deadline = C.double(r.Options.Deadline), flag(r.Options.HasDeadline)
 		if !math.IsInf(r.Options.Wait, 1) {
 			options.wait, options.has_wait = C.double(r.Options.Wait), 1
 		}
@@ -203,6 +213,9 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 			limit:         request.limit,
 			has_limit:     flag(r.Options.HasLimit),
 			shared:        flag(r.Options.Shared),
+			deadline:      C.double(r.Options.Deadline),
+			has_deadline:  flag(r.Options.HasDeadline),
+			resolve:       flag(r.Options.Resolve),
 		})
 	}
 	return request
@@ -236,6 +249,7 @@ func decode(event *C.ticketing_event) Result {
 	first.Share = decodeShare(event.generation, event.slot, event.share_limit)
 	return Result{
 		Ticket:    Ticket(event.ticket.id),
+		Elector:   Elector(event.elector.id),
 		First:     first,
 		LockCount: int(event.lock_count),
 		Place:     int(event.place),
@@ -297,6 +311,20 @@ func (d Details) Free() { C.ticketing_details_free(C.ticketing_details{id: C.uin
 func (c Call) Cancel() {
 	defer leave(enter())
 	C.ticketing_cancel(C.ticketing_call{id: C.uint64_t(c)})
+}
+
+func (e Elector) c() C.ticketing_elector { return C.ticketing_elector{id: C.uint64_t(e)} }
+
+// Stop withdraws a standby or signals the running term, without blocking.
+func (e Elector) Stop() { C.ticketing_elector_stop(e.c(), 0) }
+
+// Free frees the handle. It does not block, because the elector has no thread in the library.
+func (e Elector) Free() { C.ticketing_elector_free(e.c()) }
+
+// Token returns the fencing token of the current term, or 0.
+func (e Elector) Token() uint64 {
+	defer leave(enter())
+	return uint64(C.ticketing_elector_token(e.c()))
 }
 
 func (t Ticket) c() C.ticketing_ticket { return C.ticketing_ticket{id: C.uint64_t(t)} }

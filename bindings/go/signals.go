@@ -1,0 +1,98 @@
+package ticketing
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// lossSignal is the state of [Ticket.LossContext].
+type lossSignal struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	watch  sync.Once
+}
+
+func (h *holding) Context() context.Context {
+	if h == nil {
+		return nilTicketContext()
+	}
+	// Monitoring costs a request, which most tickets never need.
+	h.watch.Do(func() {
+		if err := h.monitor(&native.Request{Op: native.OpWaitLost}); err != nil {
+			h.cancel(err)
+		}
+		// Never return a live context for an expired lease. This polls, because a late renewal can prevent the loss.
+		for h.ctx.Err() == nil && h.Remaining() == 0 {
+			time.Sleep(time.Millisecond)
+		}
+	})
+	return h.ctx
+}
+
+func (h *holding) LossContext() context.Context {
+	if h == nil {
+		return nilTicketContext()
+	}
+	s := h.lossSignal()
+	s.watch.Do(func() {
+		// This fails only after a release or a close, which end and pollLoss report.
+		_ = h.monitor(&native.Request{Op: native.OpWaitLossOnly})
+	})
+	h.pollLoss()
+	return s.ctx
+}
+
+func (h *holding) RequestStop() {
+	if h == nil {
+		return
+	}
+	h.cancel(nil)
+}
+
+// monitor submits a request that completes with the loss or the release. Until then, the queue keeps h reachable.
+func (h *holding) monitor(request *native.Request) error {
+	request.Ticket = h.handle
+	_, failure := h.broker.queue.Submit(request, func(result native.Result) {
+		if result.Failure != nil {
+			// First, so that code that wakes on h.ctx cannot mistake a loss for a stop request.
+			h.pollLoss()
+			h.cancel(newError(result.Failure))
+		}
+	})
+	if failure != nil {
+		return rejection(request, failure)
+	}
+	return nil
+}
+
+// pollLoss cancels both contexts if the lock is lost. It reads the clock, so it is correct after a process pause.
+func (h *holding) pollLoss() {
+	request := native.Request{Op: native.OpLossOnly, Ticket: h.handle}
+	if failure := request.Execute().Failure; failure != nil && failure.Status == statusLost {
+		err := newError(failure)
+		h.lossSignal().cancel(err)
+		h.cancel(err)
+	}
+}
+
+func (h *holding) lossSignal() *lossSignal {
+	if h.loss.Load() == nil {
+		s := new(lossSignal)
+		s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(h.parent))
+		h.loss.CompareAndSwap(nil, s)
+	}
+	s := h.loss.Load()
+	if h.ended.Load() {
+		s.cancel(nil)
+	}
+	return s
+}
+
+func nilTicketContext() context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(errNilTicket())
+	return ctx
+}

@@ -1,0 +1,65 @@
+package ticketing_test
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
+)
+
+func TestCancellationHidesNoLoss(t *testing.T) {
+	t.Parallel()
+	type held interface {
+		LossContext() context.Context
+		Renew(context.Context, time.Duration) error
+	}
+	broker := ticketingtest.Start(t).Connect(t)
+	for _, form := range []string{"Do", "DoAll", "Campaign"} {
+		for _, isWatched := range []bool{false, true} {
+			ctx, cancel := context.WithCancel(t.Context())
+			var ticket held
+			drain := func(locks held, token uint64) error {
+				ticket = locks
+				cancel()
+				if isWatched {
+					loss := ticket.LossContext()
+					expect(t, loss.Err(), nil)
+					defer func() { <-loss.Done() }()
+				}
+				expect(t, broker.Release(form, token), nil)
+				expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
+				return io.EOF
+			}
+			one := func(_ context.Context, ticket *ticketing.Ticket) error { return drain(ticket, ticket.Token()) }
+			all := func(_ context.Context, tickets *ticketing.Tickets) error { return drain(tickets, tickets.Token(form)) }
+			var err error
+			switch form {
+			case "Do":
+				err = broker.Do(ctx, form, one, longLease)
+			case "DoAll":
+				err = broker.DoAll(ctx, []string{form}, all, longLease)
+			case "Campaign":
+				err = broker.Campaign(ctx, form, "value", one, longLease)
+			}
+			expect(t, err, io.EOF)
+			expect(t, err, ticketing.ErrLost)
+			expect(t, context.Cause(ticket.LossContext()), ticketing.ErrLost)
+		}
+	}
+}
+
+func TestStopAndReleaseAreNotLosses(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	watched, unwatched := must(broker.Acquire(t.Context(), "a", longLease)), must(broker.Acquire(t.Context(), "b", longLease))
+	watched.RequestStop()
+	expect(t, watched.Context().Err(), context.Canceled)
+	expect(t, watched.LossContext().Err(), nil)
+	for _, ticket := range []*ticketing.Ticket{watched, unwatched} {
+		expect(t, ticket.Release(), nil)
+		expect(t, context.Cause(ticket.LossContext()), context.Canceled)
+	}
+}
