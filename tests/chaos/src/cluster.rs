@@ -36,6 +36,7 @@ pub struct ClusterBuilder {
     env: Vec<(Host, &'static str, OsString)>,
     peer_delay: Option<Duration>,
     program: Option<PathBuf>,
+    client_secret_file: Option<PathBuf>,
 }
 
 /// The `cluster` object of a node's `/status` response.
@@ -118,6 +119,7 @@ impl Default for ClusterBuilder {
             env: Vec::new(),
             peer_delay: None,
             program: None,
+            client_secret_file: None,
         }
     }
 }
@@ -145,6 +147,12 @@ impl ClusterBuilder {
     /// office.
     pub fn stable_leader(self) -> Self {
         self.arg("--peer-round-trip").arg("500")
+    }
+
+    /// Makes every node authenticate clients with the secrets in this file.
+    pub fn client_secret_file(mut self, path: PathBuf) -> Self {
+        self.client_secret_file = Some(path);
+        self
     }
 
     /// Adds an argument for every node.
@@ -222,9 +230,12 @@ impl ClusterBuilder {
             .args(["--peer-listen", &SocketAddr::new(ip, PEER).to_string()])
             .arg("--peer-secret-file")
             .arg(cluster.secret())
-            .arg("--insecure-no-auth")
             .args(&self.args)
             .program(self.program.clone());
+        builder = match &self.client_secret_file {
+            Some(path) => builder.arg("--client-secret-file").arg(path),
+            None => builder.arg("--insecure-no-auth"),
+        };
         if self.durable {
             builder = builder.data_dir(&cluster.data_dir(index));
         }

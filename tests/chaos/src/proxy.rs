@@ -1,15 +1,15 @@
-//! A TCP proxy that can stall, delay or throttle traffic, or close a connection at a given byte.
+//! A TCP proxy that can record, stall, delay or throttle traffic, or close a connection at a given byte.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use rand::RngExt as _;
 use ticketing_test_support::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -47,6 +47,8 @@ struct Link {
     passed: AtomicU64,
     /// The time at which the link finishes transmitting the bytes queued so far.
     idle_at: Mutex<Instant>,
+    /// The bytes received on each connection, if recording is enabled.
+    recording: OnceLock<Mutex<Vec<Vec<u8>>>>,
 }
 
 #[derive(Debug)]
@@ -56,6 +58,8 @@ struct Shared {
     downstream: Link,
     /// Incremented to close all connections.
     cuts: watch::Sender<u64>,
+    /// Notified to silence all open connections.
+    silences: watch::Sender<()>,
     refuses: watch::Sender<bool>,
     /// The requested and the actual state of the listener.
     should_listen: watch::Sender<bool>,
@@ -63,6 +67,10 @@ struct Shared {
 }
 
 impl Link {
+    fn recording(&self) -> Option<MutexGuard<'_, Vec<Vec<u8>>>> {
+        Some(self.recording.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Queues `bytes` on the link and returns the time at which their transmission completes.
     fn transmit(&self, bytes: usize, rate: u32) -> Instant {
         let mut idle_at = self.idle_at.lock().unwrap_or_else(PoisonError::into_inner);
@@ -98,6 +106,7 @@ impl Proxy {
             faults: watch::Sender::default(),
             passed: AtomicU64::new(0),
             idle_at: Mutex::new(Instant::now()),
+            recording: OnceLock::new(),
         };
         let (cuts, refuses) = (watch::Sender::default(), watch::Sender::default());
         let (should_listen, listens) = (watch::Sender::new(true), AtomicBool::new(true));
@@ -106,6 +115,7 @@ impl Proxy {
             upstream: link(),
             downstream: link(),
             cuts,
+            silences: watch::Sender::default(),
             refuses,
             should_listen,
             listens,
@@ -175,6 +185,23 @@ impl Proxy {
         self.shared.cuts.send_modify(|cuts| *cuts += 1);
     }
 
+    /// Discards all further traffic of the open connections, including EOF, as a NAT does after it has lost its
+    /// state. New connections work.
+    pub fn silence(&self) {
+        self.shared.silences.send_replace(());
+    }
+
+    /// Records one direction of all subsequent connections.
+    pub fn record(&self, direction: Direction) {
+        self.shared.link(direction).recording.get_or_init(Mutex::default);
+    }
+
+    /// The [recorded](Self::record) bytes of each connection, whether or not they were forwarded.
+    #[must_use]
+    pub fn recorded(&self, direction: Direction) -> Vec<Vec<u8>> {
+        self.shared.link(direction).recording().expect("recording is enabled").clone()
+    }
+
     /// Sets whether new connections are closed immediately after they are accepted.
     pub fn refuse(&self, refuses: bool) {
         self.shared.refuses.send_replace(refuses);
@@ -223,18 +250,26 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-async fn connection(client: TcpStream, shared: Arc<Shared>) {
+async fn connection(mut client: TcpStream, shared: Arc<Shared>) {
     let mut cuts = shared.cuts.subscribe();
+    let mut silences = shared.silences.subscribe();
     let serve = async {
-        let target = TcpStream::connect(shared.target).await?;
+        let mut target = TcpStream::connect(shared.target).await?;
         client.set_nodelay(true)?;
         target.set_nodelay(true)?;
-        let (client_read, client_write) = client.into_split();
-        let (target_read, target_write) = target.into_split();
-        tokio::try_join!(
-            pass(client_read, target_write, &shared.upstream),
-            pass(target_read, client_write, &shared.downstream)
-        )
+        let (client_read, client_write) = client.split();
+        let (target_read, target_write) = target.split();
+        let forward = async {
+            tokio::try_join!(
+                pass(client_read, target_write, &shared.upstream),
+                pass(target_read, client_write, &shared.downstream)
+            )
+        };
+        tokio::select! {
+            result = forward => return result,
+            _ = silences.changed() => {}
+        }
+        Ok(tokio::join!(discard(&mut client), discard(&mut target)))
     };
     // Both sockets are closed in either case.
     tokio::select! {
@@ -243,22 +278,34 @@ async fn connection(client: TcpStream, shared: Arc<Shared>) {
     }
 }
 
+/// Reads until the peer closes or resets the connection.
+async fn discard(stream: &mut TcpStream) {
+    let _ = tokio::io::copy(stream, &mut tokio::io::sink()).await;
+}
+
 /// A delivery time and the bytes to deliver.
 type Chunk = (Instant, Vec<u8>);
 
 /// Forwards one direction of a connection, including its EOF.
-async fn pass(read: OwnedReadHalf, write: OwnedWriteHalf, link: &Link) -> io::Result<()> {
+async fn pass(read: ReadHalf<'_>, write: WriteHalf<'_>, link: &Link) -> io::Result<()> {
     let (sender, receiver) = mpsc::channel(MAX_BUFFERED_CHUNKS);
     tokio::try_join!(read_chunks(read, sender, link), write_chunks(write, receiver, link)).map(drop)
 }
 
-async fn read_chunks(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link: &Link) -> io::Result<()> {
+async fn read_chunks(mut read: ReadHalf<'_>, sender: mpsc::Sender<Chunk>, link: &Link) -> io::Result<()> {
     let mut buffer = vec![0; 16 * 1024];
     let mut latest = Instant::now();
+    let recorded_as = link.recording().map(|mut streams| {
+        streams.push(Vec::new());
+        streams.len() - 1
+    });
     loop {
         let length = read.read(&mut buffer).await?;
         if length == 0 {
             return Ok(());
+        }
+        if let Some((index, mut streams)) = recorded_as.zip(link.recording()) {
+            streams[index].extend_from_slice(&buffer[..length]);
         }
         let Faults { delay, jitter, rate, .. } = *link.faults.borrow();
         if let Some(rate) = rate {
@@ -273,7 +320,7 @@ async fn read_chunks(mut read: OwnedReadHalf, sender: mpsc::Sender<Chunk>, link:
 }
 
 async fn write_chunks(
-    mut write: OwnedWriteHalf,
+    mut write: WriteHalf<'_>,
     mut receiver: mpsc::Receiver<Chunk>,
     link: &Link,
 ) -> io::Result<()> {

@@ -156,3 +156,20 @@ fn loopback_hosts_can_be_partitioned() {
     network.cut(&Partition::none());
     assert_eq!(read(&mut of_c, 1), b"4");
 }
+
+#[test]
+fn silenced_connections_stay_open_and_new_ones_work() {
+    let (proxy, listener) = proxy();
+    let (mut client, mut server) = connect(proxy.addr(), &listener);
+    proxy.silence();
+    let (mut new_client, mut new_server) = connect(proxy.addr(), &listener);
+    new_client.write_all(b"new").unwrap();
+    assert_eq!(read(&mut new_server, 3), b"new");
+
+    server.write_all(b"lost").unwrap();
+    expect_no_data(&mut client);
+    client.write_all(b"lost").unwrap();
+    drop(client);
+    server.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    server.read(&mut [0]).expect_err("neither data nor EOF");
+}
